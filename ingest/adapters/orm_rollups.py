@@ -8,7 +8,7 @@ from dataclasses import replace
 from django.conf import settings
 from django.db.models import Exists, Manager, Min, OuterRef, QuerySet
 
-from ingest.adapters.database import database
+from ingest.adapters.database import database, rows_of
 from ingest.adapters.deletion_records import dated_deletions
 from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.retention_preview import database_now_ns
@@ -25,6 +25,14 @@ from ingest.storage.block.shipper import block_key
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 _MS_NS = 1_000_000
+#: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
+_FLAMEGRAPHS = f"""
+    SELECT r.ulid, r.prefix, r.flamegraphs_bytes, r.deletions_ms, r.min_time_ns, r.max_time_ns, b.state
+    FROM {RollupRecord._meta.db_table} r LEFT JOIN {BlockRecord._meta.db_table} b ON b.ulid = r.ulid
+    WHERE r.tenant = %s AND r.max_time_ns >= %s AND r.min_time_ns < %s AND r.state = '{BlockState.KEPT}'
+        AND r.flamegraphs_bytes > 0 AND (b.ulid IS NULL OR NOT b.is_superseded)
+    ORDER BY r.min_time_ns, r.ulid
+"""
 
 
 class OrmRollups:
@@ -62,26 +70,19 @@ class OrmRollups:
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
         """Return the flame graphs of blocks with profiles of ``start_ns <= time < end_ns``, also of deleted blocks."""
-        of_block = BlockRecord.objects.filter(ulid=OuterRef("ulid"))
-        rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).filter(flamegraphs_bytes__gt=0)
-        rows = rows.exclude(Exists(of_block.filter(is_superseded=True)))
-        rows = rows.annotate(has_block=Exists(of_block.filter(state=BlockState.KEPT))).order_by("min_time_ns", "ulid")
         with database(Unavailable):
-            found = list(rows)
-            deletions = [] if all(row.has_block for row in found) else dated_deletions(tenant, start_ns, end_ns)
+            found = rows_of(_FLAMEGRAPHS, tenant, start_ns, end_ns)
+            has_all = all(state == BlockState.KEPT for *_, state in found)
+            deletions = [] if has_all else dated_deletions(tenant, start_ns, end_ns)
         return [
             StoredFlameGraphs(
-                row.ulid,
-                block_key(row.prefix, row.ulid, FLAMEGRAPHS_1H),
-                row.flamegraphs_bytes,
-                row.has_block,
-                tuple(
-                    one
-                    for since_ms, one in deletions
-                    if row.deletions_ms < since_ms and one.overlaps(row.min_time_ns, row.max_time_ns)
-                ),
+                ulid,
+                block_key(prefix, ulid, FLAMEGRAPHS_1H),
+                size_bytes,
+                state == BlockState.KEPT,
+                tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns)),
             )
-            for row in found
+            for ulid, prefix, size_bytes, applied_ms, first_ns, last_ns, state in found
         ]
 
     def first_ns(self, tenant: str) -> int | None:

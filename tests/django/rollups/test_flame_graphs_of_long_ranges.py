@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from copy import copy
 from typing import NamedTuple
@@ -153,3 +154,15 @@ def test_a_lost_file_costs_nothing_while_there_are_profiles_and_is_named_later(w
     answer = week.flame_graph(0, WEEK)
     assert answer.value.total == 15 * (len(MINUTES) - 6)
     assert [one.name for one in answer.sources.missing] == [f"rollups/{lost}"]
+
+
+def test_a_flame_graph_asks_the_catalogue_with_queries_that_are_written_out(scene: Scene) -> None:
+    """Django takes longer to write one query than an ingester takes to answer a small question."""
+    called: set[str] = set()
+    sys.setprofile(lambda frame, event, _: called.add(frame.f_code.co_qualname))
+    try:
+        scene.flame_graph(0, 60)
+    finally:
+        sys.setprofile(None)
+    assert "OrmRollups.flamegraphs" in called
+    assert "SQLCompiler.as_sql" not in called
