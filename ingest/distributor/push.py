@@ -359,7 +359,7 @@ def _placeable(result: ItemResult, prepared: Prepared) -> _Item:
         result = result._replace(outcome=Outcome.EMPTY, reason=reason)
     if not prepared.groups:
         return _Item(result)
-    return _Item(result, prepared, [placement_string(group.labels) for group in prepared.groups])
+    return _Item(result, prepared, [prepared.placements[group.labels] for group in prepared.groups])
 
 
 def _stored(blank: ItemResult, encoded: Encoded) -> ItemResult:

@@ -3,20 +3,25 @@ identify."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from hashlib import blake2b
+from itertools import chain
+from typing import NamedTuple
 
 import numpy as np
 
 from ingest.profiles.labels.labels import (
     LABEL_TYPE,
     LABEL_UNIT,
+    placement_string,
     validate_labels,
     with_sample_labels,
     without_directives,
 )
 from ingest.profiles.labels.relabel import RelabelRule, relabel
-from ingest.profiles.labels.relabel_text import Relabeling, relabeling_of
+from ingest.profiles.labels.relabel_text import relabeling_of
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.decode import Decoded, decode_pprof
 from ingest.profiles.pprof.go import without_type_parameters
@@ -26,12 +31,15 @@ from ingest.profiles.pprof.normalize import Normalized, merge_rows, normalize, s
 from ingest.profiles.pprof.source import with_source
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.record.identity import profile_id
+from ingest.profiles.record.identity import profile_id_in, series_digest
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import Checked, check_profile, check_size
 
 _NO_SPANS = np.zeros(0, np.uint64)
+#: Sets of sample labels whose series are remembered, some 2 kB each, and the characters that such a set may have
+#: together with the labels of its push. An agent sends the same routes and tasks in every profile.
+_MAX_KNOWN_SETS, _MAX_KNOWN_CHARS = 8192, 1024
 
 #: Key of what rules have dropped: groups of samples, or 1 when no sample type was left.
 DROPPED_BY_RULES = Reason.DROPPED_BY_RELABEL_RULES.value
@@ -50,6 +58,15 @@ class Prepared:
     rejected_groups: tuple[Rejection, ...] = field(default=())  #: label sets that are not valid; the others are stored
     suspects: tuple[Suspect, ...] = ()  #: what is odd about it although it breaks no rule
     damaged_text: str = ""  #: the first text that was not UTF-8, as it is kept
+    placements: Mapping[Labels, str] = field(default_factory=dict)  #: placement strings by the labels of groups
+
+
+class _Series(NamedTuple):
+    """The series that samples with some labels are stored in."""
+
+    labels: Labels
+    digest: blake2b  #: with which the ids of its profiles begin
+    placement: str
 
 
 def prepare_profile(
@@ -96,7 +113,7 @@ def prepare_message(
             f"the samples have {len(normalized.label_sets)} different sets of labels, at most "
             f"{limits.max_label_groups_per_profile} are allowed (max_label_groups_per_profile)",
         )
-    return _prepared(normalized, checked, language, tenant, series_labels, relabeling, limits, now_ns)
+    return _prepared(normalized, checked, language, tenant, series_labels, limits, now_ns)
 
 
 def _normalized(
@@ -141,7 +158,6 @@ def _prepared(
     language: Language,
     tenant: str,
     series_labels: Labels,
-    relabeling: Relabeling,
     limits: Limits,
     now_ns: int,
 ) -> Prepared:
@@ -163,17 +179,18 @@ def _prepared(
     if odd_time is not None:
         suspects.append(odd_time)
     groups: tuple[ProfileGroup, ...] = ()
+    series: list[_Series] = []
     rejected: tuple[Rejection, ...] = ()
     if not normalized.sample_types:
         dropped, suspects = {DROPPED_BY_RULES: 1}, []
     else:
-        group_labels, group_of_set, rejected, dropped_sets = _series_of_sets(
-            normalized.label_sets, series_labels, relabeling, limits
+        series, group_of_set, rejected, dropped_sets = _series_of_sets(
+            normalized.label_sets, tenant, series_labels, limits
         )
         if dropped_sets:
             dropped[DROPPED_BY_RULES] = dropped_sets
-        if group_labels:
-            groups = _groups(normalized, tenant, group_labels, group_of_set, checked.time_ns)
+        if series:
+            groups = _groups(normalized, series, group_of_set, checked.time_ns)
     return Prepared(
         normalized.symbols,
         groups,
@@ -184,52 +201,71 @@ def _prepared(
         rejected,
         tuple(suspects),
         checked.mended_text,
+        {one.labels: one.placement for one in series},
     )
 
 
 def _series_of_sets(
-    label_sets: Sequence[Labels], series_labels: Labels, relabeling: Relabeling, limits: Limits
-) -> tuple[list[Labels], list[int], tuple[Rejection, ...], int]:
+    label_sets: Sequence[Labels], tenant: str, series_labels: Labels, limits: Limits
+) -> tuple[list[_Series], list[int], tuple[Rejection, ...], int]:
     """Return the distinct series that sets of sample labels lead to, and the series of each set, -1 for none.
 
     With them the refusals of sets that are not valid, and the number of sets that a rule has dropped.
     """
+    series: list[_Series] = []
     group_of_labels: dict[Labels, int] = {}
     group_of_set: list[int] = []
     rejected: list[Rejection] = []
     dropped = 0
+    room = _MAX_KNOWN_CHARS - _characters(series_labels)
     for sample_labels in label_sets:
-        labels = relabel(relabeling.rules, with_sample_labels(series_labels, sample_labels))
-        if labels is None:
+        series_of = _known_series if _characters(sample_labels) <= room else _series_of
+        found = series_of(tenant, series_labels, sample_labels, limits)
+        group = -1
+        if found is None:
             dropped += 1
-            group_of_set.append(-1)
-            continue
-        labels = without_directives(labels)
-        group = group_of_labels.get(labels, -1)
-        if group < 0:
-            rejection = validate_labels(labels, limits)
-            if rejection is None:
-                group = group_of_labels[labels] = len(group_of_labels)
-            else:
-                rejected.append(rejection)
+        elif isinstance(found, Rejection):
+            rejected.append(found)
+        elif (group := group_of_labels.setdefault(found.labels, len(series))) == len(series):
+            series.append(found)
         group_of_set.append(group)
-    return list(group_of_labels), group_of_set, tuple(rejected), dropped
+    return series, group_of_set, tuple(rejected), dropped
+
+
+def _series_of(tenant: str, series_labels: Labels, sample_labels: Labels, limits: Limits) -> _Series | Rejection | None:
+    """Return the series of samples with these labels; None if a rule drops them."""
+    relabeling = relabeling_of(limits)
+    if isinstance(relabeling, Rejection):
+        return relabeling
+    labels = relabel(relabeling.rules, with_sample_labels(series_labels, sample_labels))
+    if labels is None:
+        return None
+    labels = without_directives(labels)
+    return validate_labels(labels, limits) or _Series(labels, series_digest(tenant, labels), placement_string(labels))
+
+
+_known_series = lru_cache(_MAX_KNOWN_SETS)(_series_of)
+
+
+def _characters(labels: Labels) -> int:
+    return sum(map(len, chain.from_iterable(labels)))
 
 
 def _groups(
-    normalized: Normalized, tenant: str, group_labels: Sequence[Labels], group_of_set: list[int], time_ns: int
+    normalized: Normalized, series: Sequence[_Series], group_of_set: list[int], time_ns: int
 ) -> tuple[ProfileGroup, ...]:
     """Return a group for each series; label sets that lead to the same one are summed."""
-    rows = merge_rows(normalized, group_of_set, len(group_labels))
+    rows = merge_rows(normalized, group_of_set, len(series))
+    has_spans, has_traces = rows.spans.any(), rows.traces.any()
     groups = []
-    for group, labels in enumerate(group_labels):
+    for group, one in enumerate(series):
         first, last = rows.offsets[group], rows.offsets[group + 1]
         spans, traces = rows.spans[first:last], rows.traces[first:last]
         digest_hi, digest_lo = rows.digests[group]
         groups.append(
             ProfileGroup(
-                labels=labels,
-                profile_id=profile_id(tenant, labels, time_ns, digest_hi, digest_lo),
+                labels=one.labels,
+                profile_id=profile_id_in(one.digest, time_ns, digest_hi, digest_lo),
                 time_ns=time_ns,
                 duration_ns=normalized.duration_ns,
                 period=normalized.period,
@@ -237,8 +273,8 @@ def _groups(
                 period_type=normalized.period_type,
                 sample_node=rows.nodes[first:last],
                 sample_values=rows.values_of(group),
-                sample_span=spans if spans.any() else _NO_SPANS,
-                sample_trace=traces if traces.any() else traces[:0],
+                sample_span=spans if has_spans and spans.any() else _NO_SPANS,
+                sample_trace=traces if has_traces and traces.any() else traces[:0],
             )
         )
     return tuple(groups)

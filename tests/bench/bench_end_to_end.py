@@ -95,13 +95,15 @@ def context_switches(pids: Sequence[int]) -> dict[str, int]:
     return counts
 
 
-def push(port: int, roles: dict[str, list[int]], connections: int, seconds: float, a_second: float = 0.0) -> Load:
+def push(
+    port: int, roles: dict[str, list[int]], connections: int, seconds: float, a_second: float = 0.0, profile: str = "go"
+) -> Load:
     """Push over so many connections for so long, ``a_second`` or else as many as are answered; ``roles`` are the
     server's processes.
     """
     requests = round((seconds + 1.5) * (a_second or REQUESTS_A_SECOND_AT_MOST))
     command = [sys.executable, "-m", "tests.bench.load", f"--port={port}", f"--connections={connections}"]
-    command += [f"--seconds={seconds}", f"--requests={requests}", f"--a-second={a_second}"]
+    command += [f"--seconds={seconds}", f"--requests={requests}", f"--a-second={a_second}", f"--profile={profile}"]
     with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as load:
         assert load.stdin is not None
         assert load.stdout is not None

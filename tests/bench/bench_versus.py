@@ -26,7 +26,7 @@ from google.protobuf.json_format import ParseDict
 from ingest.api.proto import profile_pb2, querier_pb2
 from tests.bench import hour
 from tests.bench.bench_end_to_end import Load, push, running
-from tests.bench.load import run
+from tests.bench.load import PROFILES, run
 from tests.support.cluster.cluster import Cluster, wait_for
 
 #: The profiles end before now, because servers refuse those of the future.
@@ -145,21 +145,23 @@ def _shown(value: float) -> str:
     return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
 
 
-def bench_pushes(report: Report, servers: Sequence[Server], seconds: float, rounds: int, connections: int) -> None:
+def bench_pushes(
+    report: Report, servers: Sequence[Server], seconds: float, rounds: int, connections: int, profile: str
+) -> None:
     """Push as much as either takes, and then as much as both take with ease."""
 
     def measure(a_second: float) -> list[list[Load]]:
         loads: list[list[Load]] = [[] for _ in servers]
         for _ in range(rounds):
             for server, found in zip(servers, loads, strict=True):
-                load = push(server.port, server.processes(), connections, seconds, a_second)
+                load = push(server.port, server.processes(), connections, seconds, a_second, profile)
                 if load.errors:  # a refusal costs less than what it refuses
                     raise RuntimeError(f"port {server.port} refused {load.errors} pushes: raise its limits")
                 found.append(load)
         return loads
 
     for server in servers:  # the first pushes open connections and heads
-        push(server.port, server.processes(), connections, 1.0)
+        push(server.port, server.processes(), connections, 1.0, profile=profile)
     most = measure(0.0)
     ours, other = ([load.rate for load in loads] for loads in most)
     report.add_rounds("pushes", "1/s", ours, other, "ratio >= 1.0")
@@ -231,6 +233,7 @@ def main() -> None:
         "--rounds", type=int, default=3, help="measurements of pushes; each question has five times more"
     )
     parser.add_argument("--connections", type=int, default=16)
+    parser.add_argument("--profile", choices=PROFILES, default="go", help="what is pushed; python has sample labels")
     arguments = parser.parse_args()
     address = urlsplit(arguments.url)
     if address.hostname not in ("127.0.0.1", "localhost") or not address.port:
@@ -251,7 +254,7 @@ def main() -> None:
             flush(own, other)
             bench_questions(report, servers, "blocks", start_ms, 5 * arguments.rounds)
         if arguments.seconds:
-            bench_pushes(report, servers, arguments.seconds, arguments.rounds, arguments.connections)
+            bench_pushes(report, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)
     report.show()
 
 

@@ -36,6 +36,10 @@ def recorded_profile() -> Path:
     return found if found.is_file() else min(RECORDINGS.glob("go_cpu_*.pb.gz"))
 
 
+#: What can be pushed: 11 kB without labels on its samples, or 3 kB of pyroscope-io with four sets of them.
+PROFILES = {"go": recorded_profile(), "python": RECORDINGS / "python_cpu_1.5.0_4.pb.gz"}
+
+
 def profiles(path: Path, first_time_ns: int) -> Iterator[bytes]:
     """Yield the profile again and again, each with another time."""
     message = profile_pb2.Profile.FromString(gzip.decompress(path.read_bytes()))
@@ -187,8 +191,9 @@ def main() -> None:
     parser.add_argument("--warm-seconds", type=float, default=1.5)
     parser.add_argument("--seconds", type=float, default=5.0)
     parser.add_argument("--a-second", type=float, default=0.0, help="pushes a second; 0: as many as are answered")
+    parser.add_argument("--profile", choices=PROFILES, default="go")
     arguments = parser.parse_args()
-    made = requests(recorded_profile(), time.time_ns())
+    made = requests(PROFILES[arguments.profile], time.time_ns())
     ready = [next(made) for _ in range(arguments.requests)]
     print("ready", flush=True)
     sys.stdin.readline()

@@ -20,15 +20,6 @@ _TAIL = struct.Struct("<qQQ")
 _LENGTH = struct.Struct("<I")
 
 
-def profile_id(tenant: str, labels: Labels, time_ns: int, digest_hi: int, digest_lo: int) -> bytes:
-    """Return the 16-byte id of the profile with this content.
-
-    ``labels`` are the series labels without the server's private ones; ``digest_hi`` and ``digest_lo`` are the two
-    unsigned 64-bit halves of a digest over the normalised samples of all sample types.
-    """
-    return profile_id_in(series_digest(tenant, labels), time_ns, digest_hi, digest_lo)
-
-
 def id_text(profile_id: bytes) -> str:
     """Return an id as it is shown: the text of a UUID."""
     digits = profile_id.hex()
@@ -36,7 +27,10 @@ def id_text(profile_id: bytes) -> str:
 
 
 def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int) -> bytes:
-    """Return the id of a profile of the series that :func:`series_digest` was made for, which stays as it is."""
+    """Return the id of a profile of the series that :func:`series_digest` was made for, which stays as it is.
+
+    ``digest_hi`` and ``digest_lo`` are the unsigned 64-bit halves of a digest over the normalised samples of all types.
+    """
     digest = series.copy()
     digest.update(_TAIL.pack(time_ns, digest_hi, digest_lo))
     return digest.digest()
@@ -45,8 +39,8 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
 def series_digest(tenant: str, labels: Labels) -> blake2b:
     """Return the digest with which the ids of all profiles of a series begin.
 
-    Every text is prefixed by its length, so that no two different contents are the same bytes. Text must be valid
-    UTF-8.
+    ``labels`` are without the server's private ones. Every text is prefixed by its length, so that no two different
+    contents are the same bytes. Text must be valid UTF-8.
     """
     pack = _LENGTH.pack
     parts = [b"", pack(len(labels))]

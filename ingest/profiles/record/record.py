@@ -23,10 +23,12 @@ has the whole layout.
 
 from __future__ import annotations
 
+import itertools
 import struct
 import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
@@ -86,6 +88,7 @@ _NO_I64 = np.zeros(0, np.int64)
 _NO_U32 = np.zeros(0, np.uint32)
 _NO_U8 = np.zeros(0, np.uint8)
 _NO_TRACES = no_traces()
+_NAME_AND_UNIT = attrgetter("name", "unit")
 
 
 class PackedPush(NamedTuple):
@@ -122,20 +125,19 @@ def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Seque
     The columns must follow :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here (``ValueError``).
     Raises :class:`RecordError` for a profile larger than a record may be.
     """
-    texts: dict[str, int] = {tenant: 0}
-    refs: list[int] = []
+    pairs: list[tuple[str, str]] = []
     for group in groups:
-        pairs = [*group.labels, *((kind.name, kind.unit) for kind in group.sample_types)]
-        pairs.append((group.period_type.name, group.period_type.unit))
-        for pair in pairs:
-            for text in pair:
-                refs.append(texts.setdefault(text, len(texts)))
-    encoded_texts = [text.encode() for text in texts]
+        pairs += group.labels
+        pairs += map(_NAME_AND_UNIT, (*group.sample_types, group.period_type))
+    # Without a step of Python for each text: a profile with labels on its samples has hundreds.
+    named = list(itertools.chain.from_iterable(pairs))
+    numbers = dict(zip(dict.fromkeys([tenant, *named]), itertools.count()))
+    encoded_texts = list(map(str.encode, numbers))
     content = Content(
         symbols=symbols,
         **_sample_columns(groups)._asdict(),
-        text_lengths=np.array([len(text) for text in encoded_texts], np.uint32),
-        refs=np.array(refs, np.uint32),
+        text_lengths=np.fromiter(map(len, encoded_texts), np.uint32),
+        refs=np.fromiter(map(numbers.__getitem__, named), np.uint32),
         text_bytes=np.frombuffer(b"".join(encoded_texts), np.uint8),
     )
     return _encode(PUSH_MAGIC, received_ns, content, len(groups))

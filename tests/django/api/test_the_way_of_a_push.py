@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import threading
 import time
 from collections.abc import Mapping
@@ -26,6 +27,8 @@ from tests.support.writing.way import Way, followed
 WAY_OF_A_PUSH = (27, 56, 77)
 #: For each further copy: an answer to count, whatever came with it.
 CALLS_A_COPY = 9
+#: Calls for a profile of pyroscope-io whose samples have four sets of labels.
+CALLS_WITH_LABELS = 219
 
 
 class Pushes:
@@ -47,9 +50,10 @@ class Pushes:
         }
         self.application = PushApplication(lambda environ, start_response: [b""])
 
-    def push(self) -> None:
+    def push(self, recorded: bytes = b"") -> None:
         """Push a profile of now, as the web server would hand it over."""
-        profile = pprof(time_ns=time.time_ns()) + profile_pb2.Profile(duration_nanos=10**10).SerializeToString()
+        now = profile_pb2.Profile(time_nanos=time.time_ns(), duration_nanos=10**10)
+        profile = (recorded or pprof()) + now.SerializeToString()
         _, body = load.request(load.labels(0), profile).split(b"\r\n\r\n", 1)
         environ = {
             "REQUEST_METHOD": "POST",
@@ -63,14 +67,14 @@ class Pushes:
         assert started == ["200 OK"]
 
 
-def way_of_a_push(copies: int) -> Way:
+def way_of_a_push(copies: int, recorded: bytes = b"") -> Way:
     """Follow the push of a known series from the web server's call to the answer."""
     pushes = Pushes(copies)
     with processes.override(**pushes.parts):
         for _ in range(3):
-            pushes.push()
+            pushes.push(recorded)
         with followed() as way:
-            pushes.push()
+            pushes.push(recorded)
     return way
 
 
@@ -78,6 +82,11 @@ def test_a_push_goes_through_no_more_files_and_calls_than_it_did() -> None:
     way = way_of_a_push(copies=1)
     for found, bound in zip((len(way.files), way.returns, len(way.calls)), WAY_OF_A_PUSH, strict=True):
         assert found < 1.1 * bound, "\n".join(way.calls)
+
+
+def test_labels_of_samples_that_an_agent_sent_before_are_not_worked_out_again() -> None:
+    way = way_of_a_push(1, gzip.decompress(load.PROFILES["python"].read_bytes()))
+    assert len(way.calls) < 1.1 * CALLS_WITH_LABELS, f"{len(way.calls)}\n" + "\n".join(way.calls)
 
 
 def test_a_further_copy_costs_the_distributor_an_answer_and_nothing_else() -> None:

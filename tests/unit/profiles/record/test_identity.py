@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.record.identity import PROFILE_ID_BYTES, profile_id
+from ingest.profiles.record.identity import PROFILE_ID_BYTES, profile_id_in, series_digest
 from ingest.profiles.stacks.columns import Labels
 
 LABELS: Labels = (("__name__", "process_cpu"), ("service_name", "web"))
@@ -14,6 +14,10 @@ u64 = st.integers(0, 2**64 - 1)
 content = st.tuples(
     text, st.lists(st.tuples(text, text), max_size=3).map(tuple), st.integers(-(2**63), 2**63 - 1), u64, u64
 )
+
+
+def profile_id(tenant, labels, *time_and_digest):
+    return profile_id_in(series_digest(tenant, labels), *time_and_digest)
 
 
 def test_the_id_of_a_known_profile_never_changes() -> None:
