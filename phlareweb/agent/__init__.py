@@ -17,7 +17,8 @@ from inspect import iscoroutinefunction
 from types import TracebackType
 from typing import Any, TypeVar
 
-from phlareweb.agent.process import profile_program, sampler
+from phlareweb.agent.installed import sampler
+from phlareweb.agent.process import profile_program
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 

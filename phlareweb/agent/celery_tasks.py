@@ -8,7 +8,7 @@ from typing import Any
 
 from celery import signals
 
-from phlareweb.agent.process import sampler
+from phlareweb.agent.installed import sampler
 
 #: Labels of the tasks that run, by task id.
 _running: dict[str, AbstractContextManager[None]] = {}

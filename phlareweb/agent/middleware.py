@@ -8,7 +8,7 @@ from typing import Any
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction
 from django.http import HttpRequest, HttpResponseBase
 
-from phlareweb.agent.process import sampler
+from phlareweb.agent.installed import sampler
 
 _KEY = "_phlare_agent_labels"
 

@@ -1,49 +1,21 @@
-"""The profiler of this process."""
+"""Chooses, makes and starts the profiler of this process."""
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
-from contextlib import AbstractContextManager
 from dataclasses import replace
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Protocol
 
 from phlareweb.agent.config import AgentConfig, Clock, agent_config
 from phlareweb.agent.frameworks import label_routes
+from phlareweb.agent.installed import ProcessProfiler, keep, sampler
 from phlareweb.agent.profiler import Profiler
 from phlareweb.agent.sampler import Sampler
 from phlareweb.local_servers import server_url
 from phlareweb.variables import Problem, Variables
-
-
-class ProcessProfiler(Protocol):
-    """Profiles the process it is used in."""
-
-    knows_tasks: bool  #: whether asyncio tasks and greenlets have labels of their own, and not those of their thread
-
-    @property
-    def is_running(self) -> bool:
-        """Whether this process is profiled."""
-        ...
-
-    def ensure_started(self) -> None:
-        """Profile this process from now on. Quick when it is profiled already; a failure is tried once."""
-        ...
-
-    def stop(self) -> None:
-        """Send what was sampled and end."""
-        ...
-
-    def labelled(self, labels: Mapping[str, str]) -> AbstractContextManager[None]:
-        """Give samples of what runs here these labels for as long as the block lasts."""
-        ...
-
-
-_parts: dict[str, ProcessProfiler] = {}
 
 
 def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list[Problem]]:
@@ -81,18 +53,13 @@ def what_is_missing(config: AgentConfig) -> str:
 
 def install(config: AgentConfig) -> ProcessProfiler:
     """Make the profiler of this process; it samples nothing yet. Raises ImportError without a package for it."""
-    if "profiler" not in _parts:
-        if package(config.clock) == "pyroscope":
-            _parts["profiler"] = Sampler(config, import_module("pyroscope"))
-        else:
-            _parts["profiler"] = profiler = Profiler(config)
-            label_routes(profiler)
-    return _parts["profiler"]
-
-
-def sampler() -> ProcessProfiler | None:
-    """Return the profiler of this process; None when it has none."""
-    return _parts.get("profiler")
+    if (made := sampler()) is not None:
+        return made
+    if package(config.clock) == "pyroscope":
+        return keep(Sampler(config, import_module("pyroscope")))
+    keep(profiler := Profiler(config))
+    label_routes(profiler)
+    return profiler
 
 
 def start() -> bool:
