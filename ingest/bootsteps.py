@@ -51,7 +51,7 @@ class IngesterStep(bootsteps.StartStopStep):
                 "nor end with .read."
             )
         self._process: IngesterProcess | None = None
-        self._pushes: PushQueue | None = None
+        self._pushes: list[PushQueue] = []
         self._tasks: TaskQueue | None = None
         # An ingester reads its queues itself, whatever the worker's command line says.
         for queue in (write_queue(settings.INGEST.instance_id), read_queue(settings.INGEST.instance_id)):
@@ -60,10 +60,11 @@ class IngesterStep(bootsteps.StartStopStep):
     def start(self, parent: Any) -> None:
         """Take the data directory, compile, replay, join; then take messages."""
         self._process = administration.ingester_process()
+        self._pushes = administration.push_queues()
         self._process.start(prepare=warm_up_core_once, settle=processes.spare_what_stays)
-        self._pushes, self._tasks = administration.push_queue(), administration.task_queue(parent.app.tasks)
-        self._pushes.start()
-        self._tasks.start()
+        self._tasks = administration.task_queue(parent.app.tasks)
+        for queue in (*self._pushes, self._tasks):
+            queue.start()
         warn_of_blocks()
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
 
@@ -76,10 +77,13 @@ class IngesterStep(bootsteps.StartStopStep):
 
     def stop(self, parent: Any) -> None:
         """Leave: finish the pushes taken, ship if configured, stay in the ring unless all is shipped."""
-        for queue in (self._tasks, self._pushes):
-            if queue is not None:
-                queue.close()
-        self._tasks = self._pushes = None
+        if self._tasks is not None:
+            self._tasks.close()
+        for queue in self._pushes:
+            queue.end()
+        for queue in self._pushes:
+            queue.close()
+        self._tasks, self._pushes = None, []
         if self._process is not None:
             self._process.stop()
             self._process = None

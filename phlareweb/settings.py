@@ -20,6 +20,7 @@ from phlareweb.data_dir import DataDirUnusable, admin_token, default_data_dir, r
 from phlareweb.env import Environment, Problem, ProblemId
 from phlareweb.home import HOME
 from phlareweb.logs import FORMATS, LEVELS, configure_structlog, logging_config
+from phlareweb.queue_redis import queue_redis
 from phlareweb.tenant_limits import limits_from_environment
 from phlareweb.web_server import web_server
 from ring.config import RingConfig
@@ -48,6 +49,9 @@ elif (redis_problem := service_urls.redis(REDIS_URL, "PHLARE_REDIS_URL")) is not
 #: What every connection to Redis needs to notice that the other end is gone.
 REDIS_SOCKET_OPTIONS = service_urls.redis_socket_options(REDIS_URL)
 REDIS_MAX_MEMORY_BYTES = env.env_bytes("PHLARE_REDIS_MAX_MEMORY_BYTES", 512 << 20, minimum=16 << 20)
+#: More Redis for the push queues of ingesters, by name, and the name of the one for this process's own queue.
+QUEUE_REDIS_URLS, QUEUE_REDIS = queue_redis(env, REDIS_URL, ZONE)
+QUEUE_REDIS_SOCKET_OPTIONS = {name: service_urls.redis_socket_options(url) for name, url in QUEUE_REDIS_URLS.items()}
 
 WEB_SERVER = web_server(env)
 #: gRPC has a port of its own in each web process; 0 = it is not served.

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from ring.core.desc import Instance
+from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.states import InstanceState
 from ring.core.tokens import normalised
 from ring.errors import EntryDamaged
@@ -26,6 +26,7 @@ def encode_entry(instance: Instance) -> str:
             "read_only": instance.read_only,
             "read_only_updated_ms": instance.read_only_updated_ms,
             "versions": dict(instance.versions),
+            "queue_redis": instance.queue_redis,
         },
         separators=(",", ":"),
     )
@@ -46,6 +47,7 @@ def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
             read_only=bool(fields.get("read_only", False)),
             read_only_updated_ms=int(fields.get("read_only_updated_ms", 0)),
             versions=tuple(sorted((str(key), int(value)) for key, value in fields.get("versions", {}).items())),
+            queue_redis=str(fields.get("queue_redis", MAIN_REDIS)),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise EntryDamaged(f"the ring entry of {instance_id} cannot be read: {error}") from error

@@ -12,14 +12,14 @@ import random
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import redis
 
 from ring.config import RingConfig
 from ring.core import lifecycle
-from ring.core.desc import Instance
+from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.join_order import predecessor
 from ring.core.lifecycle import Membership, Plan, Publish, Remove, SaveTokens, Step
 from ring.core.readiness import why_not_ready
@@ -61,6 +61,7 @@ class Lifecycler:
         versions: tuple[tuple[str, int], ...] = (),
         rng: random.Random | None = None,
         clock_seconds: Callable[[], float] = time.monotonic,
+        queue_redis: str = MAIN_REDIS,
     ) -> None:
         """``client`` should have a socket timeout. Raises RingConfigError, ValueError for zones that do not fit."""
         problems = config.validate()
@@ -68,7 +69,7 @@ class Lifecycler:
             raise RingConfigError(" ".join(problems))
         self.config = config
         self.store = RedisRingStore(client, config.name)
-        self._plan = _plan(config, instance_id, addr, zone, versions)
+        self._plan = replace(_plan(config, instance_id, addr, zone, versions), queue_redis=queue_redis)
         self._rng = rng if rng is not None else random.SystemRandom()
         self._clock_seconds = clock_seconds
         self._tokens_path = (

@@ -21,6 +21,7 @@ class InstanceStatus:
 
     id: str
     addr: str
+    queue_redis: str  #: name of the Redis with its queue of pushes
     zone: str
     state: str  #: as stored
     healthy: bool  #: its heartbeat is fresh
@@ -129,6 +130,7 @@ def _row(instance: Instance, owned: int, now_ms: int, timeout_ms: int, silence_m
     return InstanceStatus(
         id=instance.id,
         addr=instance.addr,
+        queue_redis=instance.queue_redis,
         zone=instance.zone,
         state=instance.state.value,
         healthy=healthy,

@@ -46,6 +46,7 @@ def word_of(said: Mapping[str, Any], is_behind: bool = False) -> Word:
         refusal=str(said.get("read_only_reason", "")),
         refuses_since_ms=said.get("read_only_since_ms"),
         is_behind=is_behind,
+        queue_problem=str(said.get("queue_problem", "")),
     )
 
 

@@ -1,10 +1,11 @@
-"""Sees to the queues of ingesters that are not in the ring any more."""
+"""Sees to queues that nobody reads: their ingesters are not in the ring any more, or have moved to another Redis."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
 from dataclasses import asdict
+from functools import partial
 
 import redis
 import structlog
@@ -15,6 +16,7 @@ from ingest.adapters.metrics import count_rerouted
 from ingest.adapters.redis_queues import RedisQueues
 from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, QueuesUnreachable, Rerouter, purge
 from ring.client import RingClient
+from ring.core.desc import MAIN_REDIS
 from ring.errors import RingError
 
 log = structlog.get_logger(__name__)
@@ -30,8 +32,12 @@ class Orphans:
         rerouter: Rerouter,
         watch: AbsenceWatch,
         earlier: EarlierQueues | None = None,
+        redis_name: str = MAIN_REDIS,
     ) -> None:
-        """``earlier``: takes over what older processes left for an ingester that is gone."""
+        """``earlier``: takes over what older processes left for an ingester that is gone. ``redis_name``: where the
+        ``queues`` lie.
+        """
+        self._redis_name = redis_name
         self._ring = ring
         self._queues = queues
         self._rerouter = rerouter
@@ -59,11 +65,12 @@ class Orphans:
         except (QueuesUnreachable, redis.RedisError) as error:
             log.warning("queues_unreadable", error=str(error))
             return
-        for instance in self._watch.due(queued, ring.snapshot.topology.ids, began):
+        readers = [one.id for one in ring.snapshot.instances if one.reads_from(self._redis_name)]
+        for instance in self._watch.due(queued, readers, began):
             left_seconds = budget_seconds - (time.monotonic() - began)
             if left_seconds <= 0:
                 return
-            self.reroute(instance, left_seconds)
+            self._unless_present(instance, partial(self._rerouter.reroute, instance, left_seconds), self._redis_name)
 
     def _take_over(self) -> None:
         if self._earlier is not None:
@@ -72,13 +79,16 @@ class Orphans:
             self._earlier.take_marks(present)
             self._earlier.take(write_queue(instance) for instance in gone)
 
-    def _unless_present(self, instance: str, see_to: Callable[[], QueueOutcome]) -> QueueOutcome:
-        """Call ``see_to`` unless the instance is in the ring as it is now, or that cannot be said."""
+    def _unless_present(
+        self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS
+    ) -> QueueOutcome:
+        """Call ``see_to`` unless the instance is in the ring now and reads from that Redis, or that cannot be said."""
         try:
             self._ring.refresh()
         except (redis.RedisError, RingError) as error:
             return QueueOutcome(instance, why_left=f"The ring cannot be read: {error}.")
-        if self._ring.snapshot.ring.get(instance) is not None:
+        member = self._ring.snapshot.ring.get(instance)
+        if member is not None and member.reads_from(redis_name):
             return QueueOutcome(instance, why_left=f"{instance} is in the ring and keeps its queue.")
         done = see_to()
         log.info("queue_seen_to", **asdict(done))

@@ -69,6 +69,13 @@ class PushQueue(QueueReader):
         self._fetch_seconds = fetch_seconds
         self._answers: Sequence[Answer] = ()  #: that go out with the next question for messages
 
+    def probe(self) -> None:
+        """Find out whether the queue can be read, without taking anything; ``last_error`` has the result."""
+        try:
+            self._line.ask(("LLEN", self._queue))
+        except redis.RedisError as error:
+            self._note(error)
+
     def take(self) -> None:
         """Have the messages stored that wait.
 

@@ -25,6 +25,7 @@ class QueueReader(ABC):
     def __init__(self, queue: str, pause_seconds: float = PAUSE_SECONDS) -> None:
         self._queue = queue
         self._pause_seconds = pause_seconds
+        self.last_error = ""  #: why the queue cannot be read; empty while it can
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"queue {queue}", daemon=True)
 
@@ -53,6 +54,13 @@ class QueueReader(ABC):
         while not self._closing.is_set():
             try:
                 self.take()
+                self.last_error = ""
             except redis.RedisError as error:
-                log.warning("queue_unreadable", queue=self._queue, error=str(error))
+                self._note(error)
                 self._closing.wait(self._pause_seconds)
+
+    def _note(self, error: redis.RedisError) -> None:
+        """Keep an error, and log the first of an outage."""
+        if not self.last_error:
+            log.warning("queue_unreadable", queue=self._queue, error=str(error))
+        self.last_error = str(error) or type(error).__name__

@@ -74,6 +74,7 @@ class AckReader:
         self._thread.join()
 
     def _run(self) -> None:
+        is_away = False
         while not self._closing.is_set():
             commands: list[Command] = [("BLPOP", self._key, POLL_SECONDS), ("LPOP", self._key, _DRAIN)]
             if unneeded := self._take_discarded():
@@ -82,8 +83,11 @@ class AckReader:
                 first, more = self._line.ask(*commands)[-2:]
                 for raw in (*(first or ())[1:], *(more or ())):
                     self._handle(raw)
+                is_away = False
             except redis.RedisError as error:
-                log.warning("acks_unreadable", error=str(error))
+                if not is_away:
+                    log.warning("acks_unreadable", error=str(error))
+                is_away = True
                 self._closing.wait(_RETRY_SECONDS)
 
     def _handle(self, raw: Any) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection
+import time
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import redis
@@ -36,8 +37,17 @@ class RedisMemory:
     While Redis cannot be reached the last answer stands.
     """
 
-    def __init__(self, client: redis.Redis, bound_bytes: int, instances: Callable[[], Collection[str]]) -> None:
-        """``bound_bytes`` counts when the server has no bound of its own. ``instances`` names whose queues to show."""
+    def __init__(
+        self,
+        client: redis.Redis,
+        bound_bytes: int,
+        instances: Callable[[], Collection[str]],
+        show: Callable[[float, Mapping[str, int]], None] = show_redis,
+    ) -> None:
+        """``bound_bytes`` counts for a server without a bound. ``instances`` names whose queues to ``show``."""
+        self._show = show
+        self.depths: Mapping[str, int] = {}  #: messages of pushes by ingester; empty while Redis is away
+        self.away_since_ms: int | None = None  #: Unix time of the first look without an answer; None: it answers
         self._client = client
         self._bound_bytes = bound_bytes
         self._instances = instances
@@ -84,18 +94,22 @@ class RedisMemory:
         pipeline.info("memory")
         for instance in shown:
             pipeline.llen(write_queue(instance))
+        asked_ms = time.time_ns() // 1_000_000
         try:
             memory, *depths = pipeline.execute(raise_on_error=False)
         except redis.RedisError as error:
             log.debug("redis_memory_unknown", error=str(error))
+            self.away_since_ms, self.depths = self.away_since_ms or asked_ms, {}
             return
+        self.away_since_ms = None
         if isinstance(memory, Exception):
             # INFO is not allowed: only a refused write tells that Redis is full, and only another that it still is.
             self._share = 0.0
         else:
             self._share = share_of(memory, self._bound_bytes)
             self._warn_of(memory.get("maxmemory_policy", KEEPS_ALL))
-        show_redis(self._share, {name: depth for name, depth in zip(shown, depths, strict=True) if type(depth) is int})
+        self.depths = {name: depth for name, depth in zip(shown, depths, strict=True) if type(depth) is int}
+        self._show(self._share, self.depths)
 
     def _warn_of(self, policy: str) -> None:
         """Log a policy that drops keys, once until it is another."""

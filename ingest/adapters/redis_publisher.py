@@ -7,6 +7,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 import redis
 import structlog
@@ -26,6 +27,16 @@ log = structlog.get_logger(__name__)
 BACKLOG_CHECK_SECONDS = 1.0
 
 
+class _Plan(NamedTuple):
+    """What is sent of one batch."""
+
+    targets: list[str]  #: ingesters that get a message
+    late: dict[str, AckCode]  #: those that nobody waits for, with a message or without
+    hinted: list[str]  #: targets whose message is a hint
+    payloads: slice  #: the places of the commands that store its payloads
+    messages: slice  #: and of those for its targets
+
+
 class RedisPublisher:
     """Publishes batches over one Redis. Thread-safe."""
 
@@ -40,7 +51,7 @@ class RedisPublisher:
     ) -> None:
         """``queue_of`` says where an ingester takes its pushes."""
         self._line = RedisLine(client)
-        self._reply_key = reply_key
+        self.reply_key = reply_key
         self._payload_keep_seconds = payload_keep_seconds
         self._max_queue_messages = max_queue_messages
         self._memory = memory
@@ -50,6 +61,17 @@ class RedisPublisher:
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
         """Hand the batch over in one round trip; returns who need not be waited for and why."""
+        return self.publish_all((batch,))[0]
+
+    def publish_all(self, batches: Sequence[Batch]) -> list[Mapping[str, AckCode]]:
+        """Do the same for several batches, all in one round trip."""
+        commands: list[Command] = []
+        plans = [self._plan(batch, commands) for batch in batches]
+        answers = self._send(commands) if commands else []
+        return [self._excused(plan, answers) for plan in plans]
+
+    def _plan(self, batch: Batch, commands: list[Command]) -> _Plan:
+        """Append the commands that store the payloads and one message a target."""
         late = {instance: AckCode.BACKLOGGED for instance in batch.messages if self._is_backlogged(instance)}
         targets = {**batch.messages, **batch.hints}
         hinted = [*late, *batch.hints]
@@ -59,31 +81,35 @@ class RedisPublisher:
                 del targets[instance]
             late = dict.fromkeys(hinted, AckCode.OVERLOADED)
             hinted = []
-        if not targets:
-            return late
-        failed = self._send(batch, targets)
-        for instance in hinted:
-            count_hint(instance, skipped="unreachable" if instance in failed else "")
-        return late | failed
-
-    def _send(self, batch: Batch, targets: Mapping[str, tuple[str, ...]]) -> dict[str, AckCode]:
-        """Store the payloads and one message a target; returns whom that did not reach."""
-        wanted = {name for names in targets.values() for name in names}
-        commands: list[Command] = [
-            ("SET", payload_key(name), batch.payloads[name], "EX", self._payload_keep_seconds) for name in wanted
-        ]
+        first = len(commands)
+        for name in {name for names in targets.values() for name in names}:
+            commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_keep_seconds))
+        middle = len(commands)
         for instance, names in targets.items():
             queue = self._queue_of(instance)
-            message = task_message(WRITE_TASK, [batch.batch_id, self._reply_key, list(names)], queue)
+            message = task_message(WRITE_TASK, [batch.batch_id, self.reply_key, list(names)], queue)
             commands.append(("LPUSH", queue, message))
+        return _Plan(list(targets), late, hinted, slice(first, middle), slice(middle, len(commands)))
+
+    def _send(self, commands: Sequence[Command]) -> list[object] | None:
+        """Return the answers; None when Redis is away."""
         try:
             answers = self._line.ask_each(*commands)
         except redis.RedisError as error:
-            log.warning("push_batch_not_published", error=str(error), ingesters=len(targets))
-            return dict.fromkeys(targets, AckCode.UNREACHABLE)
+            log.warning("push_batch_not_published", error=str(error))
+            return None
         if any(isinstance(answer, redis.exceptions.OutOfMemoryError) for answer in answers):
             self._memory.saw_full()
-        return self._read_answers(list(targets), answers[: len(wanted)], answers[len(wanted) :])
+        return answers
+
+    def _excused(self, plan: _Plan, answers: Sequence[object] | None) -> dict[str, AckCode]:
+        if answers is None:
+            failed = dict.fromkeys(plan.targets, AckCode.UNREACHABLE)
+        else:
+            failed = self._read_answers(plan.targets, answers[plan.payloads], answers[plan.messages])
+        for instance in plan.hinted:
+            count_hint(instance, skipped="unreachable" if instance in failed else "")
+        return plan.late | failed
 
     def discard(self, payload_names: Sequence[str]) -> None:
         """Note payloads to drop, for whoever talks to Redis next: alone they would cost a round trip a batch."""

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import redis
 
 from ingest.adapters.ingester_words import parsed
 from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, write_queue
+from ingest.adapters.queue_redises import QueueRedises
 from ingest.adapters.redis_queues import payload_names
 from ring.client import RingClient
+from ring.core.desc import MAIN_REDIS
 from ring.status import InstanceStatus, RingStatus, ring_status
 
 #: Seconds an ingester's word about itself is kept: a page that shows older figures would mislead.
@@ -30,12 +33,25 @@ class InstanceCard:
     status: dict[str, Any]  #: fields of :class:`ingest.ingester.service.IngesterStatus`; empty when it is silent
 
 
+class _Waiting(NamedTuple):
+    """The pushes that wait for one ingester; see :class:`InstanceCard`."""
+
+    depth: int | None
+    age_seconds: float | None
+
+
+_NOT_KNOWN = _Waiting(None, None)
+
+
 class RingView:
     """Puts the ring and the live figures together."""
 
-    def __init__(self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int) -> None:
+    def __init__(
+        self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int, several: QueueRedises | None = None
+    ) -> None:
         """``payload_keep_seconds`` is the life of a payload, from which the age of a message is known."""
         self._ring = ring
+        self._several = several
         self._client = client
         self._payload_keep_seconds = payload_keep_seconds
 
@@ -67,26 +83,44 @@ class RingView:
             return [_silent(member) for member in members]
         pipeline = self._client.pipeline(transaction=False)
         for member in members:
-            pipeline.llen(write_queue(member.id))
             pipeline.llen(read_queue(member.id))
             pipeline.get(ingester_status_key(member.id))
-            pipeline.lindex(write_queue(member.id), -1)
         try:
             answers = pipeline.execute()
-            ages = self._ages(answers[3::4])
+            waiting = self._waiting(self._client, [member.id for member in members])
         except redis.RedisError:
             return [_silent(member) for member in members]
+        for instance, more in self._waiting_elsewhere(members).items():
+            waiting[instance] = _together(waiting[instance], more)
         return [
-            InstanceCard(member, queued, reads_queued, age_seconds, dict(parsed(status)))
-            for member, queued, reads_queued, status, age_seconds in zip(
-                members, answers[0::4], answers[1::4], answers[2::4], ages, strict=True
-            )
+            InstanceCard(member, waiting[member.id].depth, reads, waiting[member.id].age_seconds, dict(parsed(status)))
+            for member, reads, status in zip(members, answers[0::2], answers[1::2], strict=True)
         ]
 
-    def _ages(self, messages: Sequence[bytes | None]) -> list[float | None]:
+    def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Waiting]:
+        """Return the queues of the members that have a Redis of their own; not known where that cannot be asked."""
+        several, found = self._several, {}
+        for name in {member.queue_redis for member in members} - {MAIN_REDIS}:
+            instances = [member.id for member in members if member.queue_redis == name]
+            found.update(dict.fromkeys(instances, _NOT_KNOWN))
+            if several is not None and name in several.clients and not several.is_away(name):
+                with suppress(redis.RedisError):
+                    found.update(self._waiting(several.clients[name], instances))
+        return found
+
+    def _waiting(self, client: redis.Redis, instances: Sequence[str]) -> dict[str, _Waiting]:
+        """Return the queues of pushes on one Redis. Raises redis.RedisError."""
+        pipeline = client.pipeline(transaction=False)
+        for instance in instances:
+            pipeline.llen(write_queue(instance))
+            pipeline.lindex(write_queue(instance), -1)
+        answers = pipeline.execute()
+        return dict(zip(instances, map(_Waiting, answers[0::2], self._ages(client, answers[1::2])), strict=True))
+
+    def _ages(self, client: redis.Redis, messages: Sequence[bytes | None]) -> list[float | None]:
         """Return the waiting time of each of these messages, by the remaining life of its first payload."""
         firsts = [(payload_names(raw) or ("",))[0] if raw else "" for raw in messages]
-        pipeline = self._client.pipeline(transaction=False)
+        pipeline = client.pipeline(transaction=False)
         for name in firsts:
             if name:
                 pipeline.pttl(payload_key(name))
@@ -96,6 +130,13 @@ class RingView:
             left = next(left_ms) if name else -1
             ages.append(None if left < 0 else max(0.0, self._payload_keep_seconds - left / 1000))
         return ages
+
+
+def _together(one: _Waiting, other: _Waiting) -> _Waiting:
+    if one.depth is None or other.depth is None:
+        return _NOT_KNOWN
+    ages = [age for age in (one.age_seconds, other.age_seconds) if age is not None]
+    return _Waiting(one.depth + other.depth, max(ages, default=None))
 
 
 def _silent(member: InstanceStatus) -> InstanceCard:

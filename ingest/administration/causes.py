@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from ingest.administration.facts import Condition, Facts, Service
+from ingest.administration.facts import Condition, Facts, Service, Trouble
+from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Weight, placement_findings
+from ring.core.replication import min_success
 
 #: Ingesters that a sentence names; the rest is counted.
 _MAX_NAMED = 5
@@ -26,7 +28,7 @@ class Cause:
 #: What to do about an ingester that refuses pushes for want of a disk that takes them.
 DISK_ADVICE = "Free space on that disk, or replace it; PHLARE_MIN_FREE_DISK_BYTES sets how much has to stay free."
 
-#: What one is, what several are, and what to do.
+#: What one is, what several are, and what to do. Those that are unreached are named with their Redis.
 _OF_INGESTERS = {
     Condition.STARTING: (
         "is starting and replays its log",
@@ -46,6 +48,11 @@ _OF_INGESTERS = {
         "Run `manage.py ring read-only {first} --off`, or use Read-write on /ring.",
     ),
     Condition.REFUSING: ("stores no pushes", "store no pushes", DISK_ADVICE),
+    Condition.CUT_OFF: (
+        "gets no pushes",
+        "get no pushes",
+        "Check PHLARE_QUEUE_REDIS_URLS of {first}, and its network.",
+    ),
     Condition.BEHIND: (
         "is too slow for its pushes",
         "are too slow for their pushes",
@@ -73,6 +80,22 @@ _OF_SERVICES = {
     ),
 }
 
+#: What is the matter with one of several Redis, and what to do.
+_OF_REDISES = {
+    Trouble.AWAY: (
+        "Redis {name} does not answer, so no pushes reach {ingesters}.",
+        "Start it; it may be empty. Or correct {variable}.",
+    ),
+    Trouble.FULL: (
+        "Redis {name} is nearly full, so no pushes reach {ingesters}.",
+        "See `manage.py queues` for who does not take its pushes.",
+    ),
+    Trouble.UNKNOWN: (
+        "This process does not know Redis {name}, so its pushes for {ingesters} go through the main one.",
+        "Restart it with {name} in {variable}.",
+    ),
+}
+
 
 def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[Cause]:
     """Yield the problems, those that this process knows best first.
@@ -86,8 +109,9 @@ def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) 
         return  # what is known of ingesters is from before, or nothing yet
     if facts.is_redis_full:
         yield Cause("redis-full", "Redis is nearly full.", "See `manage.py queues` for who does not take its pushes.")
+    yield from _of_redises(facts)
     yield from _of_shape(facts)
-    for condition in Condition:
+    for condition in _OF_INGESTERS:
         names = tuple(name for name, its in found.items() if its is condition)
         if names and (lacks_copies or condition not in _WANTED):
             yield from _of_ingesters(facts, condition, names)
@@ -97,6 +121,34 @@ def _of_services(facts: Facts) -> Iterator[Cause]:
     for service in facts.away:
         text, advice = _OF_SERVICES[service]
         yield Cause(service.value, text, advice, passes=facts.is_young)
+
+
+def _of_redises(facts: Facts) -> Iterator[Cause]:
+    """Yield the faults of the Redis with queues, and name those whose loss alone would stop pushes."""
+    rules = facts.ring.rules
+    spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
+    for name in sorted({one.queue_redis for one in facts.ring.instances}):
+        members = [one for one in facts.ring.instances if one.queue_redis == name]
+        names = tuple(one.id for one in members)
+        if (fault := facts.redis_faults.get(name)) is not None:
+            variable = "PHLARE_REDIS_URL" if name == MAIN_REDIS else "PHLARE_QUEUE_REDIS_URLS"
+            text, advice = (
+                part.format(name=name, ingesters=_named(names), variable=variable)
+                for part in _OF_REDISES[fault.trouble]
+            )
+            yield Cause(f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is Trouble.AWAY)
+        # A series has one copy in each zone, or else on any ingesters.
+        places = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
+        if name != MAIN_REDIS and 0 < spare_copies < len(places):
+            yield Cause(
+                f"redis-layout {name}",
+                f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(places))}.",
+                "Give each zone a Redis of its own; see docs/scale.md.",
+            )
+
+
+def _named(names: Sequence[str]) -> str:
+    return ", ".join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else "")
 
 
 def _of_shape(facts: Facts) -> Iterator[Cause]:
@@ -114,9 +166,10 @@ def _of_shape(facts: Facts) -> Iterator[Cause]:
 
 def _of_ingesters(facts: Facts, condition: Condition, names: tuple[str, ...]) -> Iterator[Cause]:
     one, several, advice = _OF_INGESTERS[condition]
-    shown = ", ".join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else "")
-    text = f"{shown} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
+    text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
     if condition is Condition.REFUSING:  # each has a disk of its own
         text = " ".join([text, *(facts.words[name].refusal for name in names[:_MAX_NAMED])])
-    passes = condition in _PASSING or (facts.is_young and condition is Condition.SILENT)
+    if condition is Condition.CUT_OFF:
+        text = f"{text} {names[0]}: {facts.words[names[0]].queue_problem}"
+    passes = condition in _PASSING or (facts.is_young and condition in (Condition.SILENT, Condition.CUT_OFF))
     yield Cause(condition.value, text, advice.format(first=names[0]), names, passes)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from ring.core.desc import Instance
+from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
 from ring.core.states import InstanceState
 
@@ -29,9 +29,26 @@ class Word:
     refusal: str = ""  #: why it stores no pushes, in a sentence
     refuses_since_ms: int | None = None
     is_behind: bool = False  #: so many pushes wait that distributors do not wait for its answers
+    queue_problem: str = ""  #: why it cannot read its queue on a Redis of its own, in a sentence
 
 
 SAID_NOTHING = Word()
+
+
+class Trouble(StrEnum):
+    """Reasons why pushes do not go through one of several Redis."""
+
+    AWAY = "away"
+    FULL = "full"
+    UNKNOWN = "unknown"  #: the process that judges was not told of it, and sends through the main one
+
+
+@dataclass(frozen=True, slots=True)
+class RedisFault:
+    """The fault of one of several Redis."""
+
+    trouble: Trouble
+    since_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +73,14 @@ class Facts:
     shards: Shards = Shards()
     unprepared: tuple[str, ...] = ()  #: what the process that judges lacks to take anything, one sentence each
     is_young: bool = False  #: that process has just started and has not seen all well, so others may be starting too
+    redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by the names that the ring has
+
+    def is_reached(self, one: Instance) -> bool:
+        """Return whether the Redis by which pushes are sent to an ingester takes them."""
+        name = one.queue_redis
+        if name in self.redis_faults and self.redis_faults[name].trouble is Trouble.UNKNOWN:
+            name = MAIN_REDIS
+        return name not in self.redis_faults and not (name == MAIN_REDIS and Service.REDIS in self.away)
 
 
 class Condition(StrEnum):
@@ -67,13 +92,15 @@ class Condition(StrEnum):
     LEAVING = "leaving"
     READ_ONLY = "read-only"
     REFUSING = "refusing"
+    UNREACHED = "unreached"  #: the Redis with its queue takes nothing
+    CUT_OFF = "cut-off"  #: that Redis takes pushes, and the ingester cannot read them
     BEHIND = "behind"
 
 
 #: Who answers no queries, although the ring may still count on it.
 MUTE = frozenset({Condition.STARTING, Condition.SILENT})
 #: Who stores nothing of what distributors send it. The others are not sent anything.
-NOT_STORING = MUTE | {Condition.REFUSING, Condition.BEHIND}
+NOT_STORING = MUTE | {Condition.REFUSING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
 
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
@@ -97,4 +124,8 @@ def _condition(one: Instance, facts: Facts) -> Condition | None:
         return Condition.READ_ONLY
     if word.refusal:
         return Condition.REFUSING
+    if not facts.is_reached(one):
+        return Condition.UNREACHED
+    if word.queue_problem:
+        return Condition.CUT_OFF
     return Condition.BEHIND if word.is_behind else None

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from ingest.administration.facts import Word
 from ingest.administration.health import Component, Health, worst
+from ring.core.desc import MAIN_REDIS
 from ring.core.states import UNHEALTHY
 from ring.status import InstanceStatus
 
@@ -36,6 +37,7 @@ def judge_ingester(seen: Seen, answer: Component | None) -> Component:
         member.shown_state,
         "read-only" if member.read_only else "",
         member.zone,
+        "" if member.queue_redis == MAIN_REDIS else f"queue on Redis {member.queue_redis}",
         f"heartbeat {member.heartbeat_age_seconds:.0f} s ago",
         seen.why_not_ready,
         f"stores no pushes: {refusal}" if refusal else "",
@@ -52,7 +54,7 @@ def _said(seen: Seen) -> Health:
     """Return the health by heartbeat and report."""
     if seen.word.is_starting:
         return Health.CHANGING
-    if seen.word.refusal:
+    if seen.word.refusal or seen.word.queue_problem:
         return Health.DOWN
     if seen.stale_seconds or seen.member.shown_state == UNHEALTHY:
         return Health.CHANGING if seen.is_young else Health.DOWN

@@ -118,7 +118,7 @@ def _judge(facts: Facts) -> Verdict:
 
 
 def _pushes(facts: Facts, found: Mapping[str, Condition], shares: WriteShares) -> Extent:
-    if facts.unprepared or facts.is_redis_full or Service.REDIS in facts.away:
+    if facts.unprepared or facts.is_redis_full:
         return Extent.NONE
     if shares.extent is Extent.ALL and facts.shards.has_others:
         is_at_risk = may_lose_a_shard(facts.ring, facts.now_ms, _in(found, NOT_STORING))
@@ -179,6 +179,7 @@ def _moments(facts: Facts) -> set[int]:
     moments |= {one.read_only_updated_ms for one in broken if one.read_only}
     moments |= {facts.words[name].refuses_since_ms or 0 for name in _in(found, (Condition.REFUSING,))}
     moments |= {since_ms or 0 for since_ms in facts.away.values()}
+    moments |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
     return moments - {0}
 
 
@@ -193,9 +194,16 @@ def _as_of(facts: Facts, at_ms: int) -> Facts:
     words = {
         name: word if was_so(word.refuses_since_ms) else replace(word, refusal="") for name, word in facts.words.items()
     }
+    # Whoever cannot read a Redis that is away could until then.
+    words |= {
+        one.id: replace(words[one.id], queue_problem="")
+        for one in members
+        if one.id in words and not facts.is_reached(one)
+    }
     away = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
+    faults = {name: fault for name, fault in facts.redis_faults.items() if was_so(fault.since_ms)}
     then = _with_read_only(facts, members, read_only)
-    return replace(then, now_ms=min(facts.now_ms, at_ms), words=words, away=away)
+    return replace(then, now_ms=min(facts.now_ms, at_ms), words=words, away=away, redis_faults=faults)
 
 
 def _with_read_only(facts: Facts, members: Collection[Instance], read_only: Collection[str]) -> Facts:

@@ -16,7 +16,7 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     Each instance comes with what its ingester last said of itself; ``with_tokens`` adds its tokens.
     """
     view, watch = processes.get_ring_view(), get_health_watch()
-    refusing = [name for name, word in watch.facts.words.items() if word.refusal]
+    refusing = [name for name, word in watch.facts.words.items() if word.refusal or word.queue_problem]
     document: dict[str, Any] = view.status(refusing).as_json()
     document["stale_seconds"] = view.stale_seconds()
     document["verdict"] = watch.verdict.as_json()

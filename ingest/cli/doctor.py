@@ -228,7 +228,8 @@ def _ring(server: Server) -> Finding:
 
 def _accepts_writes(member: Mapping[str, Any]) -> bool:
     """Return whether an ingester gets pushes and reports that it stores them."""
-    refuses = member.get("read_only") or member.get("status", {}).get("read_only")
+    said = member.get("status", {})
+    refuses = member.get("read_only") or said.get("read_only") or said.get("queue_problem")
     return bool(member.get("writable")) and not refuses
 
 

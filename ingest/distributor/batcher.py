@@ -24,7 +24,7 @@ import sys
 import threading
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -229,6 +229,12 @@ class Batcher:
         if self._waiting:
             self._send()
 
+    def excuse(self, batch: Batch, excused: Mapping[str, AckCode]) -> None:
+        """Wait for these ingesters no longer, as :meth:`Publisher.publish` returns them or finds out afterwards."""
+        for instance, code in excused.items():
+            codes = dict.fromkeys(batch.messages.get(instance, ()), bytes([code]))
+            self._take_answer(Ack(batch.batch_id, instance, codes), is_late=code is AckCode.BACKLOGGED)
+
     def close(self) -> None:
         """Send what has gathered; takes nothing more."""
         self._closed = True
@@ -295,9 +301,9 @@ class Batcher:
         with self._lock:
             self._forget_old()
             self._sent[batch_id] = _Sent(payloads, set(messages), set(hints), size_bytes, now_seconds, len(writes))
-        for instance, code in self._publisher.publish(Batch(batch_id, bodies, messages, hints)).items():
-            codes = dict.fromkeys(messages.get(instance, ()), bytes([code]))
-            self._take_answer(Ack(batch_id, instance, codes), is_late=code is AckCode.BACKLOGGED)
+        batch = Batch(batch_id, bodies, messages, hints)
+        if excused := self._publisher.publish(batch):
+            self.excuse(batch, excused)
 
     def _take_answer(self, ack: Ack, is_late: bool) -> None:
         """Count an answer; with ``is_late`` the ingester will still give another one, which counts for nothing."""

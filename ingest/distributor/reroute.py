@@ -111,7 +111,7 @@ class Rerouter:
     def reroute(self, instance: str, budget_seconds: float) -> QueueOutcome:
         """Hand the messages that wait for ``instance`` now to those that own their series, oldest first.
 
-        ``instance`` must not be in the ring. Stops when the budget is spent or a message finds no quorum.
+        ``instance`` must not read this queue. Stops when the budget is spent or a message finds no quorum.
         """
         done = QueueOutcome(instance)
         until = self._clock_seconds() + budget_seconds
@@ -124,7 +124,7 @@ class Rerouter:
                 if isinstance(step, str):
                     return self._stopped(done, step)
                 self._queues.remove(instance, message)
-                done = _sum(done, step)
+                done = together(done, step)
         except QueuesUnreachable as error:
             left = max(0, done.left - done.messages)
             return replace(done, left=left, why_left=f"Redis cannot be reached: {error}.")
@@ -233,7 +233,8 @@ class AbsenceWatch:
         self._absent_since.clear()
 
 
-def _sum(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
+def together(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
+    """Return the sum of two outcomes, with the first reason why something is left."""
     return replace(
         done,
         messages=done.messages + step.messages,
@@ -241,4 +242,7 @@ def _sum(done: QueueOutcome, step: QueueOutcome) -> QueueOutcome:
         refused=done.refused + step.refused,
         gone=done.gone + step.gone,
         damaged=done.damaged + step.damaged,
+        reads=done.reads + step.reads,
+        left=done.left + step.left,
+        why_left=done.why_left or step.why_left,
     )

@@ -83,6 +83,7 @@ class IngesterStatus:
     replayed_bytes: int  #: of the logs, at the last start or under way
     replay_total_bytes: int
     why_not_ready: str = ""  #: a sentence; empty when it is ready
+    queue_problem: str = ""  #: why it cannot read its queue on a Redis of its own; empty while it can
     shutdown_prepared: bool = False  #: whether the next stop hands everything over
 
     def as_dict(self) -> dict[str, object]:
@@ -115,6 +116,8 @@ class Ingester:
         self.phase = Phase.STARTING
         #: Says what of the ring keeps the ingester from being ready; empty when nothing does.
         self.membership_problem: Callable[[], str] = _no_problem
+        #: Says why its queue of pushes cannot be read; empty while it can.
+        self.queue_problem: Callable[[], str] = _no_problem
         #: Says whether the next stop hands everything over.
         self.is_shutdown_prepared: Callable[[], bool] = bool
         self._replayed_bytes = 0
@@ -199,7 +202,7 @@ class Ingester:
 
     def why_not_ready(self) -> str:
         """Return the reason why the ingester is not ready, in a sentence; empty when it is."""
-        return NOT_READY.get(self.phase) or self.membership_problem()
+        return NOT_READY.get(self.phase) or self.queue_problem() or self.membership_problem()
 
     def close(self) -> None:
         """Stop all threads and close the log."""
@@ -224,6 +227,7 @@ class Ingester:
             replayed_bytes=self._replayed_bytes,
             replay_total_bytes=self._replay_total_bytes,
             why_not_ready=self.why_not_ready(),
+            queue_problem=self.queue_problem(),
             shutdown_prepared=self.is_shutdown_prepared(),
             **asdict(self._store.status()),
         )

@@ -21,10 +21,18 @@ from ingest.administration.actions import RingActions
 from ingest.administration.types import Actor, Result, Timeouts
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.wiring.once import once
-from ingest.wiring.processes import get_ingester, get_redis, get_ring, ingester_directory
+from ingest.wiring.processes import (
+    REDIS_TIMEOUT_SECONDS,
+    get_ingester,
+    get_redis,
+    get_ring,
+    ingester_directory,
+    named_redis,
+)
 from ingest.wiring.queues import purge_queue, reroute_queue
 from ring.config import RingConfig
 from ring.core.availability import Extent, read_extent
+from ring.core.desc import MAIN_REDIS
 from ring.lifecycler import Lifecycler
 from ring.redis_store import HistoryEntry, RedisRingStore
 
@@ -84,10 +92,10 @@ def ingester_process() -> IngesterProcess:
 
     def build() -> IngesterProcess:
         config, ring = settings.INGEST, settings.RING
-        ingester = get_ingester()
+        ingester, queue = get_ingester(), write_queue(config.instance_id)
         return IngesterProcess(
             ingester,
-            Lifecycler(get_redis(), ring, config.instance_id, write_queue(config.instance_id), config.zone),
+            Lifecycler(get_redis(), ring, config.instance_id, queue, config.zone, queue_redis=settings.QUEUE_REDIS),
             StatusPublisher(ingester, get_redis()),
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
@@ -96,9 +104,19 @@ def ingester_process() -> IngesterProcess:
     return once("ingester_process", build)
 
 
-def push_queue() -> PushQueue:
-    """Return the reader of this ingester's queue of pushes."""
-    return PushQueue(RedisLine(get_redis()), write_queue(settings.INGEST.instance_id), get_ingester().write)
+def push_queues() -> list[PushQueue]:
+    """Return the readers of this ingester's queue of pushes: on the main Redis, and on its own if that is another.
+
+    It is not ready while it cannot read its own, so that a wrong password stops a rolling restart at the first one.
+    """
+    ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
+    main = PushQueue(RedisLine(get_redis()), queue, ingester.write)
+    if name == MAIN_REDIS:
+        return [main]
+    own = PushQueue(RedisLine(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
+    own.probe()
+    ingester.queue_problem = lambda: own.last_error and f"Its queue on Redis {name} cannot be read: {own.last_error}"
+    return [main, own]
 
 
 def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:

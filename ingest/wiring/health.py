@@ -18,6 +18,7 @@ from ingest.wiring import processes
 from ingest.wiring.once import once
 from ingest.wiring.queues import TICK_KEEP_SECONDS
 from ingest.wiring.verdict import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds
+from ring.core.desc import MAIN_REDIS
 
 
 def get_health_checks() -> HealthChecks:
@@ -27,6 +28,11 @@ def get_health_checks() -> HealthChecks:
         client = processes.get_redis()
         questions = (
             Question("redis", "service", partial(service_checks.look_at_redis, client)),
+            *(
+                Question(f"redis {name}", "service", partial(service_checks.look_at_redis, other))
+                for name, other in processes.queue_clients().items()
+                if name != MAIN_REDIS
+            ),
             Question("database", "service", service_checks.look_at_database),
             Question("bucket", "service", look_at_blocks),
             Question("blocks", "service", partial(service_checks.look_for_unreadable_blocks, client), is_timed=False),

@@ -10,6 +10,7 @@ import gc
 import os
 import secrets
 import time
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from ingest.adapters.keys import acks_key, new_name, read_queue_beside, write_qu
 from ingest.adapters.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_rollups import OrmRollups
+from ingest.adapters.queue_redises import QueueRedises
 from ingest.adapters.redis_acks import AckReader
 from ingest.adapters.redis_connections import redis_client
 from ingest.adapters.redis_limits import RedisLimits
@@ -35,10 +37,12 @@ from ingest.adapters.redis_publisher import RedisPublisher
 from ingest.adapters.redis_sources import RedisSources
 from ingest.adapters.ring_membership import RingPlacement, RingReaders
 from ingest.adapters.ring_view import RingView
+from ingest.adapters.spread_publisher import Lane, SpreadPublisher
 from ingest.adapters.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.unuploaded import Unuploaded
 from ingest.adapters.workers import BlockWorker, IngesterWorker
 from ingest.distributor.batcher import Batcher
+from ingest.distributor.ports import Publisher
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
@@ -46,6 +50,8 @@ from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.record.acks import Ack
 from ingest.profiles.warm_up import warm_up_core_once
 from ingest.querier.gather import Gatherer
 from ingest.querier.history import History
@@ -60,6 +66,7 @@ from ingest.wiring.native_names import get_native_names
 from ingest.wiring.once import once as _once
 from ingest.wiring.once import override as _override
 from ring.client import RingClient
+from ring.core.desc import MAIN_REDIS
 
 log = structlog.get_logger(__name__)
 
@@ -67,6 +74,8 @@ log = structlog.get_logger(__name__)
 REDIS_TIMEOUT_SECONDS = 5.0
 #: The same for the limits that distributors share: pushes wait for them.
 LIMITS_TIMEOUT_SECONDS = 0.25
+#: The same for a look at a Redis with queues only, which is tried twice: pages wait for it.
+LOOK_TIMEOUT_SECONDS = 2.0
 #: Seconds of silence after which the connection that hears of changes of the ring is tried.
 RING_CHECK_SECONDS = 5
 #: Local copies of blocks from a bucket that is not a folder.
@@ -85,13 +94,23 @@ def get_redis() -> redis.Redis:
 
 
 def _redis(timeout_seconds: float, **options: Any) -> redis.Redis:
-    return redis_client(
-        settings.REDIS_URL,
-        timeout_seconds,
-        min(timeout_seconds, REDIS_TIMEOUT_SECONDS),
-        **settings.REDIS_SOCKET_OPTIONS,
-        **options,
-    )
+    return named_redis(MAIN_REDIS, timeout_seconds, **options)
+
+
+def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redis:
+    """Return a new client of the main Redis, or of one for queues."""
+    if name == MAIN_REDIS:
+        url, socket_options = settings.REDIS_URL, settings.REDIS_SOCKET_OPTIONS
+    else:
+        url, socket_options = settings.QUEUE_REDIS_URLS[name], settings.QUEUE_REDIS_SOCKET_OPTIONS[name]
+    return redis_client(url, timeout_seconds, min(timeout_seconds, REDIS_TIMEOUT_SECONDS), **socket_options, **options)
+
+
+def queue_clients() -> Mapping[str, redis.Redis]:
+    """Return a client of each Redis that may have push queues, by name, for looks from outside."""
+    urls = settings.QUEUE_REDIS_URLS
+    others = _once("queue_clients", lambda: {name: named_redis(name, LOOK_TIMEOUT_SECONDS) for name in urls})
+    return {MAIN_REDIS: get_redis(), **others}
 
 
 def get_ring() -> RingClient:
@@ -145,7 +164,7 @@ def _build_distributor() -> Distributor:
         get_tenant_settings().limits,
         time.time_ns,
         settings.INGEST.push_deadline_seconds,
-        get_redis_memory().refusal,
+        redis_refusal(),
         RateLimiter(get_shared_limits(), time.monotonic),
         SeriesLimiter(get_shared_limits(), time.monotonic),
         get_shared_limits(),
@@ -163,8 +182,25 @@ def get_shared_limits() -> RedisLimits:
     return _once("shared_limits", lambda: RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS)))
 
 
-def get_redis_memory() -> RedisMemory:
-    """Return the gauge of how full Redis is."""
+def redis_refusal() -> Callable[[], Rejection | None]:
+    """Return the check of whether Redis is too full for any push. One of several only costs its ingesters."""
+    return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
+
+
+def get_queue_redises() -> QueueRedises | None:
+    """Return the watch over all Redis with push queues; None where there is only the main one."""
+
+    def build() -> QueueRedises:
+        ring = get_ring()
+        made = QueueRedises(queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.ring)
+        made.start()
+        return made
+
+    return _once("queue_redises", build) if settings.QUEUE_REDIS_URLS else None
+
+
+def _get_redis_memory() -> RedisMemory:
+    """Return the gauge of how full the only Redis is."""
 
     def build() -> RedisMemory:
         ring = get_ring()
@@ -181,24 +217,43 @@ def get_batcher() -> Batcher:
 
 
 def _build_batcher() -> Batcher:
+    several = get_queue_redises()
+    if several is None:
+        publisher = _publisher(MAIN_REDIS, _get_redis_memory())
+        batcher = _batcher(publisher)
+        _read_acks(MAIN_REDIS, publisher, batcher.deliver)
+        return batcher
+    publishers = {name: _publisher(name, memory) for name, memory in several.memories.items()}
+    lanes = {name: Lane(name, publishers[name], memory) for name, memory in several.memories.items()}
+    batcher = _batcher(SpreadPublisher(lanes, several.name_for))
+    for name, lane in lanes.items():
+        lane.start(batcher)
+        _read_acks(name, publishers[name], lane.deliver)
+    return batcher
+
+
+def _publisher(name: str, memory: RedisMemory) -> RedisPublisher:
     config = settings.INGEST
-    key = acks_key(new_name())
     # Pushes send themselves: one that finds Redis away is refused at its deadline, after two attempts.
-    sending = _redis(min(REDIS_TIMEOUT_SECONDS, config.push_deadline_seconds / 2))
-    publisher = RedisPublisher(
-        sending, key, config.payload_keep_seconds, config.max_queue_messages, get_redis_memory(), write_address
-    )
-    batcher = Batcher(
+    sending = named_redis(name, min(REDIS_TIMEOUT_SECONDS, config.push_deadline_seconds / 2))
+    key = acks_key(new_name())
+    return RedisPublisher(sending, key, config.payload_keep_seconds, config.max_queue_messages, memory, write_address)
+
+
+def _batcher(publisher: Publisher) -> Batcher:
+    return Batcher(
         publisher,
         new_batch_id=new_name,
         clock_seconds=time.monotonic,
-        max_outstanding_bytes=config.max_outstanding_bytes,
-        keep_seconds=config.payload_keep_seconds,
+        max_outstanding_bytes=settings.INGEST.max_outstanding_bytes,
+        keep_seconds=settings.INGEST.payload_keep_seconds,
     )
+
+
+def _read_acks(name: str, publisher: RedisPublisher, deliver: Callable[[Ack], None]) -> None:
     # Not the client of queries, whose reads wait for half a minute: on a connection that is dead every push would wait.
-    client = _redis(POLL_SECONDS + REDIS_TIMEOUT_SECONDS)
-    AckReader(client, key, batcher.deliver, publisher.take_discarded).start()
-    return batcher
+    client = named_redis(name, POLL_SECONDS + REDIS_TIMEOUT_SECONDS)
+    AckReader(client, publisher.reply_key, deliver, publisher.take_discarded).start()
 
 
 def get_querier() -> Querier:
@@ -260,7 +315,10 @@ def get_readers() -> RingReaders:
 
 def get_ring_view() -> RingView:
     """Return the view of the ring for pages."""
-    return _once("ring_view", lambda: RingView(get_ring(), get_redis(), settings.INGEST.payload_keep_seconds))
+    return _once(
+        "ring_view",
+        lambda: RingView(get_ring(), get_redis(), settings.INGEST.payload_keep_seconds, get_queue_redises()),
+    )
 
 
 def warm_up() -> None:

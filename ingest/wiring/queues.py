@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import reduce
 
 from django.conf import settings
 
@@ -10,9 +11,10 @@ from ingest.adapters.earlier_queues import EarlierQueues
 from ingest.adapters.keys import TICK_KEY
 from ingest.adapters.orphans import Orphans
 from ingest.adapters.redis_queues import RedisQueues
-from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, Rerouter
+from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, Rerouter, together
 from ingest.wiring.once import once
-from ingest.wiring.processes import get_batcher, get_placement, get_redis, get_ring
+from ingest.wiring.processes import get_batcher, get_placement, get_queue_redises, get_redis, get_ring, queue_clients
+from ring.core.desc import MAIN_REDIS
 
 #: How long somebody who asked for it waits while a queue is rerouted.
 REROUTE_SECONDS = 30.0
@@ -22,21 +24,21 @@ REROUTE_SECONDS_A_TICK = 5.0
 TICK_KEEP_SECONDS = 3600
 
 
-def get_queues() -> RedisQueues:
-    """Return the queues of ingesters."""
-    return once("queues", lambda: RedisQueues(get_redis(), settings.INGEST.payload_keep_seconds))
+def get_queues() -> dict[str, RedisQueues]:
+    """Return the queues of ingesters on each Redis, by its name."""
+    return {name: RedisQueues(client, settings.INGEST.payload_keep_seconds) for name, client in queue_clients().items()}
 
 
-def get_orphans() -> Orphans:
-    """Return the keeper of queues whose ingesters left the ring."""
+def get_orphans() -> dict[str, Orphans]:
+    """Return the keeper of the queues that nobody reads on each Redis, by its name."""
 
-    def build() -> Orphans:
+    def build(name: str, queues: RedisQueues) -> Orphans:
         deadline_seconds = settings.INGEST.push_deadline_seconds
-        rerouter = Rerouter(get_queues(), get_placement(), get_batcher(), time.monotonic, deadline_seconds)
+        rerouter = Rerouter(queues, get_placement(), get_batcher(), time.monotonic, deadline_seconds)
         watch = AbsenceWatch(settings.RING.heartbeat_timeout_seconds)
-        return Orphans(get_ring(), get_queues(), rerouter, watch, earlier_queues())
+        return Orphans(get_ring(), queues, rerouter, watch, earlier_queues() if name == MAIN_REDIS else None, name)
 
-    return once("orphans", build)
+    return once("orphans", lambda: {name: build(name, queues) for name, queues in get_queues().items()})
 
 
 def earlier_queues(*queues: str) -> EarlierQueues | None:
@@ -53,12 +55,13 @@ def reroute_queue(instance_id: str) -> QueueOutcome:
     Returns what became of it; ``left`` and ``why_left`` tell of messages that are still there. An ingester that is in
     the ring keeps its queue.
     """
-    return get_orphans().reroute(instance_id, REROUTE_SECONDS)
+    until = time.monotonic() + REROUTE_SECONDS
+    return reduce(together, (one.reroute(instance_id, until - time.monotonic()) for one in get_orphans().values()))
 
 
 def purge_queue(instance_id: str) -> QueueOutcome:
     """Drop what waits for an ingester that left the ring; returns how much that was."""
-    return get_orphans().purge(instance_id)
+    return reduce(together, (one.purge(instance_id) for one in get_orphans().values()))
 
 
 def note_tick() -> None:
@@ -67,5 +70,8 @@ def note_tick() -> None:
 
 
 def reroute_orphans() -> None:
-    """Reroute the queues of ingesters that have been out of the ring for longer than a restart takes."""
-    get_orphans().round(REROUTE_SECONDS_A_TICK)
+    """Reroute the queues that nobody has read for longer than a restart takes."""
+    several, until = get_queue_redises(), time.monotonic() + REROUTE_SECONDS_A_TICK
+    for name, orphans in get_orphans().items():
+        if several is None or not several.is_away(name):
+            orphans.round(until - time.monotonic())

@@ -12,6 +12,7 @@ from django.conf import settings
 
 from ingest.adapters import tenant_records
 from ingest.adapters.ingester_words import PeriodicWork, listen
+from ingest.adapters.queue_redises import QueueRedises, with_queue_redises
 from ingest.adapters.redis_memory import RedisMemory
 from ingest.adapters.service_checks import look_at_database
 from ingest.adapters.storages_bucket import look_at_blocks
@@ -96,8 +97,8 @@ def _look() -> Facts:
     if tenants.write_size(DEFAULT_TENANT) is None:
         unprepared.append("Tenant settings have not been loaded yet: the database is unavailable.")
     return replace(
-        found,
-        is_redis_full=processes.get_redis_memory().refusal() is not None,
+        with_queue_redises(found, processes.get_queue_redises(), settings.INGEST.max_queue_messages),
+        is_redis_full=processes.redis_refusal()() is not None,
         shards=_shards(tenants),
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
@@ -117,18 +118,24 @@ def look_once() -> Verdict:
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), _now_ms(), False
     words: Mapping[str, Word] = {}
+    several = None
     try:
         loaded = RedisRingStore(client, config.name).load().view
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
         heard = listen(client, ring.instances, settings.INGEST.max_queue_messages)
         words = heard.words
         away |= PeriodicWork(TICK_KEEP_SECONDS, patience_seconds(), listens_anew=False).away(heard, _now_ms())
-        memory = RedisMemory(client, settings.REDIS_MAX_MEMORY_BYTES, tuple)
-        memory.look()
-        is_full = memory.refusal() is not None
+        if settings.QUEUE_REDIS_URLS:
+            several = QueueRedises(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
+            several.look()
+        else:
+            memory = RedisMemory(client, settings.REDIS_MAX_MEMORY_BYTES, tuple)
+            memory.look()
+            is_full = memory.refusal() is not None
     except redis.RedisError:
         away[Service.REDIS] = None
-    return judge(Facts(ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants)))
+    facts = Facts(ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants))
+    return judge(with_queue_redises(facts, several, settings.INGEST.max_queue_messages))
 
 
 # ----------------------------------------------------------------------------------------------------------- details

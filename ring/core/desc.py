@@ -8,6 +8,9 @@ from enum import Enum
 
 from ring.core.states import InstanceState, Operation
 
+#: The name of the Redis that has the ring.
+MAIN_REDIS = "main"
+
 
 @dataclass(frozen=True, slots=True)
 class Instance:
@@ -23,6 +26,13 @@ class Instance:
     read_only: bool = False  #: is in no shard that takes writes, and is read as before; independent of the state
     read_only_updated_ms: int = 0  #: last change of ``read_only``; 0 = never
     versions: tuple[tuple[str, int], ...] = ()  #: (component, version) pairs, for pages only
+    queue_redis: str = (
+        MAIN_REDIS  #: name of the Redis with the queue ``addr``; never its URL, which may have a password
+    )
+
+    def reads_from(self, redis_name: str) -> bool:
+        """Return whether it reads its queue on a Redis: on its own, and on the main one, which every sender knows."""
+        return redis_name in (self.queue_redis, MAIN_REDIS)
 
     def is_fresh(self, now_ms: int, heartbeat_timeout_ms: int) -> bool:
         """Return whether the heartbeat is at most ``heartbeat_timeout_ms`` old; exactly at the bound it is."""

@@ -4,8 +4,8 @@ A step is a proposal. Its membership replaces the old one only after all its ins
 fails the old membership stays and the event is repeated with what the ring holds by then. So every step has to be right
 when part of it has happened already: a state further on in the own entry was written by a step whose answer got lost.
 
-Tokens, registration time and the read-only flag belong to the ring entry and are copied from it. Address, zone and
-versions belong to the instance and are written over whatever the entry says; so is the state, unless it is further on.
+Tokens, registration time and the read-only flag belong to the ring entry and are copied from it. Address, Redis, zone
+and versions belong to the instance and are written over what the entry says; so is the state, unless it is further on.
 
 Two clocks, never mixed: ``clock_ms`` is the instance's own monotonic clock and times waits; ``ring_ms`` is the store's
 and stamps entries.
@@ -17,7 +17,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from ring.core.desc import Instance, RingDesc
+from ring.core.desc import MAIN_REDIS, Instance, RingDesc
 from ring.core.join_order import has_joined
 from ring.core.states import ALLOWED, RESUMED, InstanceState, step
 from ring.core.tokens import attributed_tokens, random_tokens
@@ -51,6 +51,11 @@ class Plan:
     can_join_timeout_ms: int = 0  #: how long it is waited for beyond ``join_after_ms``
     versions: tuple[tuple[str, int], ...] = ()
     token_source: TokenSource = draw_randomly
+    queue_redis: str = MAIN_REDIS
+
+    def written_over(self, entry: Instance) -> Instance:
+        """Return an entry with the fields that belong to the instance."""
+        return replace(entry, addr=self.addr, zone=self.zone, versions=self.versions, queue_redis=self.queue_redis)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +144,7 @@ def start(plan: Plan, view: View, file_tokens: tuple[int, ...], clock_ms: int, r
         base = Instance(plan.id, plan.addr, plan.zone, InstanceState.PENDING, registered_ms=view.ring_ms)
     else:
         base = replace(found, state=RESUMED[found.state])
-    base = replace(base, addr=plan.addr, zone=plan.zone, versions=plan.versions)
+    base = plan.written_over(base)
     reason = "started" if found is None else f"restarted, was {found.state}"
     if base.state is InstanceState.ACTIVE and base.tokens:
         tokens = base.tokens
@@ -198,7 +203,7 @@ def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms:
     mine = membership.entry
     plan = membership.plan
     tokens = found.tokens or mine.tokens
-    wanted = replace(found, addr=plan.addr, zone=plan.zone, versions=plan.versions, state=mine.state, tokens=tokens)
+    wanted = replace(plan.written_over(found), state=mine.state, tokens=tokens)
     after = replace(membership, entry=wanted)
     instructions: list[Instruction] = []
     if wanted != found:
@@ -294,14 +299,7 @@ def _publish_tokens(
     clock_ms: int,
 ) -> Step:
     plan = membership.plan
-    entry = replace(
-        found,
-        addr=plan.addr,
-        zone=plan.zone,
-        versions=plan.versions,
-        state=step(membership.state, state),
-        tokens=tokens,
-    )
+    entry = replace(plan.written_over(found), state=step(membership.state, state), tokens=tokens)
     until = clock_ms + plan.observe_period_ms if state is InstanceState.JOINING else None
     reason = f"tokens published, observing for {plan.observe_period_ms} ms" if until is not None else "joined"
     instructions: tuple[Instruction, ...] = (Publish(entry, found, reason, revision),)

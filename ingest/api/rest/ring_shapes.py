@@ -76,6 +76,7 @@ class InstanceAnswer(serializers.Serializer):
 
     id = serializers.CharField()
     addr = serializers.CharField(help_text="Address it registered with.")
+    queue_redis = serializers.CharField(help_text="Name of the Redis with its queue of pushes; `main` has the ring.")
     zone = serializers.CharField()
     state = serializers.CharField(help_text="PENDING, JOINING, ACTIVE or LEAVING, as registered.")
     shown_state = serializers.CharField(help_text="The same, or UNHEALTHY without a recent heartbeat.")

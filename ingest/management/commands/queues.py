@@ -12,11 +12,12 @@ from ingest.adapters.redis_queues import QueueInfo
 from ingest.distributor.reroute import QueueOutcome, QueuesUnreachable
 from ingest.management.examples import CommandWithExamples
 from ingest.wiring import processes, queues
+from ring.core.desc import MAIN_REDIS, Instance
 from ring.errors import RingError
 
 _HELP = """\
 list      every queue with its pushes, reads and the age of the oldest push.
-          A queue whose ingester is not in the ring is marked "gone".
+          A queue whose ingester is not in the ring is marked "gone", one that it left on another Redis "moved".
 reroute   store the pushes of an ingester that will not come back on the ingesters that own its series now.
           Workers do so by themselves once it has been out of the ring for longer than a heartbeat timeout.
 purge     delete its messages. Nothing acknowledged is lost: other ingesters have stored a majority of the copies.
@@ -51,18 +52,30 @@ class Command(CommandWithExamples):
                 self._list()
 
     def _list(self) -> None:
-        waiting, ring = queues.get_queues(), processes.get_ring()
+        everywhere, ring = queues.get_queues(), processes.get_ring()
         try:
             ring.refresh()
-            present = set(ring.snapshot.topology.ids)
-            infos = waiting.infos(present | waiting.instances())
-        except (redis.RedisError, RingError, QueuesUnreachable) as error:
+        except (redis.RedisError, RingError) as error:
             raise CommandError(f"Redis is unavailable: {error}") from error
-        header = ("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING")
-        rows = [header, *(_cells(info, info.instance in present) for info in infos)]
-        widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
+        members = ring.snapshot.ring
+        problems = [
+            f"Redis {name} is not in PHLARE_QUEUE_REDIS_URLS of this command, so its queues are missing."
+            for name in sorted({one.queue_redis for one in members} - everywhere.keys())
+        ]
+        rows = [("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING", "REDIS")]
+        for name, waiting in everywhere.items():
+            try:
+                infos = waiting.infos({one.id for one in members if one.queue_redis == name} | waiting.instances())
+            except QueuesUnreachable as error:
+                problems.append(f"Redis {name} is unavailable: {error}")
+                continue
+            rows += [_cells(info, members.get(info.instance), name) for info in infos]
+        columns = len(rows[0]) - (len(everywhere) == 1)
+        widths = [max(len(row[column]) for row in rows) for column in range(columns)]
         for row in rows:
-            self.stdout.write("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+            self.stdout.write("  ".join(map(str.ljust, row, widths)).rstrip())
+        if problems:
+            raise CommandError(" ".join(problems))
 
     def _tell(self, done: QueueOutcome) -> None:
         self.stdout.write(
@@ -74,9 +87,11 @@ class Command(CommandWithExamples):
             raise CommandError(f"{done.left} messages are left: {done.why_left}")
 
 
-def _cells(info: QueueInfo, is_present: bool) -> tuple[str, ...]:
+def _cells(info: QueueInfo, member: Instance | None, redis_name: str) -> tuple[str, ...]:
     if not info.messages:
         age = "-"
     else:
         age = "expired" if info.oldest_seconds is None else f"{info.oldest_seconds:.0f} s"
-    return info.instance, str(info.messages), str(info.reads), age, "yes" if is_present else "gone"
+    presence = "gone" if member is None else "yes" if member.reads_from(redis_name) else "moved"
+    reads = str(info.reads) if redis_name == MAIN_REDIS else "-"  # they wait on the main one, wherever pushes do
+    return info.instance, str(info.messages), reads, age, presence, redis_name

@@ -9,7 +9,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ingest.administration.facts import Facts, Service, Shards, Word
+from ingest.administration.facts import Facts, RedisFault, Service, Shards, Trouble, Word
 from ingest.administration.verdict import State, judge, judge_without
 from ring.core.availability import Extent
 from ring.core.hashring import Snapshot
@@ -44,6 +44,16 @@ def three(states: str = "AAA", read_only: Sequence[int] = ()) -> Snapshot:
     )
 
 
+def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
+    """Return a ring of ingesters in the zones a, b, c in turn, whose queues lie on these Redis."""
+    members = spaced("A" * len(redises), ("abc" * len(redises))[: len(redises)])
+    placed = [replace(one, queue_redis=name) for one, name in zip(members, redises, strict=True)]
+    return snapshot(placed, copies, zones=zones)
+
+
+AWAY, FULL, UNKNOWN = RedisFault(Trouble.AWAY, NOW_MS - 7_000), RedisFault(Trouble.FULL), RedisFault(Trouble.UNKNOWN)
+CUT_OFF = Word(queue_problem="Its queue on Redis x cannot be read: wrong password")
+
 #: Facts, what can be done, and words that have to be told.
 FAULTS = {
     "all is well": (facts(), State.OK, ALL, ALL, []),
@@ -70,6 +80,47 @@ FAULTS = {
     ),
     "no Redis": (facts(away={Service.REDIS: 5}), State.DOWN, NONE, NONE, ["Redis does not", "PHLARE_REDIS_URL"]),
     "a full Redis": (facts(is_redis_full=True), State.DOWN, NONE, ALL, ["nearly full", "manage.py queues"]),
+    "a Redis for each zone": (facts(on("x", "y", "z")), State.OK, ALL, ALL, []),
+    "two Redis for each zone": (facts(on("u", "v", "w", "x", "y", "z")), State.OK, ALL, ALL, []),
+    "two zones on the main Redis": (facts(on("x", "main", "main")), State.OK, ALL, ALL, []),
+    "two zones on another Redis": (
+        facts(on("x", "x", "y")), State.DEGRADED, ALL, ALL,
+        ["Pushes fail if Redis x is lost: it has the queues of a, b. Give each zone"],
+    ),
+    "two ingesters without zones on one Redis": (
+        facts(on("x", "y", "z", "x", zones=False)), State.DEGRADED, ALL, ALL, ["x is lost: it has the queues of i0, i3"]
+    ),
+    "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), State.OK, ALL, ALL, []),
+    "the Redis of one zone is away": (
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,
+        ["Redis x does not answer, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
+    ),
+    "the Redis of two zones is away": (
+        facts(on("x", "x", "y"), redis_faults={"x": AWAY}), State.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
+    ),
+    "a Redis is away, and an ingester on another": (
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i1": DISK}), State.DOWN, NONE, ALL,
+        ["no pushes reach i0.", "i1 stores no pushes"],
+    ),
+    "one Redis of several is full": (
+        facts(on("main", "y", "z"), redis_faults={"main": FULL}), State.DEGRADED, ALL, ALL,
+        ["Redis main is nearly full, so no pushes reach i0."],
+    ),
+    "the main Redis is away, the queues are not": (
+        facts(on("x", "y", "main"), away={Service.REDIS: 5}), State.DOWN, ALL, NONE, ["Redis does not answer"]
+    ),
+    "this process knows the main Redis only": (
+        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), State.DEGRADED, ALL, ALL,
+        ["does not know Redis x, so its pushes for i0 go through the main one. Restart it with x in"],
+    ),
+    "and that is away": (
+        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
+        State.DOWN, NONE, NONE, ["Redis does not answer"],
+    ),
+    "an ingester cannot read its Redis": (
+        facts(on("x", "y", "z"), words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,
+        ["i0 gets no pushes. i0: Its queue on Redis x cannot be read: wrong password"],
+    ),
     "no worker": (facts(away={Service.WORKER: 5}), State.DEGRADED, ALL, SOME, ["No worker"]),
     "no beat": (facts(away={Service.BEAT: 5}), State.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
     "two are too slow": (
@@ -103,6 +154,11 @@ def test_each_fault_is_told_with_what_to_do(
         assert part in " ".join(found.lines[1:])
     assert all(cause.advice for cause in found.causes)
     assert json.loads(json.dumps(found.as_json()))["lines"] == list(found.lines)
+
+
+def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
+    found = judge(facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}))
+    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], AWAY.since_ms)
 
 
 def takers(ring: Snapshot, tenant: str, size: int, refusing: frozenset[str]) -> list[bool]:

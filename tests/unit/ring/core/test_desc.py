@@ -81,6 +81,7 @@ def ring() -> RingDesc:
         pytest.param({"read_only_updated_ms": 5}, Change.DIFFERENT, id="time of the read-only flag"),
         pytest.param({"zone": "x"}, Change.DIFFERENT, id="zone"),
         pytest.param({"addr": "elsewhere"}, Change.DIFFERENT, id="address"),
+        pytest.param({"queue_redis": "zone-a"}, Change.DIFFERENT, id="Redis"),
         pytest.param({"tokens": (1, 9)}, Change.DIFFERENT, id="tokens"),
         pytest.param({"state": InstanceState.LEAVING, "tokens": ()}, Change.DIFFERENT, id="state and tokens"),
     ],

@@ -1,0 +1,50 @@
+"""The settings that spread the push queues of ingesters over several Redis."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from phlareweb import service_urls
+from phlareweb.env import Environment, Problem, ProblemId
+from ring.core.desc import MAIN_REDIS
+
+_URLS, _OWN = "PHLARE_QUEUE_REDIS_URLS", "PHLARE_QUEUE_REDIS"
+_ENTRY = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]{0,63})=(.+)")
+_HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0; a comma in a password is %2C."
+
+
+def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str, str], str]:
+    """Return the URLs of the other Redis by their names, and the name of the one for this process's own queue.
+
+    A URL that has several names keeps the first in the alphabet: the ring has to show which ingesters share a Redis.
+    """
+    listed = _listed(env)
+    names = {main_url: MAIN_REDIS}
+    for name, url in sorted(listed.items()):
+        names.setdefault(url, name)
+    wanted = env.env_text(_OWN)
+    if wanted not in ("", MAIN_REDIS, *listed):
+        hint = f"Write one of {', '.join([MAIN_REDIS, *listed])}."
+        env.problems.append(Problem(ProblemId.CONFLICT, _OWN, f"{_OWN} is no name in {_URLS}.", hint))
+    own = names[listed.get(wanted or zone, main_url)]
+    return {name: url for url, name in names.items() if name != MAIN_REDIS}, own
+
+
+def _listed(env: Environment) -> dict[str, str]:
+    """Return the entries that can be read. Problems name an entry by its place, for its text may be a password."""
+    listed: dict[str, str] = {}
+    for place, text in enumerate(env.env_secret(_URLS).replace(",", " ").split(), start=1):
+        entry = _ENTRY.fullmatch(text)
+        if entry is None:
+            problem: Problem | None = Problem(
+                ProblemId.NOT_A_URL, _URLS, f"{_URLS}: entry {place} is not NAME=URL.", _HINT
+            )
+        elif entry[1] in (MAIN_REDIS, *listed):
+            hint = f"Each name stands once, and {MAIN_REDIS} is the Redis of PHLARE_REDIS_URL."
+            problem = Problem(ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {place} is taken.", hint)
+        elif (problem := service_urls.redis(entry[2], _URLS)) is None:
+            listed[entry[1]] = entry[2]
+        if problem is not None:
+            env.problems.append(problem)
+    return listed

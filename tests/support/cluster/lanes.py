@@ -1,0 +1,88 @@
+"""The way of pushes over several real Redis in one process: from a batcher to ingesters that store nothing."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+
+import redis
+
+from ingest.adapters.keys import acks_key, new_name, write_queue
+from ingest.adapters.push_queue import PushQueue
+from ingest.adapters.queue_redises import QueueRedises
+from ingest.adapters.redis_acks import AckReader
+from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_publisher import RedisPublisher
+from ingest.adapters.spread_publisher import MAX_WAITING_BYTES, Lane, SpreadPublisher
+from ingest.distributor.batcher import Batcher, PushWait, Write
+from ingest.distributor.ports import ReplicaSet
+from ingest.ingester.committer import Committer
+from ingest.profiles.record.acks import AckCode
+from ring.core.desc import Instance, RingDesc
+from ring.core.states import InstanceState
+
+#: Of every client: longer than any test waits for a push.
+TIMEOUT_SECONDS = 120.0
+
+
+class Log:
+    """Takes everything."""
+
+    def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
+        return [bytes([AckCode.STORED])] * len(payloads)
+
+
+class Lanes:
+    """Senders and readers, which end with ``stack``. ``placed`` names the Redis of each ingester, ``urls`` theirs."""
+
+    def __init__(self, stack: ExitStack, urls: Mapping[str, str], placed: Mapping[str, str]) -> None:
+        self._stack = stack
+        self._urls = urls
+        ring = RingDesc.of(
+            Instance(one, write_queue(one), "", InstanceState.ACTIVE, queue_redis=name) for one, name in placed.items()
+        )
+        self.redises = QueueRedises({name: self.client(name) for name in urls}, 1 << 30, lambda: ring)
+
+    def client(self, name: str) -> redis.Redis:
+        """Return a new client of a Redis."""
+        return self._stack.enter_context(redis_client(self._urls[name], TIMEOUT_SECONDS, TIMEOUT_SECONDS))
+
+    def batcher(self, max_waiting_bytes: int = MAX_WAITING_BYTES) -> Batcher:
+        """Start what a web process has."""
+        memories = self.redises.memories
+        publishers = {
+            name: RedisPublisher(self.client(name), acks_key(new_name()), 600, 1000, memory)
+            for name, memory in memories.items()
+        }
+        lanes = {name: Lane(name, publishers[name], memory, max_waiting_bytes) for name, memory in memories.items()}
+        made = Batcher(SpreadPublisher(lanes, self.redises.name_for), new_name, time.monotonic, 1 << 28, 600)
+        for name, lane in lanes.items():
+            lane.start(made)
+            self._stack.callback(lane.close)
+            publisher = publishers[name]
+            reader = AckReader(self.client(name), publisher.reply_key, lane.deliver, publisher.take_discarded)
+            reader.start()
+            self._stack.callback(reader.close)
+        return made
+
+    def read(self, *instances: str) -> None:
+        """Start ingesters."""
+        queues = []
+        for one in instances:
+            committer = Committer(one, Log(), lambda codes: None, lambda error: None)
+            line = RedisLine(self.client(self.redises.name_for(one)))
+            queues.append(PushQueue(line, write_queue(one), committer.commit))
+            queues[-1].start()
+            self._stack.callback(queues[-1].close)
+        self._stack.callback(lambda: [queue.end() for queue in queues])
+
+
+def push(batcher: Batcher, replicas: ReplicaSet, record: bytes = b"record") -> Write:
+    """Return a write once it has its verdict."""
+    wait = PushWait(1)
+    write = Write(record, replicas, wait)
+    assert batcher.submit([write])
+    assert batcher.wait(wait, TIMEOUT_SECONDS / 2)
+    return write

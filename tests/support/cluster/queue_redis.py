@@ -1,0 +1,76 @@
+"""A Redis beside a cluster, over TCP and with a password, that can be killed, halted and started again empty."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import redis
+
+from tests.integration.ring.conftest import eventually, server_binary
+from tests.support.cluster.cluster import free_port
+
+PASSWORD = "nobody-may-see-this"
+
+
+class QueueRedis:
+    """One server; a ``with`` block starts and kills it."""
+
+    def __init__(self) -> None:
+        self._port = free_port()
+        self.url = f"redis://:{PASSWORD}@127.0.0.1:{self._port}/0"
+        self._process: subprocess.Popen[bytes]
+
+    def __enter__(self) -> QueueRedis:
+        self.start()
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.kill()
+
+    @property
+    def pid(self) -> int:
+        """The id of its process."""
+        return self._process.pid
+
+    def start(self) -> None:
+        """Start with nothing in it, and wait until it answers."""
+        options = ["--bind", "127.0.0.1", "--port", str(self._port), "--save", "", "--requirepass", PASSWORD]
+        self._process = subprocess.Popen([str(server_binary()), *options], stdout=subprocess.DEVNULL)
+        eventually(self._answers, "Redis answers", 90)
+
+    def kill(self) -> None:
+        """kill -9."""
+        self._process.kill()
+        self._process.wait()
+
+    @contextmanager
+    def lost(self) -> Iterator[None]:
+        """Kill it, and start it again at the end."""
+        self.kill()
+        try:
+            yield
+        finally:
+            self.start()
+
+    @contextmanager
+    def halted(self) -> Iterator[None]:
+        """Let it hang: connections stay open and nothing is answered."""
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
+
+    def client(self) -> redis.Redis:
+        """Return a new client."""
+        return redis.Redis.from_url(self.url, socket_timeout=60)
+
+    def _answers(self) -> bool:
+        try:
+            with self.client() as client:
+                return bool(client.ping())
+        except redis.RedisError:
+            return False
