@@ -24,11 +24,12 @@ from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 
 _MS_NS = 1_000_000
-#: How long a worker has a job after its last sign of life.
-LEASE_SECONDS = 300
-#: How long a message may wait for a worker before another one is sent.
-_MESSAGE_MS = 600_000
-#: Pause after a failure, times the failures so far.
+#: How long a worker has a job after its last sign of life. With a tick on top, another one has it within a minute.
+LEASE_SECONDS = 30
+#: How long a message may wait for a worker before another one is sent. Whoever finds it late has taken a message
+#: from behind it in the same queue.
+_MESSAGE_MS = 30_000
+#: Pause after a failure, times the failures so far. The first worker that ends is not held against its job.
 _PAUSE_MS = 300_000
 MAX_FAILURES = 3
 #: After so long, what was set aside is tried again.
@@ -53,15 +54,22 @@ class OrmCompaction:
         with database(Unreadable):
             return database_now_ns()
 
-    def recover(self) -> None:
-        """Give back jobs whose worker or message is lost, and try again what was set aside for long enough."""
+    def recover(self) -> int:
+        """Give back jobs whose worker or message is lost, and return how many. What was set aside for long enough is
+        planned again.
+        """
         now_ms = self.now_ns() // _MS_NS
         with database(Unreadable):
             late = CompactionJob.objects.filter(until_ms__lte=now_ms)
-            late.filter(state=JobState.SENT).update(state=JobState.WAITING)
+            if not late.exclude(state=JobState.WAITING).exists():  # nearly always, and needs no lock
+                return 0
+            lost = int(late.filter(state=JobState.SENT).update(state=JobState.WAITING))
             for row in late.filter(state=JobState.RUNNING):
-                _count_failure(_of(row.id, row.token).filter(until_ms__lte=now_ms), row, now_ms, "Its worker ended.")
+                held = _of(row.id, row.token).filter(until_ms__lte=now_ms)
+                _count_failure(held, row, now_ms, "Its worker ended.", pauses=row.failures > 0)
+                lost += 1
             late.filter(state=JobState.ASIDE).delete()
+        return lost
 
     def tenants(self) -> Sequence[str]:
         """Return the tenants with blocks below the last level, by name."""
@@ -327,10 +335,12 @@ def _held(claim: Claim) -> QuerySet[CompactionJob]:
     return _of(claim.job, claim.token)
 
 
-def _count_failure(held: QuerySet[CompactionJob], row: CompactionJob, now_ms: int, reason: str) -> JobState:
+def _count_failure(
+    held: QuerySet[CompactionJob], row: CompactionJob, now_ms: int, reason: str, pauses: bool = True
+) -> JobState:
     """Let a job wait for another attempt, or set it aside. ``held`` finds the row if it is still as it was read."""
     failures = row.failures + 1
     state = JobState.ASIDE if failures >= MAX_FAILURES else JobState.WAITING
-    pause_ms = _ASIDE_MS if state is JobState.ASIDE else failures * _PAUSE_MS
+    pause_ms = _ASIDE_MS if state is JobState.ASIDE else failures * _PAUSE_MS if pauses else 0
     held.update(state=state, failures=failures, until_ms=now_ms + pause_ms, reason=reason)
     return state

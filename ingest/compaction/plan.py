@@ -7,6 +7,9 @@ A job begins with what is *fresh* in its window, the blocks of the level below. 
 hour also when many blocks wait. Whoever asks for an hour of a day's block reads the rows of the whole day, so hours are
 merged when they are a few days old, and only into small blocks.
 
+A day that is that old when its profiles come, as those of an import do, skips the hours if it is small enough for one
+block: each of them would repeat the names and stacks of the day, only to be merged again at once.
+
 Blocks that are at the window's level already join only if the others of the job hold at least as many bytes together.
 So each rewrite of a profile goes into a job of at least twice the size: a late profile costs a small job, never a whole
 day, and a profile is written some log2(day / late block) times at most. As each job uses up fresh blocks and makes
@@ -32,6 +35,8 @@ MANY = 20
 HOURS_STAY_NS = 2 * DAY_NS
 #: Most bytes of the hours that are merged into one block: what a question about one of them reads in vain is bounded.
 HOURS_BYTES = 128 << 20
+#: Fresh blocks of an old day skip the hours once they touch so many of them. Those of a running ingester touch two.
+MANY_HOURS = 3
 #: Most blocks of one job: each is a few open files and a few names in a statement.
 MAX_SOURCES = 200
 
@@ -81,6 +86,14 @@ def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, b
     known = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= DAY_NS]
     taken = set(busy)
     planned: list[PlannedJob] = []
+    days = _old_days(known, now_ns, bounds)
+    for start_ns, sources in days.items():
+        ulids = tuple(sorted(block.ulid for block in sources))
+        if len(planned) < bounds.jobs and taken.isdisjoint(ulids):
+            taken.update(ulids)
+            planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
+    # Those that did not get their turn wait for it: a neighbouring day has one of them, or the plan is full.
+    taken.update(block.ulid for sources in days.values() for block in sources)
     for level, length_ns in WINDOW_NS.items():
         windows = _by_window(known, length_ns)
         for start_ns in sorted(windows, reverse=True):  # recent ones are read most
@@ -113,6 +126,22 @@ def plan_rewrites(blocks: Iterable[Candidate], bounds: Bounds) -> list[PlannedJo
         for (level, start_ns), inside in windows.items()
     ]
     return sorted(planned, key=lambda job: job.size_bytes)[: bounds.jobs]
+
+
+def _old_days(blocks: Iterable[Candidate], now_ns: int, bounds: Bounds) -> dict[int, list[Candidate]]:
+    """Return the sources of the days that skip the hours, by their start, the latest first."""
+    most_bytes = min(bounds.job_bytes, HOURS_BYTES)
+    found = {}
+    for start_ns, inside in sorted(_by_window(blocks, DAY_NS).items(), reverse=True):
+        fresh = [block for block in inside if block.level == 1]
+        sources = [block for block in inside if block.level < 3]
+        size_bytes = _size(sources)
+        if not fresh or size_bytes > most_bytes or len(sources) > MAX_SOURCES:
+            continue
+        end_ns = (max(block.max_time_ns for block in fresh) // DAY_NS + 1) * DAY_NS
+        if now_ns - end_ns >= bounds.settle_ns + HOURS_STAY_NS and len(_by_window(fresh, HOUR_NS)) >= MANY_HOURS:
+            found[start_ns] = sources + _joining([one for one in inside if one.level == 3], size_bytes, most_bytes)
+    return found
 
 
 def _by_window(blocks: Iterable[Candidate], length_ns: int) -> dict[int, list[Candidate]]:

@@ -32,6 +32,10 @@ class Planning:
             self._catalogue.add(tenant, plan_rewrites(touched, self._bounds))
         return self.next()
 
+    def resume(self) -> Sequence[int]:
+        """Return the jobs whose turn it is if a worker or a message was lost, without planning. Raises Unreadable."""
+        return self.next() if self._catalogue.recover() else ()
+
     def next(self) -> Sequence[int]:
         """Return the jobs whose turn it is. Raises Unreadable."""
         return self._catalogue.next(self._at_once)

@@ -94,8 +94,10 @@ class Catalogue(Protocol):
     def now_ns(self) -> int:
         """Return the time."""
 
-    def recover(self) -> None:
-        """Give back jobs whose worker or message is lost, and try again what was set aside for long enough."""
+    def recover(self) -> int:
+        """Give back jobs whose worker or message is lost, and return how many. What was set aside for long enough is
+        planned again.
+        """
 
     def tenants(self) -> Sequence[str]:
         """Return the tenants with blocks below the last level."""

@@ -90,6 +90,16 @@ def plan() -> None:
         log.warning("compaction_not_planned", problem=str(error))
 
 
+def resume() -> None:
+    """Send jobs again whose worker ended. What is in the way is logged."""
+    if not settings.INGEST.compaction_enabled:
+        return
+    try:
+        _send(get_plannings()[0].resume())
+    except Unreadable as error:
+        log.warning("compaction_not_resumed", problem=str(error))
+
+
 def carry_out(job: int) -> None:
     """Carry out a job and send the next one. What is in the way is logged."""
     try:

@@ -76,5 +76,6 @@ def _tick() -> None:
     processes.request_maintenance(flush=False)
     queues.reroute_orphans()
     queues.note_tick()
+    compaction.resume()
     debuginfo.fetch_wanted()
     own_metrics.store_own_metrics()

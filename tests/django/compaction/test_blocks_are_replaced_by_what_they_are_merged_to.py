@@ -5,13 +5,15 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from ingest.adapters.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_compaction import LEASE_SECONDS, MAX_FAILURES
-from ingest.compaction.plan import DAY_NS, HOURS_STAY_NS
+from ingest.compaction.plan import DAY_NS, HOURS_STAY_NS, Bounds
+from ingest.compaction.planning import Planning
 from ingest.compaction.ports import Claim, HeldSource, Unreadable
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.errors import BlockDamaged
@@ -125,8 +127,6 @@ def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, re
     def overtake(_: object) -> None:
         scene.now_ns += LEASE_NS
         other.now_ns = scene.now_ns
-        assert other.plan() == []  # a worker that ended counts as a failure, after which there is a pause
-        other.now_ns += LEASE_NS
         assert other.plan() == [job]
         done = other.run(job)
         assert done is not None
@@ -137,6 +137,41 @@ def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, re
     assert done is not None
     assert (done.outcome, done.reason) == ("void", "Another worker has taken the job.")
     assert scene.visible() == PROFILES
+
+
+def test_the_job_of_a_killed_worker_goes_on_within_a_minute_unless_it_kills_the_next_too(
+    scene: Scene, replicas: list[str], settings: Any
+) -> None:
+    planning = Planning(scene.jobs, Bounds(0, 1 << 20, 50), at_once=1)
+    tick_ns = round(settings.INGEST.tick_seconds * 1e9)
+
+    def seconds_until_sent() -> float:
+        """Let a worker take the job and say no more."""
+        assert scene.jobs.take(job) is not None
+        killed_ns = scene.now_ns
+        scene.now_ns -= 1_000_000  # ticks come at the worst moments
+        while not planning.resume() and not (scene.now_ns - killed_ns > 60 * 10**9 and planning.round()):
+            scene.now_ns += tick_ns
+        return (scene.now_ns - killed_ns) / 1e9
+
+    (job,) = scene.plan()
+    assert seconds_until_sent() <= 45
+    assert seconds_until_sent() >= 600
+    done = scene.run(job)
+    assert done is not None
+    assert (done.outcome, scene.visible()) == ("done", PROFILES)
+
+
+def test_an_import_of_days_is_merged_into_days_at_once(scene: Scene) -> None:
+    days = [range(day * 1440 + 30, (day + 1) * 1440 + 30, 20) for day in range(3)]  # each reaches into the next
+    for times in days:
+        for number in range(3):
+            scene.upload(times, f"ingester-{number}")
+    scene.now_ns += 4 * DAYS_NS
+    assert set(scene.compact()) == {"done"}
+    assert scene.visible() == [time for times in days for time in times]
+    assert not BlockRecord.objects.filter(level=2).exists()
+    assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {3}
 
 
 def test_a_job_is_taken_once_and_a_lost_message_sent_again(scene: Scene, replicas: list[str]) -> None:

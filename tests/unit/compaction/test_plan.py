@@ -29,6 +29,7 @@ def planned(blocks: Iterable[Candidate], hour: float, busy: Iterable[str] = (), 
 
 
 REPLICAS = [block("a", 1, 9.3, 10.3), block("b", 1, 9.4, 10.4), block("c", 1, 9.5, 10.5)]
+IMPORTED = [block("x", 1, 0, 23.9), block("y", 1, 0, 23.9)]
 HOURS = [block(f"h{hour:02d}", 2, hour, hour + 0.9) for hour in range(24)]
 
 
@@ -54,6 +55,10 @@ HOURS = [block(f"h{hour:02d}", 2, hour, hour + 0.9) for hour in range(24)]
         ),
         pytest.param([*HOURS[:2], block("day", 3, 3, 23, 21)], 73, ["3: h00 h01"], id="and is left alone by fewer"),
         pytest.param([HOURS[0], block("day", 3, 3, 23, 21)], 73, [], id="one late hour beside a large day waits"),
+        pytest.param(IMPORTED, 73, ["3: x y"], id="a day that comes late skips the hours"),
+        pytest.param(IMPORTED, 72.9, ["2: x y"], id="unless its hours would stay by themselves"),
+        pytest.param([*IMPORTED, HOURS[3], block("day", 3, 0, 23)], 73, ["3: day h03 x y"], id="what was there joins"),
+        pytest.param([block(one, 1, 0, 23.9, 600) for one in "xy"], 73, ["2: x"], id="a large one goes by hours"),
         pytest.param([block("wide", 1, 0, 24.1)], 99, [], id="what spans more than a day stays as it is"),
         pytest.param([Candidate("empty", 1, 0, -1, 1)], 99, [], id="what has no profile stays as it is"),
         pytest.param([block("huge", 1, 1, 1.5, 1001), *REPLICAS], 99, ["2: a b c"], id="what no job may hold stays"),
@@ -72,6 +77,12 @@ def test_many_blocks_do_not_wait_for_the_end_of_the_hour() -> None:
 def test_a_window_with_a_block_at_work_waits_and_its_neighbours_do_not() -> None:
     far = block("far", 1, 5.1, 5.2)
     assert planned([*REPLICAS, far], 12, busy=["a"]) == ["2: far"]
+
+
+def test_old_days_that_have_no_turn_wait_and_are_not_cut_into_hours() -> None:
+    before = block("before", 1, -20, 1)  # reaches into the day of the others
+    assert planned([*IMPORTED, before, block("own", 1, -23, -22)], 99) == ["3: before x y"]
+    assert planned([*IMPORTED, block("part", 1, 5, 6)], 99, busy=["part"]) == []
 
 
 def test_a_job_has_no_more_bytes_than_allowed_and_keeps_replicas_together() -> None:
