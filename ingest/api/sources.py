@@ -23,9 +23,14 @@ def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None
     silent = {one.name for one in sources.missing}
     if accepts_partial and not silent.issuperset(sources.asked):
         return
+    raise Unavailable(gap_sentence(sources))
+
+
+def gap_sentence(sources: SourceReport) -> str:
+    """Return which sources an incomplete answer lacks, and why."""
     named = ", ".join(f"{one.name} ({one.reason[:_MAX_REASON_CHARS]})" for one in sources.missing[:_MAX_NAMED])
     more = f" and {len(sources.missing) - _MAX_NAMED} more" if len(sources.missing) > _MAX_NAMED else ""
-    raise Unavailable(f"Part of the answer is missing: {named}{more}.")
+    return f"Part of the answer is missing: {named}{more}."
 
 
 def source_headers(sources: SourceReport) -> list[tuple[str, str]]:

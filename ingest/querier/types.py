@@ -6,6 +6,9 @@ no caller has anything else to do with them than to pass them on.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -169,9 +172,25 @@ class Unavailable(Exception):
     """There is nobody to ask now: no ring, or the store behind it is away. Asking again may help."""
 
 
+_gaps: ContextVar[list[SourceReport] | None] = ContextVar("gaps", default=None)
+
+
+@contextmanager
+def accepting_gaps() -> Iterator[list[SourceReport]]:
+    """Let :func:`whole` pass incomplete answers on this thread; yields their reports, for the asker."""
+    gaps: list[SourceReport] = []
+    token = _gaps.set(gaps)
+    try:
+        yield gaps
+    finally:
+        _gaps.reset(token)
+
+
 def whole(answer: Answer[T]) -> T:
     """Return the value of an answer from which nothing is missing. Raises Unavailable for others."""
     if not answer.sources.complete:
-        missing = ", ".join(one.name for one in answer.sources.missing)
-        raise Unavailable(f"These did not respond: {missing}.")
+        if (gaps := _gaps.get()) is None:
+            missing = ", ".join(one.name for one in answer.sources.missing)
+            raise Unavailable(f"These did not respond: {missing}.")
+        gaps.append(answer.sources)
     return answer.value

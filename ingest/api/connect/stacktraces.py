@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from ingest.api.connect.answers import FlameGraphBody, FlameGraphDiffBody, PprofBody, PprofFieldBody
 from ingest.api.connect.selecting import max_nodes, selected
 from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid
 from ingest.api.rpc.method import Call, Reply
+from ingest.api.sources import gap_sentence
 from ingest.profiles.exports.dot import dot_graph
 from ingest.profiles.reasons import ConnectCode
 from ingest.querier.types import Answer, Selection, T
@@ -69,7 +72,10 @@ def profiles_header(answer: Answer[T]) -> tuple[tuple[str, str], ...]:
 
 def _flamegraph(sel: Selection, nodes: int | None) -> Reply:
     answer = processes.get_querier().merge_stacktraces(sel, nodes or 0)
-    return Reply(FlameGraphBody(answer.value), answer.sources, profiles_header(answer))
+    graph = answer.value
+    if not answer.sources.complete:
+        graph = replace(graph, names=[f"INCOMPLETE total. {gap_sentence(answer.sources)}", *graph.names[1:]])
+    return Reply(FlameGraphBody(graph), answer.sources, profiles_header(answer), shows_gaps=graph.total > 0)
 
 
 def _dot(sel: Selection, nodes: int | None) -> Reply:

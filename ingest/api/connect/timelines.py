@@ -35,6 +35,8 @@ _COUNTED = {
     querier_pb2.HEATMAP_QUERY_TYPE_SPAN: ExemplarKind.SPAN,
 }
 _AGGREGATIONS = (types_pb2.TIME_SERIES_AGGREGATION_TYPE_SUM, types_pb2.TIME_SERIES_AGGREGATION_TYPE_AVERAGE)
+#: The label of lines that lack what a missing source holds; legends show it.
+_INCOMPLETE = ("incomplete", "true")
 _MAX_INT32 = 2**31 - 1
 
 
@@ -53,13 +55,13 @@ def select_series(call: Call, request: querier_pb2.SelectSeriesRequest) -> Reply
     response = querier_pb2.SelectSeriesResponse()
     for line in answer.value:
         one = response.series.add()
-        _add_labels(one, line.labels)
+        _add_labels(one, line.labels if answer.sources.complete else (*line.labels, _INCOMPLETE))
         exemplars = line.exemplars or [None] * len(line.values)
         for timestamp_ms, number, exemplar in zip(line.timestamps_ms, line.values, exemplars, strict=True):
             point = one.points.add(value=number, timestamp=timestamp_ms)
             if exemplar is not None:
                 _add_exemplar(point, exemplar)
-    return Reply(MessageBody(response), answer.sources, profiles_header(answer))
+    return Reply(MessageBody(response), answer.sources, profiles_header(answer), shows_gaps=bool(answer.value))
 
 
 def select_heatmap(call: Call, request: querier_pb2.SelectHeatmapRequest) -> Reply:

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import ExitStack
 from typing import Any
 
-from django.http import HttpResponse
+from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
+from rest_framework.fields import BooleanField
 from rest_framework.request import Request
 
 from ingest.api.prometheus import answers, shapes
 from ingest.api.prometheus.view import DAY_MS, LIMIT, RANGE, TIME, BadParameter, PrometheusView, both
+from ingest.api.sources import check_complete, gap_sentence
 from ingest.profiles.units import no_duration, parse_duration
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
+from ingest.querier.types import accepting_gaps
 
 _NS_PER_MS = 1_000_000
 #: As many points of a line as Prometheus gives.
@@ -23,19 +27,36 @@ _MAX_STEPS = 11_000
 #: As programs print it: 15.000 seconds are 15, whatever a person would mean.
 _DECIMAL = re.compile(r"[0-9]{1,18}(?:\.[0-9]{1,18})?")
 _QUERY = OpenApiParameter("query", required=True)
+_PARTIAL = OpenApiParameter(
+    "partial_response", bool, description="Return what can be read, with a warning, when a source is unavailable."
+)
 
 
 class _ExpressionView(PrometheusView):
     """The base of views of results."""
 
+    def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
+        """Go on without sources that are missing if the request allows it, by the parameter that Thanos has."""
+        super().initial(request, *args, **kwargs)
+        allowed = self.given(request).get("partial_response") in BooleanField.TRUE_VALUES
+        self._gaps = self._while_asked.enter_context(accepting_gaps()) if allowed else []
+
+    def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        """Serve a request."""
+        with ExitStack() as self._while_asked:
+            return super().dispatch(request, *args, **kwargs)
+
     def result(self, request: Request, found: dict[str, Any], evaluator: Evaluator) -> HttpResponse:
         """Return a result, cut to the series that the request wants, with what the evaluation noted."""
         notes, cut = evaluator.notes, list[str]()
+        for gap in self._gaps:  # an empty part could not be told from an answer that says that there are no data
+            check_complete(gap, accepts_partial=bool(found["result"]))
+        gaps = dict.fromkeys(map(gap_sentence, self._gaps))
         if found["resultType"] in ("vector", "matrix"):
             limit = self.limit(request)
             cut += answers.truncation(found["result"], limit)
             found = {**found, "result": found["result"][: limit or None]}
-        return answers.success(found, warnings=[*notes.warnings, *cut], infos=notes.infos)
+        return answers.success(found, warnings=[*gaps, *notes.warnings, *cut], infos=notes.infos)
 
 
 class QueryView(_ExpressionView):
@@ -43,7 +64,7 @@ class QueryView(_ExpressionView):
 
     @extend_schema(
         operation_id="prometheusQuery",
-        parameters=[_QUERY, OpenApiParameter("time", description=TIME), LIMIT],
+        parameters=[_QUERY, OpenApiParameter("time", description=TIME), LIMIT, _PARTIAL],
         responses={200: shapes.ExpressionAnswer},
     )
     def get(self, request: Request) -> HttpResponse:
@@ -71,6 +92,7 @@ class RangeView(_ExpressionView):
             *RANGE,
             OpenApiParameter("step", description="Seconds, or a duration such as `5m`."),
             LIMIT,
+            _PARTIAL,
         ],
         responses={200: shapes.ExpressionAnswer},
     )

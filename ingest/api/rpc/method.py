@@ -53,6 +53,7 @@ class Reply(NamedTuple):
     body: Body
     sources: SourceReport | None = None
     headers: tuple[tuple[str, str], ...] = ()
+    shows_gaps: bool = False  #: it has data, and if sources are missing its names say so where people see them
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +110,8 @@ def perform(rpc: Rpc[RequestT], incoming: Incoming) -> Reply:
     with processes.reading_while(lambda: time.perf_counter() < incoming.deadline and incoming.is_connected()):
         reply = rpc.handler(call, message)
     if reply.sources is not None:
-        # No message of the protocol can say that it is a part, and clients do not read headers.
-        check_complete(reply.sources)
+        # No message of the protocol has a field that says that it is a part, and clients do not read headers.
+        check_complete(reply.sources, reply.shows_gaps and headers.get("HTTP_PHLARE_PARTIAL", "").lower() == "true")
     return reply
 
 

@@ -450,6 +450,21 @@ def test_an_answer_that_lacks_what_a_source_holds_is_an_error_that_names_the_sou
         assert "ingester-2 (no response within 30.0 s)" in response.json()["message"]
 
 
+def test_who_allows_it_gets_the_rest_of_graphs_under_names_that_say_so(filled: Site) -> None:
+    missing = (MissingSource("bucket", "a block is damaged"),)
+    filled.querier.sources = SourceReport(("ingester-1", "bucket"), missing, complete=False)
+    select = over_the_hour(filled, profileTypeID=CPU, labelSelector="{}")
+    allowed = {"Phlare-Partial": "true"}
+
+    graph = filled.query("SelectMergeStacktraces", select, **allowed).json()["flamegraph"]
+    assert graph["names"][0] == "INCOMPLETE total. Part of the answer is missing: bucket (a block is damaged)."
+    (line,) = filled.query("SelectSeries", {**select, "step": 15}, **allowed).json()["series"]
+    assert line["labels"] == [{"name": "incomplete", "value": "true"}]
+    nothing = {**select, "labelSelector": '{service_name="nobody"}'}
+    for method, body in (("SelectMergeProfile", select), ("SelectMergeStacktraces", nothing)):
+        assert filled.query(method, body, **allowed).status_code == 503, "nobody would see that it is a part"
+
+
 def test_sources_in_whose_place_others_answered_are_told_in_headers(filled: Site) -> None:
     filled.querier.sources = SourceReport(
         ("ingester-1", "ingester-2"), (MissingSource("ingester-2", "no answer,\r\nin 5 s"),), complete=True

@@ -1,0 +1,157 @@
+"""Rows of the table of harms in docs/operations.md, one after the other on one cluster.
+
+Those of the database and of damaged blocks with copies have files of their own beside this one.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sqlite3
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+import pytest
+
+from ingest.storage.files.fs import TMP_SUFFIX
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.marked_profiles import PROFILE_TYPE, counted_marks, marked_profile, push
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+
+#: Far less than a failed merge waits, and than the hour after which a worker compares bucket and catalogue anyway.
+PATIENCE_SECONDS = 180
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+#: A midnight long ago. Each test has a day of its own after it.
+FIRST_MS = 20_000 * DAY_MS
+SETTINGS = {
+    **OF_ANY_TIME,
+    "PHLARE_UPLOAD_INTERVAL_SECONDS": "0.5",
+    "PHLARE_LOCAL_RETENTION_SECONDS": "0",
+    "PHLARE_TICK_SECONDS": "2",
+    "PHLARE_RETENTION_INTERVAL_SECONDS": "2",
+    "PHLARE_COMPACTION_INTERVAL_SECONDS": "2",
+}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    made = Cluster(tmp_path_factory.mktemp("harms") / "data", environment=SETTINGS)
+    made.start()
+    made.wait_until_whole(3)
+    wait_for(lambda: status(made, "beat and worker")["health"] == "ok", PATIENCE_SECONDS, "the worker has started")
+    yield made
+    made.kill_everything()
+
+
+def store(cluster: Cluster, day: int) -> dict[str, int]:
+    """Put three profiles of a day into the bucket, and nowhere else; returns their marks."""
+    marks = {f"mark-{day}-{hour}": FIRST_MS + day * DAY_MS + hour * HOUR_MS for hour in (1, 2, 3)}
+    for mark, time_ms in marks.items():
+        assert push(cluster, marked_profile(mark, time_ms * 1_000_000), {"service_name": "shop"}) == 200
+    cluster.manage("flush")
+    wait_for(lambda: not any(cluster.data_dir.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has the blocks")
+    return dict.fromkeys(marks, 1)
+
+
+def sql(cluster: Cluster, statement: str, *values: object) -> list[Any]:
+    with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3", timeout=60)) as database, database:
+        return database.execute(statement, values).fetchall()
+
+
+def blocks(cluster: Cluster, day: int, level: int) -> list[Path]:
+    """Return the folders of the blocks of a day and level that queries read."""
+    asked = "SELECT ulid FROM ingest_blockrecord WHERE state = 'kept' AND level = ? AND min_time_ns / ? = ?"
+    rows = sql(cluster, asked, level, DAY_MS * 1_000_000, FIRST_MS // DAY_MS + day)
+    return [cluster.data_dir / "bucket" / "anonymous" / ulid for (ulid,) in rows]
+
+
+def merged(cluster: Cluster, day: int) -> Path:
+    """Wait until a day is one block."""
+    wait_for(lambda: bool(blocks(cluster, day, 3)) and not blocks(cluster, day, 1), PATIENCE_SECONDS, "it is merged")
+    (block,) = blocks(cluster, day, 3)
+    return block
+
+
+def found(cluster: Cluster, day: int, days: int = 1) -> tuple[dict[str, int], bool]:
+    return counted_marks(cluster, "shop", FIRST_MS + day * DAY_MS, FIRST_MS + (day + days) * DAY_MS - 1)
+
+
+def status(cluster: Cluster, name: str) -> dict[str, Any]:
+    [said] = [
+        one for one in json.loads(cluster.request("GET", "/api/v1/status")[1])["components"] if one["name"] == name
+    ]
+    return dict(said)
+
+
+def test_the_merge_of_a_killed_worker_goes_on_by_itself(cluster: Cluster) -> None:
+    with cluster.halted("beat"):
+        marks = store(cluster, 0)
+        meta = blocks(cluster, 0, 1)[0] / "meta.json"
+        kept = meta.rename(meta.with_name("kept"))
+        os.mkfifo(meta)  # whoever opens it waits, so the kill is in the middle of the merge
+    wait_for(lambda: sql(cluster, "SELECT state FROM ingest_compactionjob") == [("running",)], 60, "it merges")
+    cluster.kill("worker")
+    killed = time.monotonic()
+    kept.replace(meta)
+
+    assert status(cluster, "compaction")["detail"] == "1 job to do"
+    merged(cluster, 0)
+    print(f"merged {time.monotonic() - killed:.0f} s after the kill")
+    assert found(cluster, 0) == (marks, True)
+    assert not blocks(cluster, 0, 2), "a day that comes late is not cut into hours first"
+
+
+def test_a_catalogue_that_is_behind_and_stale_partial_files_are_mended_when_a_worker_starts(cluster: Cluster) -> None:
+    with cluster.halted("beat"):
+        marks = store(cluster, 1)
+        for block in blocks(cluster, 1, 1):
+            sql(cluster, "DELETE FROM ingest_blockrecord WHERE ulid = ?", block.name)
+        stale, fresh = (cluster.data_dir / "bucket" / "anonymous" / f".{name}{TMP_SUFFIX}" for name in ("old", "new"))
+        for partial in (stale, fresh):
+            partial.write_bytes(b"PAR1")
+        os.utime(stale, (0, 0))
+        assert found(cluster, 1) == ({}, True)
+        cluster.kill("worker")
+
+    wait_for(lambda: "catalogue_mended" in cluster.log(), PATIENCE_SECONDS, "the log says it")
+    merged(cluster, 1)
+    assert found(cluster, 1) == (marks, True)
+    assert (stale.exists(), fresh.exists()) == (False, True)
+
+
+def test_a_missing_block_is_listed_who_allows_it_gets_the_rest_and_one_command_leaves_it_out(cluster: Cluster) -> None:
+    store(cluster, 2)
+    lost = merged(cluster, 2)
+    rest = store(cluster, 3)
+    merged(cluster, 3)
+    shutil.rmtree(lost)
+
+    assert found(cluster, 2, days=2) == ({}, False)
+    said = status(cluster, "blocks")
+    assert said["health"] != "ok"
+    assert lost.name in said["detail"]
+    assert "manage.py catalogue set-aside BLOCK" in said["detail"]
+
+    start_ms, end_ms = FIRST_MS + 2 * DAY_MS, FIRST_MS + 4 * DAY_MS - 1
+    body = json.dumps({"profileTypeID": PROFILE_TYPE, "labelSelector": "{}", "start": start_ms, "end": end_ms}).encode()
+    headers = {"Content-Type": "application/json", "Phlare-Partial": "true"}
+    answer = cluster.request("POST", "/querier.v1.QuerierService/SelectMergeStacktraces", body, headers)[1]
+    root, *names = json.loads(answer)["flamegraph"]["names"]
+    assert root.startswith("INCOMPLETE total. Part of the answer is missing: ")
+    assert set(names) == {"main", *rest}
+
+    asked = urlencode({"query": "profile_value", "start": start_ms // 1000, "end": end_ms // 1000, "step": "5m"})
+    assert cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}")[0] == 503
+    allowed = json.loads(cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}&partial_response=true")[1])
+    assert allowed["data"]["result"]
+    assert allowed["warnings"][0].startswith("Part of the answer is missing: ")
+
+    cluster.manage("catalogue", "set-aside", lost.name)
+    assert found(cluster, 2, days=2) == (rest, True)
+    assert status(cluster, "blocks")["health"] == "ok"
