@@ -3,7 +3,7 @@
 Clusters share a Redis when their rings have different names. Each name below begins with the ring's, as in
 ``prod/phlare:tick``, unless the ring has the default name. Celery puts the same in front of its queues
 (``CELERY_BROKER_TRANSPORT_OPTIONS``), so workers name theirs without it. What is made for one use has the ring's name
-inside, see :func:`new_name`.
+inside, see :func:`new_name`. A Redis of ``PHLARE_QUEUE_REDIS_URLS`` has queues of pushes, payloads and acks only.
 
 | name | type | holds | lives |
 | --- | --- | --- | --- |

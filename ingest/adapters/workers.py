@@ -91,6 +91,8 @@ class BlockWorker:
             with reading_while(_still_waited_for(self._client, asked.request_name)):
                 blocks = self._cache.each(request.blocks, damaged)
                 answered: ReadReply | str = answer_from_blocks(request, blocks, damaged)
+            if isinstance(answered, ReadReply) and answered.damaged:
+                outcome = ReadOutcome.FAILED
         except Abandoned:
             self._on_read(ReadOutcome.ABANDONED)
             return

@@ -62,6 +62,13 @@ def observe_push(tenant: str, result: PushResult) -> None:
             _SUSPECT.labels(suspect.value, tenant).inc()
 
 
+def observe_refused(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
+    """Count the profiles of a push that was refused as a whole. Those over the tenant's rate are rejected ones."""
+    observe_discarded(tenant, reason, profiles, size_bytes)
+    if reason is Reason.RATE_LIMITED:
+        _pushed(tenant, Outcome.REJECTED).inc(profiles)
+
+
 def observe_samples(tenant: str, result: PushResult) -> None:
     """Count what became of the samples of a remote write."""
     for item in result.items:

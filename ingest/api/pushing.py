@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import structlog
 
-from ingest.api.metrics import observe_discarded, observe_push, observe_samples
+from ingest.api.metrics import observe_discarded, observe_push, observe_refused, observe_samples
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.formats.sent_samples import SentSamples
 from ingest.profiles.reasons import Reason, Rejection
@@ -52,7 +52,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
         raw = [len(profile) for one in series for profile in one.profiles]
-        observe_discarded(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
+        observe_refused(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
     if not result.ok:
         log_push(origin.tenant, result)
     get_inbox_buffer().note(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, series, result)

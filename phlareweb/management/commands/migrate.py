@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import sys
+
 from django.core.management import call_command
 from django.core.management.commands import migrate
-from django.db import connection
+from django.db import DatabaseError, connection
 
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.storage.files.errors import StorageError
@@ -21,7 +23,10 @@ class Command(migrate.Command):
 
         Only on the command line, since tests make databases as well.
         """
-        was_empty = not connection.introspection.table_names()
+        try:
+            was_empty = not connection.introspection.table_names()
+        except DatabaseError as error:
+            sys.exit(f"The database cannot be used: {' '.join(str(error).split())}")
         super().run_from_argv(argv)
         if was_empty and connection.introspection.table_names() and _has_blocks():
             self.stdout.write("The database is new and the bucket has blocks: adding them to the catalogue.")

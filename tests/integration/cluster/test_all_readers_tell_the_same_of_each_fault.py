@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_only
 from tests.support.cluster.harm import QUICK
 from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.nearly_full_disk import may_fill_up
@@ -36,42 +37,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     wait_for((made.data_dir / "bucket").is_dir, PATIENCE_SECONDS, "a block is uploaded")
     yield made
     made.kill_everything()
-
-
-@contextmanager
-def two_read_only(cluster: Cluster) -> Iterator[None]:
-    """Keep pushes away from two of three ingesters."""
-    for name in ("ingester-0", "ingester-1"):
-        cluster.manage("ring", "read-only", name)
-    try:
-        yield
-    finally:
-        for name in ("ingester-0", "ingester-1"):
-            cluster.manage("ring", "read-only", name, "--off")
-
-
-@contextmanager
-def disks_nearly_full(cluster: Cluster) -> Iterator[None]:
-    """Leave ingesters less room than they need."""
-    mark = cluster.data_dir / "full"
-    mark.touch()
-    try:
-        yield
-    finally:
-        mark.unlink()
-
-
-@contextmanager
-def displaced(cluster: Cluster, name: str, stand_in: Callable[[Path], object]) -> Iterator[None]:
-    """Put something useless where a file or folder of the cluster is."""
-    path = cluster.data_dir / name
-    kept = path.rename(path.with_name("displaced"))
-    stand_in(path)
-    try:
-        yield
-    finally:
-        path.rmdir() if path.is_dir() else path.unlink()
-        kept.rename(path)
 
 
 #: How to make each fault, what becomes of pushes and queries, words that name it and what to do, and whom it is about.

@@ -1,0 +1,88 @@
+"""Whether a shipped alert fires if a cluster goes on for hours as it does now, and the commands of its runbook.
+
+Alerts wait for minutes or hours. So two readings of ``/metrics`` are continued in a straight line, and ``promtool``
+evaluates the rules over that, unchanged.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import shlex
+import subprocess
+import tempfile
+from collections.abc import Mapping
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.support.cluster import launcher
+from tests.support.cluster.cluster import ROOT, Cluster
+
+RULES = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
+_ASKED = frozenset(re.findall(r"\b(?:phlare|pyroscope)_\w+", RULES.read_text("utf-8")))
+_MINUTES = 330
+_PROGRAMS = {("python", "manage.py"): ["manage.py"], ("phlare",): ["-m", "ingest.cli"]}
+
+
+def reading(cluster: Cluster) -> dict[str, float]:
+    """Return the series that rules ask for; none while the server is away."""
+    try:
+        page = cluster.request("GET", "/metrics")[1].decode()
+    except (OSError, http.client.HTTPException):
+        return {}
+    return {
+        one.name + "{" + ",".join(f"{name}={json.dumps(text)}" for name, text in one.labels.items()) + "}": one.value
+        for family in text_string_to_metric_families(page)
+        for one in family.samples
+        if one.name in _ASKED and not one.name.endswith("_bucket")
+    }
+
+
+def would_fire(alert: str, first: Mapping[str, float], second: Mapping[str, float]) -> bool:
+    """Return whether an alert fires after hours in which every minute is as the time between two readings."""
+    series = [{"series": name, "values": _continued(name, first.get(name, 0.0), now)} for name, now in second.items()]
+    asked = {"expr": f'ALERTS{{alertname="{alert}",alertstate="firing"}}', "eval_time": f"{_MINUTES}m"}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [{**asked, "exp_samples": []}]}
+    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:  # JSON is YAML
+        json.dump({"rule_files": [str(RULES)], "evaluation_interval": "30m", "tests": [test]}, file)
+        file.flush()
+        done = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True, check=False)
+    told = done.stdout + done.stderr
+    assert done.returncode == 0 or "got: {" in told, told
+    return done.returncode != 0
+
+
+def _continued(name: str, before: float, now: float) -> str:
+    metric = name.partition("{")[0]
+    if metric.endswith(("_total", "_count")):
+        return f"0+{max(0.0, now - before):f}x{_MINUTES}"
+    if metric.endswith("_timestamp_seconds"):  # the clock of promtool begins at 0
+        return f"0+{60 if now > before else 0}x{_MINUTES}"
+    return f"{now:f}x{_MINUTES}"
+
+
+def commands_of(alert: str) -> list[str]:
+    """Return the lines of commands in the section of an alert, with their comments."""
+    section = (ROOT / "docs" / "runbook.md").read_text("utf-8").partition(f"### {alert}\n")[2]
+    return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines()
+
+
+def type_in(cluster: Cluster, line: str) -> str:
+    """Run a line in the folder above the data directory; returns what it printed, which may be why it failed."""
+    words = shlex.split(line, comments=True)
+    own = {"PHLARE_DATA_DIR": str(cluster.data_dir), "PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
+    for typed, meant in _PROGRAMS.items():
+        if tuple(words[: len(typed)]) == typed:
+            done = launcher.run(
+                [*meant, *words[len(typed) :]], {**launcher.clean_environment(), **cluster.environment, **own}
+            )
+            break
+    else:
+        done = subprocess.run(
+            ["sh", "-c", line], cwd=cluster.data_dir.parent, capture_output=True, text=True, check=True
+        )
+    told = done.stdout + done.stderr
+    assert "Traceback" not in told, f"{line}\n{told}"
+    assert "usage:" not in told, f"{line}\n{told}"
+    return told
