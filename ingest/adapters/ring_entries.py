@@ -17,9 +17,10 @@ from ring.redis_store import RedisRingStore
 class StoredEntries:
     """Reads and changes entries in the store itself: a cached view could be two seconds old."""
 
-    def __init__(self, store: RedisRingStore, heartbeat_timeout_ms: int) -> None:
+    def __init__(self, store: RedisRingStore, silence_ms: int) -> None:
+        """``silence_ms`` is the age of a heartbeat from which pages and commands show an instance as unhealthy."""
         self._store = store
-        self._heartbeat_timeout_ms = heartbeat_timeout_ms
+        self._silence_ms = silence_ms
 
     def find(self, instance: str) -> Entry | None:
         """Return the entry of an instance; None if it has none that can be read. Raises Unreachable."""
@@ -27,7 +28,7 @@ class StoredEntries:
             found, now_ms = self._store.entry(instance)
         if found is None:
             return None
-        return Entry(found.is_fresh(now_ms, self._heartbeat_timeout_ms), found.read_only, found.read_only_updated_ms)
+        return Entry(found.is_fresh(now_ms, self._silence_ms), found.read_only, found.read_only_updated_ms)
 
     def is_registered(self, instance: str) -> bool:
         """Return whether the ring has an entry of the instance, also one that cannot be read. Raises Unreachable."""

@@ -58,7 +58,7 @@ class Command(BaseCommand):
         ready.add_argument("instance", nargs="?")
         forget = actions.add_parser("forget", help="remove an instance that will not come back")
         forget.add_argument("instance")
-        forget.add_argument("--force", action="store_true", help="even if its heartbeat is fresh")
+        forget.add_argument("--force", action="store_true", help="even if status shows it as healthy")
         queue_actions = [queue_action.value for queue_action in QueueAction]
         forget.add_argument(
             "--queue", choices=queue_actions, default=queue_actions[0], help="what to do with the messages in its queue"

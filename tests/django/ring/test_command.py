@@ -67,7 +67,7 @@ def store(server: str, settings) -> Iterator[RedisRingStore]:  # type: ignore[no
         assert made.publish(entry, None, "started")
     blocking = redis.Redis.from_url(server)
     actions = RingActions(
-        StoredEntries(made, CONFIG.rules.heartbeat_timeout_ms),
+        StoredEntries(made, CONFIG.silence_ms),
         RedisIngesters(blocking),
         SettledQueues(nothing_waits, nothing_waits),
         OrmAuditLog(),
@@ -136,6 +136,15 @@ def test_a_live_instance_is_forgotten_by_force_only(store: RedisRingStore) -> No
     run("forget", "i-1", "--force")
     with pytest.raises(CommandError, match="no instance i-1"):
         run("forget", "i-1")
+
+
+def test_whom_status_calls_unhealthy_can_be_forgotten_before_the_timeout(store: RedisRingStore) -> None:
+    _, now_ms = store.entry("i-1")
+    assert CONFIG.silence_ms + 1000 < CONFIG.rules.heartbeat_timeout_ms / 2
+    store.client.hset(store.key, "heartbeat:i-1", now_ms - CONFIG.silence_ms - 1000)
+    assert re.search(r"i-1 +zone-b +UNHEALTHY", run("status"))
+    with processes.override(ring_actions=None, redis=store.client):  # as the command builds them
+        assert "i-1 is forgotten" in run("forget", "i-1", "--queue", "keep")
 
 
 def test_an_entry_that_cannot_be_read_can_be_forgotten(store: RedisRingStore) -> None:
