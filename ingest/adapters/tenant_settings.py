@@ -1,7 +1,8 @@
 """Tenants' settings as every process has them: in memory, followed in the database by a thread.
 
 Nothing on the way of a push asks the database: :meth:`TenantSettings.limits` is one look into a dictionary. While the
-database is away the last known settings stay.
+database is away the last known settings stay, also for a process that starts meanwhile
+(:mod:`ingest.adapters.redis_copy`).
 
 What keeps a reader from lagging behind a writer: a changed shard size is visible for :data:`PROPAGATION` before writers
 use it, by the clock of the database, and a reader whose settings are older than :data:`TRUSTED_SECONDS` asks the whole
@@ -10,15 +11,17 @@ ring. The difference is what a commit and a read of the settings may take.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Any, Protocol
 
 import structlog
 from prometheus_client import Counter
 
 from ingest.adapters.followed_records import FollowedRecords
+from ingest.adapters.redis_copy import Dated, RedisCopy
 from ingest.adapters.tenant_records import PROPAGATION, SHARD_SIZE, Revision, TenantRecords
 from ingest.profiles.limits import Limits, strictest
 from ring.core.shard_sizes import SizeChange, covering_size, size_at
@@ -63,7 +66,7 @@ class _Known:
         return self.revision.now_ms + round((now_seconds - self.at_seconds) * 1000)
 
 
-class TenantSettings(FollowedRecords):
+class TenantSettings(FollowedRecords[TenantRecords]):
     """Settings, to be used from any thread."""
 
     def __init__(
@@ -72,9 +75,10 @@ class TenantSettings(FollowedRecords):
         records: Records,
         notes_default: bool,
         clock_seconds: Callable[[], float] = time.monotonic,
+        copy: RedisCopy[TenantRecords] | None = None,
     ) -> None:
         """``notes_default``: whether this process places writes, so that its default size has to be known to all."""
-        super().__init__("tenant_settings", PERIOD_SECONDS, _FAILURES)
+        super().__init__("tenant_settings", PERIOD_SECONDS, _FAILURES, copy)
         self._defaults = defaults
         self._records = records
         self._notes_default = notes_default
@@ -132,6 +136,20 @@ class TenantSettings(FollowedRecords):
         else:
             records = self._records.load()
         self._known = _in_force(self._defaults, revision, records, asked_seconds)
+
+    def _dated(self) -> Dated[TenantRecords] | None:
+        known = self._known
+        return None if known is None else Dated(known.records, known.revision.now_ms)
+
+    def _take(self, copy: Dated[TenantRecords]) -> None:
+        names = {one.name for one in fields(Limits)}  # a later version may have written it, and know more
+        limits = {
+            tenant: {name: value for name, value in own.items() if name in names}
+            for tenant, own in copy.records.limits.items()
+        }
+        # A revision that no database has, and an age at which readers ask the whole ring.
+        revision, asked_seconds = Revision(-1, -1, copy.at_ms), -math.inf
+        self._known = _in_force(self._defaults, revision, replace(copy.records, limits=limits), asked_seconds)
 
 
 def _in_force(defaults: Limits, revision: Revision, records: TenantRecords, asked_seconds: float) -> _Known:

@@ -7,7 +7,7 @@ transaction, and counts the change, which is what the processes follow (:mod:`in
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from django.db import transaction
@@ -34,15 +34,19 @@ class TokenRevision:
     tokens: int
     last: int  #: largest id
     changes: int
+    now_ms: int = field(default=0, compare=False)  #: by the clock of the database
 
 
 def token_revision() -> TokenRevision:
     """Return the revision of the rows, in one query. Raises django.db.DatabaseError."""
     renew()
     found = ApiToken.objects.aggregate(
-        tokens=Count("id"), last=Coalesce(Max("id"), 0), changes=Coalesce(Sum("changes"), 0)
+        tokens=Count("id"),
+        last=Coalesce(Max("id"), 0),
+        changes=Coalesce(Sum("changes"), 0),
+        now=Coalesce(Max(Now()), Now()),
     )
-    return TokenRevision(found["tokens"], found["last"], found["changes"])
+    return TokenRevision(found["tokens"], found["last"], found["changes"], round(found["now"].timestamp() * 1000))
 
 
 def load_tokens() -> dict[str, KnownToken]:

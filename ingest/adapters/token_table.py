@@ -1,7 +1,8 @@
 """API tokens as every process that serves has them: in memory, followed in the database by a thread.
 
 A push never asks the database: :meth:`TokenTable.find` is a hash and one look into a dictionary. A token that was made
-or revoked counts within seconds; while the database is away the last known ones stay.
+or revoked counts within seconds; while the database is away the last known ones stay, also for a process that
+starts meanwhile (:mod:`ingest.adapters.redis_copy`).
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from prometheus_client import Counter
 
 from ingest.access.tokens import KnownToken, find_token
 from ingest.adapters.followed_records import FollowedRecords
+from ingest.adapters.redis_copy import Dated, RedisCopy
 from ingest.adapters.token_records import TokenRevision
 
 log = structlog.get_logger(__name__)
@@ -26,6 +28,9 @@ _LOOKS_A_NOTE = 20
 
 _FAILURES = Counter("phlare_token_failures", "Attempts to read the API tokens that failed.")
 
+#: Tokens that work, by digest.
+Tokens = Mapping[str, KnownToken]
+
 
 class Records(Protocol):
     """Storage of tokens; :mod:`ingest.adapters.token_records`. Everything raises DatabaseError."""
@@ -33,7 +38,7 @@ class Records(Protocol):
     def token_revision(self) -> TokenRevision:
         """Return the revision of the rows, in one cheap query."""
 
-    def load_tokens(self) -> Mapping[str, KnownToken]:
+    def load_tokens(self) -> Tokens:
         """Return the tokens that work, by digest."""
 
     def note_use(self, ids: Collection[int]) -> None:
@@ -44,16 +49,17 @@ class Records(Protocol):
 class _Known:
     """Result of one read of the database; replaced whole, so that readers need no lock."""
 
-    revision: TokenRevision
-    tokens: Mapping[str, KnownToken]
+    revision: TokenRevision | None  #: None for those of a copy
+    tokens: Tokens
+    at_ms: int  #: clock of the database when they were current
 
 
-class TokenTable(FollowedRecords):
+class TokenTable(FollowedRecords[Tokens]):
     """Tokens, to be used from any thread. Until they are known none can be told from a wrong one."""
 
-    def __init__(self, records: Records, clock_ms: Callable[[], int]) -> None:
+    def __init__(self, records: Records, clock_ms: Callable[[], int], copy: RedisCopy[Tokens] | None = None) -> None:
         """``clock_ms`` is Unix time, for tokens that expire."""
-        super().__init__("tokens", PERIOD_SECONDS, _FAILURES)
+        super().__init__("tokens", PERIOD_SECONDS, _FAILURES, copy)
         self._records = records
         self._clock_ms = clock_ms
         self._known: _Known | None = None
@@ -80,9 +86,16 @@ class TokenTable(FollowedRecords):
             raise
 
     def _look(self) -> None:
-        revision = self._records.token_revision()
-        if self._known is None or self._known.revision != revision:
-            self._known = _Known(revision, self._records.load_tokens())
+        known, revision = self._known, self._records.token_revision()
+        tokens = known.tokens if known is not None and known.revision == revision else self._records.load_tokens()
+        self._known = _Known(revision, tokens, revision.now_ms)
         self._looks += 1
         if self._looks % _LOOKS_A_NOTE == 0:
             self.note_use()
+
+    def _dated(self) -> Dated[Tokens] | None:
+        known = self._known
+        return None if known is None else Dated(known.tokens, known.at_ms)
+
+    def _take(self, copy: Dated[Tokens]) -> None:
+        self._known = _Known(None, copy.records, copy.at_ms)

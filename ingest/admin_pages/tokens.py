@@ -11,13 +11,13 @@ from django.http import HttpRequest, HttpResponse
 from django.template.response import TemplateResponse
 from unfold.decorators import display
 
-from ingest.adapters.token_records import revoke_token, save_changed_token, scopes_of
+from ingest.adapters.token_records import scopes_of
 from ingest.admin_pages.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.admin_pages.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
 from ingest.admin_pages.new_tenants import AsksForNewTenants
 from ingest.models import ApiToken
 from ingest.profiles.units import counted
-from ingest.wiring.access import create_token
+from ingest.wiring.access import change_token, create_token, revoke_token
 
 
 class ApiTokenAdmin(AsksForNewTenants, EditableAdmin):
@@ -70,7 +70,7 @@ class ApiTokenAdmin(AsksForNewTenants, EditableAdmin):
     def save_model(self, request: HttpRequest, obj: ApiToken, form: Any, change: bool) -> None:
         """Create the token, to be shown in this response, or save the changes."""
         if change:
-            save_changed_token(obj, actor_of(request))
+            change_token(obj, actor_of(request))
             return
         self.check_tenants(request, [obj.tenant])
         obj.shown_once = create_token(obj, actor_of(request))

@@ -9,21 +9,23 @@ from datetime import UTC, datetime
 from typing import Any
 
 from django.conf import settings
+from django.db import transaction
 
 from ingest.access.new_tenants import NewTenant, find_new
-from ingest.access.tokens import RANDOM_BYTES, is_prefix, new_token
+from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend, membership_records, token_records
+from ingest.adapters.redis_copy import RedisCopy
 from ingest.adapters.tenant_names import known_tenants
-from ingest.adapters.token_table import TokenTable
+from ingest.adapters.token_table import Tokens, TokenTable
 from ingest.administration.types import Actor
 from ingest.models import ApiToken
 from ingest.wiring.once import once
+from ingest.wiring.tenants import get_redis_of_copies
 
 # What is used as it is, for the API and the pages, which know no adapters.
 count_denied = login_backend.count_denied
 principal_of_user = membership_records.principal_of_user
-revoke_token = token_records.revoke_token
 source_address = login_backend.source_address
 
 
@@ -31,11 +33,23 @@ def get_token_table() -> TokenTable:
     """Return the API tokens, kept current by a thread of their own."""
 
     def build() -> TokenTable:
-        made = TokenTable(token_records, lambda: time.time_ns() // 1_000_000)
+        made = _new_token_table()
         made.start()
         return made
 
     return once("token_table", build)
+
+
+def _new_token_table() -> TokenTable:
+    copy: RedisCopy[Tokens] = RedisCopy(get_redis_of_copies(), "tokens", dict[str, KnownToken])
+    return TokenTable(token_records, lambda: time.time_ns() // 1_000_000, copy)
+
+
+def _renew_copy() -> None:
+    """Have a change of a token reach their copy now. If it waited for the next look of a web process, and the database
+    went away before that, a revoked token would work until it is back.
+    """
+    transaction.on_commit(lambda: _new_token_table().refresh())
 
 
 def access_problems() -> list[str]:
@@ -62,6 +76,19 @@ def create_token(token: ApiToken, actor: Actor) -> str:
     token.full_clean(exclude=["prefix", "digest"])
     token_records.save_new_token(token, new, actor)
     return new.text
+
+
+def change_token(token: ApiToken, actor: Actor) -> None:
+    """Write another name, other scopes or another end of a token. Raises django.db.DatabaseError."""
+    token_records.save_changed_token(token, actor)
+    _renew_copy()
+
+
+def revoke_token(token: ApiToken, actor: Actor) -> bool:
+    """Make a token useless for good; False if it was so already. Raises django.db.DatabaseError."""
+    was_live = token_records.revoke_token(token, actor)
+    _renew_copy()
+    return was_live
 
 
 def unsaved_token(tenant: str, name: str, scopes: Collection[Scope], expires_at: datetime | None) -> ApiToken:

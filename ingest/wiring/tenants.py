@@ -6,12 +6,26 @@ from __future__ import annotations
 
 from functools import partial
 
+import redis
 from django.conf import settings
 
 from ingest.adapters import tenant_records
+from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.redis_copy import RedisCopy
 from ingest.adapters.tenant_settings import TenantSettings
 from ingest.profiles.limits import Limits
 from ingest.wiring.once import once
+
+#: A Redis that is away holds up the threads that follow the database for twice as long.
+_COPY_TIMEOUT_SECONDS = 1.0
+
+
+def get_redis_of_copies() -> redis.Redis:
+    """Return the client for copies of the database's records."""
+    seconds = _COPY_TIMEOUT_SECONDS
+    return once(
+        "redis_of_copies", lambda: redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS)
+    )
 
 
 def get_limits(tenant: str) -> Limits:
@@ -20,8 +34,11 @@ def get_limits(tenant: str) -> Limits:
 
 
 def _build_tenant_settings() -> TenantSettings:
+    copy = None
+    if settings.ROLE in ("web", "ingester"):  # the others can do nothing without the database
+        copy = RedisCopy(get_redis_of_copies(), "tenant_settings", tenant_records.TenantRecords)
     # Whoever places writes says what the default is: others may still run with the settings of yesterday.
-    made = TenantSettings(settings.LIMITS, tenant_records, notes_default=settings.ROLE == "web")
+    made = TenantSettings(settings.LIMITS, tenant_records, notes_default=settings.ROLE == "web", copy=copy)
     made.start()
     return made
 
