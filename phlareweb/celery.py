@@ -14,6 +14,7 @@ from celery import Celery
 from celery.exceptions import SecurityWarning
 from celery.signals import setup_logging
 from django.conf import settings
+from django.utils.module_loading import import_string
 
 from ingest.adapters.redis_connections import refuse_old_server
 from phlareweb.checks import refuse_bad_environment
@@ -37,6 +38,8 @@ def _leave_logging_alone(**_kwargs: Any) -> None:
 if settings.ROLE:
     refuse_bad_environment(settings.PHLARE_ENVIRONMENT)
     refuse_old_server(settings.REDIS_URL)
+if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
+    import_string("phlareweb.role_checks.install")()  # by name, so that only who serves them loads a server
 if settings.ROLE == "ingester":
     # By name, so that the step and what it needs are imported by the worker that runs it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")

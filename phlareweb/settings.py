@@ -53,6 +53,9 @@ WEB_SERVER = web_server(env)
 #: gRPC has a port of its own in each web process; 0 = it is not served.
 GRPC_PORT = env.env_int("PHLARE_GRPC_PORT", 4317, unit="port", maximum=65535)
 GRPC_BIND = env.env_text("PHLARE_GRPC_BIND", "127.0.0.1", unit="address")
+#: Where an ingester, a worker or beat answers /metrics, /ready and /healthz; 0 = nowhere.
+METRICS_PORT = env.env_int("PHLARE_METRICS_PORT", 0, unit="port", maximum=65535)
+METRICS_BIND = env.env_text("PHLARE_METRICS_BIND", "127.0.0.1", unit="address")
 LOG_FORMAT = env.env_choice("PHLARE_LOG_FORMAT", "console", FORMATS)
 LOG_LEVEL = env.env_choice("PHLARE_LOG_LEVEL", "info", LEVELS)
 LOGGING = logging_config(LOG_FORMAT, LOG_LEVEL)
@@ -385,6 +388,7 @@ STATIC_URL = f"{BASE_PATH}/static/"
 STATICFILES_DIRS = [path for path in [BASE_DIR / "static"] if path.is_dir()]
 #: Copies named by their content; whoever has none serves the files from where they are. See phlareweb.static_files.
 STATIC_ROOT = DATA_DIR / "static"
+STATIC_SHARING_ENABLED = env.env_bool("PHLARE_STATIC_SHARING_ENABLED", True)
 WHITENOISE_USE_FINDERS = True
 WHITENOISE_AUTOREFRESH = DEBUG
 

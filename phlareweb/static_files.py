@@ -11,22 +11,30 @@ from __future__ import annotations
 import hashlib
 import importlib.metadata
 import os
+import re
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from django.conf import settings
 from django.contrib.staticfiles import finders
+from django.contrib.staticfiles.storage import staticfiles_storage
 from django.core.files.base import ContentFile
-from django.http import HttpRequest, HttpResponseBase
+from django.http import HttpRequest, HttpResponse, HttpResponseBase
+from django.utils.module_loading import import_string
 from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
 from whitenoise.storage import CompressedManifestStaticFilesStorage
 
 from phlareweb.bundling import Form, bundled
 
+if TYPE_CHECKING:
+    from phlareweb.shared_static import SharedStatic
+
 _STAMP = "collected"
+#: The name of a collected file, with the digest of its content.
+_HASHED = re.compile(r"[\w./@-]{1,200}\.[0-9a-f]{12}(?:\.\w{1,10})?", re.ASCII)
 #: How files are stored; another word here, and those stored in the way before are stored again.
 _LAYOUT = "bundles"
 #: The scripts that templates name, and as what each is sent: the one of all pages with everything it imports.
@@ -64,7 +72,28 @@ class StaticFilesStorage(CompressedManifestStaticFilesStorage):
 
 
 class StaticFilesMiddleware(WhiteNoiseMiddleware):
-    """Serves the collected files, and all others from where they are."""
+    """Serves the collected files, those that other versions have shared, and all others from where they are."""
+
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
+        super().__init__(get_response)
+        self._shared: SharedStatic | None = None
+        if settings.ROLE == "web" and settings.STATIC_SHARING_ENABLED:
+            # By name, because the supervisor imports this module and has no other use for the client of Redis.
+            self._shared = import_string("phlareweb.shared_static.connect")()
+            storage: Any = staticfiles_storage
+            if names := list(storage.hashed_files.values()):
+                self._shared.keep_sharing(storage.manifest_hash, Path(settings.STATIC_ROOT), names)
+
+    def __call__(self, request: HttpRequest) -> HttpResponseBase:
+        """Answer a request for a file; pass others on."""
+        path = request.path_info
+        if self._shared is not None and path.startswith(self.static_prefix) and path not in self.files:
+            name = path.removeprefix(self.static_prefix)
+            if request.method == "GET" and _HASHED.fullmatch(name) and (content := self._shared.find(name)) is not None:
+                forever = {"Cache-Control": f"max-age={self.FOREVER}, public, immutable"}
+                return HttpResponse(content, self._content_type(name), headers=forever)
+        response: HttpResponseBase = super().__call__(request)
+        return response
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
         """Take the files of a folder; nobody has to have collected any."""
@@ -80,6 +109,10 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
         """List a file, whose headers are made when it is first asked for: few ever are, of hundreds."""
         if not self.is_compressed_variant(path, stat_cache=stat_cache):
             self.files[url] = cache(partial(self.get_static_file, path, url, stat_cache))
+
+    def _content_type(self, name: str) -> str:
+        kind: str = self.media_types.get_type(name)
+        return f"{kind}; charset={self.charset}" if kind.startswith("text/") else kind
 
     @staticmethod
     def serve(static_file: StaticFile | Callable[[], StaticFile], request: HttpRequest) -> HttpResponseBase:

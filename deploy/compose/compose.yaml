@@ -27,13 +27,23 @@ x-phlareweb: &phlareweb
     PHLARE_REPLICATION_FACTOR: "3"
     PHLARE_RING_ZONE_AWARENESS_ENABLED: "1"
     PHLARE_LEAVE_TIMEOUT_SECONDS: 1m
+    # /metrics and the checks of ingesters, worker and beat, for containers of this network.
+    PHLARE_METRICS_BIND: 0.0.0.0
+    PHLARE_METRICS_PORT: "4050"
   depends_on: &needs
     migrate: {condition: service_completed_successfully}
     redis: {condition: service_healthy}
     s3-bucket: {condition: service_completed_successfully}
 
+x-is-ready: &is-ready
+  test: [CMD, python, -c, "import urllib.request; urllib.request.urlopen('http://127.0.0.1:4050/ready', timeout=5)"]
+  interval: 10s
+  timeout: 10s
+  start_period: 2m
+
 x-ingester: &ingester
   <<: *phlareweb
+  healthcheck: *is-ready
   # PHLARE_LEAVE_TIMEOUT_SECONDS to upload, and 15 s to end its tasks and leave the ring.
   stop_grace_period: 75s
 
@@ -104,7 +114,7 @@ services:
     depends_on: {postgres: {condition: service_healthy}}
     restart: "no"
 
-  # Two web servers. Put any balancer of HTTP in front that asks /ready; pushes and queries may go to either.
+  # Two web servers. Put a balancer in front, as in deploy/nginx; pushes and queries may go to either.
   web-0:
     <<: *web
     ports: ["4040:4040", "4317:4317"]
@@ -118,27 +128,25 @@ services:
       "ingester.ingester-0,ingester.ingester-0.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-0, PHLARE_ZONE: zone-a}
     volumes: ["ingester-0:/var/lib/phlareweb"]
-    healthcheck: {test: [CMD, python, manage.py, ring, ready, ingester-0], interval: 30s, timeout: 20s, start_period: 2m}
   ingester-1:
     <<: *ingester
     command: [python, -m, phlareweb.celery_main, worker, -n, ingester-1@%h, -Q,
       "ingester.ingester-1,ingester.ingester-1.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-1, PHLARE_ZONE: zone-b}
     volumes: ["ingester-1:/var/lib/phlareweb"]
-    healthcheck: {test: [CMD, python, manage.py, ring, ready, ingester-1], interval: 30s, timeout: 20s, start_period: 2m}
   ingester-2:
     <<: *ingester
     command: [python, -m, phlareweb.celery_main, worker, -n, ingester-2@%h, -Q,
       "ingester.ingester-2,ingester.ingester-2.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-2, PHLARE_ZONE: zone-c}
     volumes: ["ingester-2:/var/lib/phlareweb"]
-    healthcheck: {test: [CMD, python, manage.py, ring, ready, ingester-2], interval: 30s, timeout: 20s, start_period: 2m}
 
   worker:
     <<: *phlareweb
     command: [python, -m, phlareweb.celery_main, worker, -n, worker@%h, -Q, "phlare.general,phlare.blocks", -P, threads,
       -c, "2", --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: worker}
+    healthcheck: *is-ready
     stop_grace_period: 30s
 
   # Exactly one in a cluster.
@@ -146,6 +154,7 @@ services:
     <<: *phlareweb
     command: [python, -m, phlareweb.celery_main, beat, --pidfile=]
     environment: {<<: *settings, PHLARE_ROLE: beat}
+    healthcheck: *is-ready
 
 volumes:
   postgres:

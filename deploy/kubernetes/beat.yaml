@@ -3,6 +3,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: beat
+  labels: {app: beat}
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -19,5 +20,10 @@ spec:
           command: [python, -m, phlareweb.celery_main, beat, --pidfile=]
           envFrom: [{configMapRef: {name: settings}}, {secretRef: {name: secrets}}]
           env: [{name: PHLARE_ROLE, value: beat}]
+          ports: [{containerPort: 4050, name: metrics}]
+          readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
+          startupProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 60}
+          # Fails when its loop stands although Redis answers. After an outage of Redis it reconnects within a minute.
+          livenessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 256Mi}}

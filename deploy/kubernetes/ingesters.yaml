@@ -27,7 +27,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; the operator deletes the pods of one zone after the other instead.
+  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-a}}
@@ -60,12 +60,10 @@ spec:
             - {name: PHLARE_ZONE, value: zone-a}
             # ingester-zone-a-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          ports: [{containerPort: 4050, name: metrics}]
           # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
           # and a Redis that is away is not mended by killing ingesters.
-          readinessProbe:
-            exec: {command: [sh, -c, 'python manage.py ring ready "$PHLARE_INSTANCE_ID"']}
-            periodSeconds: 30
-            timeoutSeconds: 20
+          readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 3Gi}}
@@ -84,7 +82,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; the operator deletes the pods of one zone after the other instead.
+  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-b}}
@@ -117,12 +115,10 @@ spec:
             - {name: PHLARE_ZONE, value: zone-b}
             # ingester-zone-b-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          ports: [{containerPort: 4050, name: metrics}]
           # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
           # and a Redis that is away is not mended by killing ingesters.
-          readinessProbe:
-            exec: {command: [sh, -c, 'python manage.py ring ready "$PHLARE_INSTANCE_ID"']}
-            periodSeconds: 30
-            timeoutSeconds: 20
+          readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 3Gi}}
@@ -141,7 +137,7 @@ spec:
   serviceName: ingesters
   replicas: 1
   podManagementPolicy: Parallel
-  # A new version would restart all zones at once; the operator deletes the pods of one zone after the other instead.
+  # A new version would restart all zones at once; upgrade.sh deletes the pods of one zone after the other instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app: ingester, zone: zone-c}}
@@ -174,12 +170,10 @@ spec:
             - {name: PHLARE_ZONE, value: zone-c}
             # ingester-zone-c-0 and so on: the same after every restart.
             - {name: PHLARE_INSTANCE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          ports: [{containerPort: 4050, name: metrics}]
           # No liveness probe: a process that cannot go on ends itself, one that replays a long log must not be killed,
           # and a Redis that is away is not mended by killing ingesters.
-          readinessProbe:
-            exec: {command: [sh, -c, 'python manage.py ring ready "$PHLARE_INSTANCE_ID"']}
-            periodSeconds: 30
-            timeoutSeconds: 20
+          readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 3Gi}}

@@ -1,4 +1,5 @@
 # kubectl apply -k deploy/kubernetes, from an overlay of your own that names the image, the addresses and the zones.
+# That installs; later changes go through upgrade.sh. The folders ingress and monitoring are optional components.
 # PostgreSQL and the bucket are not here: they outlive the cluster and are best somebody's whose work they are.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -1,8 +1,9 @@
-# Brings the catalogue up to date. A Job cannot be changed: delete it before applying another version.
+# Brings the catalogue up to date. A Job cannot be changed: upgrade.sh deletes it before it applies another version.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: migrate
+  labels: {app: migrate}
 spec:
   backoffLimit: 10
   template:

@@ -6,6 +6,7 @@ metadata:
 stringData:
   PHLARE_SECRET_KEY: change-me
   PHLARE_ADMIN_TOKEN: change-me
+  PHLARE_METRICS_TOKEN: change-me-too
   PHLARE_REDIS_URL: redis://redis:6379/0
   PHLARE_DATABASE_URL: postgresql://phlare:change-me@postgres.example:5432/phlare
   PHLARE_S3_ACCESS_KEY_ID: change-me

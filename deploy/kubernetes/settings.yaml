@@ -1,4 +1,4 @@
-# The same for every process. A change reaches those that are started after it: restart them as for a new version.
+# The same for every process. A change reaches those that are started after it: upgrade.sh restarts all.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,3 +15,6 @@ data:
   PHLARE_LEAVE_TIMEOUT_SECONDS: 1m
   PHLARE_PAYLOAD_KEEP_SECONDS: 10m
   PHLARE_LOG_FORMAT: json
+  # /metrics and the probes of ingesters, workers and beat.
+  PHLARE_METRICS_BIND: 0.0.0.0
+  PHLARE_METRICS_PORT: "4050"

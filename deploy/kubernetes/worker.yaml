@@ -2,6 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: worker
+  labels: {app: worker}
 spec:
   replicas: 2
   selector: {matchLabels: {app: worker}}
@@ -19,6 +20,11 @@ spec:
             -P, threads, -c, "2", --without-gossip, --without-mingle, --without-heartbeat]
           envFrom: [{configMapRef: {name: settings}}, {secretRef: {name: secrets}}]
           env: [{name: PHLARE_ROLE, value: worker}]
+          ports: [{containerPort: 4050, name: metrics}]
+          readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 10, timeoutSeconds: 5}
+          startupProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 60}
+          # Fails when its loop stands although Redis answers. After an outage of Redis it reconnects within a minute.
+          livenessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 20, timeoutSeconds: 10, failureThreshold: 6}
           volumeMounts: [{name: block-cache, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}

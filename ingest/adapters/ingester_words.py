@@ -10,6 +10,7 @@ from typing import Any
 import redis
 
 from ingest.adapters.keys import GENERAL_QUEUE, TICK_KEY, ingester_status_key
+from ingest.administration.causes import DISK_ADVICE
 from ingest.administration.facts import Service, Word
 from ring.core.desc import Instance
 
@@ -47,6 +48,14 @@ def word_of(said: Mapping[str, Any], is_behind: bool = False) -> Word:
         refuses_since_ms=said.get("read_only_since_ms"),
         is_behind=is_behind,
     )
+
+
+def why_not_ready(said: Mapping[str, Any]) -> str:
+    """Return the reason why an ingester is not ready; empty when it is."""
+    if not said:
+        return "It has not reported its status for a minute."
+    refusal = word_of(said).refusal
+    return str(said.get("why_not_ready", "")) or (f"{refusal} {DISK_ADVICE}" if refusal else "")
 
 
 def parsed(said: bytes | None) -> Mapping[str, Any]:

@@ -25,6 +25,8 @@ inside, see :func:`new_name`.
 | ``phlare:inbox:<tenant>:trouble`` | sorted set | the order of the others | likewise |
 | ``phlare:inboxes`` | sorted set | tenants with an inbox by the time (ms) of their last push | always |
 | ``phlare:copy:<records>`` | hash | tenants' settings or digests of tokens, signed | a day after the last process |
+| ``phlare:static:<name>`` | string | a static file of some version, signed and compressed | two days |
+| ``phlare:static-of:<digest>`` | string | nothing; the static files of this version are there | a day |
 | ``phlare:retention`` | string | whose turn it is to delete old blocks | half a minute |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
 | ``phlare:told:<digest>`` | string | nothing; the webhook was told of this release | a month |
@@ -138,6 +140,16 @@ def inbox_hours_key(tenant: str) -> str:
 def copy_key(records: str) -> str:
     """Key of the copy of some records of the database."""
     return f"{_PREFIX}phlare:copy:{records}"
+
+
+def static_file_key(name: str) -> str:
+    """Key of a static file, by the name that holds a digest of its content."""
+    return f"{_PREFIX}phlare:static:{name}"
+
+
+def static_version_key(version: str) -> str:
+    """Key that is there while all static files of a version are."""
+    return f"{_PREFIX}phlare:static-of:{version}"
 
 
 def ingester_status_key(instance: str) -> str:

@@ -151,6 +151,9 @@ def shared_environment(options: Options) -> dict[str, str]:
         "PHLARE_BIND": options.bind,
         **ring_environment(options),
         "PROMETHEUS_MULTIPROC_DIR": str(options.metrics_dir),
+        # Web answers for all, and there is one version of it.
+        "PHLARE_METRICS_PORT": "0",
+        "PHLARE_STATIC_SHARING_ENABLED": "0",
         **READ_AT_EXEC,
     }
 

@@ -19,10 +19,9 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import import_string
 
-from ingest.adapters.ingester_words import parsed, word_of
+from ingest.adapters.ingester_words import parsed, why_not_ready
 from ingest.adapters.keys import ingester_status_key
 from ingest.adapters.redis_connections import redis_client
-from ingest.administration.causes import DISK_ADVICE
 from ingest.administration.types import Actor, QueueAction, Result
 from ingest.administration.verdict import Verdict
 from ingest.management.operator_name import operator_name
@@ -141,7 +140,7 @@ class Command(BaseCommand):
 
     def _ready(self, store: RedisRingStore, instance: str) -> None:
         """End with 0 or 1: ``exec`` probes read nothing else."""
-        why = _why_not_ready(_said(store.client, instance))
+        why = why_not_ready(_said(store.client, instance))
         if why:
             self.stdout.write(f"{instance} is not ready: {why}")
             sys.exit(1)
@@ -155,7 +154,7 @@ class Command(BaseCommand):
         status = ring_status(
             snapshot, loaded.view.ring_ms, config.name, loaded.view.revision, silence_ms=config.silence_ms
         )
-        not_ready = {one.id: _why_not_ready(_said(store.client, one.id)) for one in status.instances}
+        not_ready = {one.id: why_not_ready(_said(store.client, one.id)) for one in status.instances}
         verdict = _verdict()
         if as_json:
             told = {"problems": verdict.problems, "verdict": verdict.as_json()}
@@ -194,14 +193,6 @@ def _said(client: redis.Redis, instance: str) -> Mapping[str, Any]:
     """Return the last status of an ingester; empty when it was silent for a minute."""
     raw: Any = client.get(ingester_status_key(instance))
     return parsed(raw)
-
-
-def _why_not_ready(said: Mapping[str, Any]) -> str:
-    """Return the reason why an ingester is not ready; empty when it is."""
-    if not said:
-        return "It has not reported its status for a minute."
-    refusal = word_of(said).refusal
-    return str(said.get("why_not_ready", "")) or (f"{refusal} {DISK_ADVICE}" if refusal else "")
 
 
 def _table(status: RingStatus) -> list[str]:

@@ -16,7 +16,6 @@ import yaml
 from phlareweb.settings import INGEST, PHLARE_ENVIRONMENT
 from phlareweb.up import plan
 from phlareweb.up.plan import Options
-from tests.support.cluster import launcher
 from tests.support.hosts.units import read_unit, settings_of
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -245,21 +244,67 @@ def test_images_of_others_are_pinned_by_tag() -> None:
         assert re.fullmatch(r"[\w./-]+:[\w.-]*\d[\w.-]*", image), image
 
 
-def test_probes_run_commands_that_exist() -> None:
-    services = COMPOSE["services"].values()
-    commands = [service["healthcheck"]["test"][1:] for service in services if "healthcheck" in service]
+def pods() -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield role and container of everything on Kubernetes that serves."""
     for manifest in MANIFESTS:
-        pod = manifest.get("spec", {}).get("template", {}).get("spec", {})
-        for container in pod.get("containers", ()):
-            for kind in ("startupProbe", "readinessProbe", "livenessProbe"):
-                probe = container.get(kind, {})
-                commands += [probe["exec"]["command"]] if "exec" in probe else []
-                assert probe.get("httpGet", {}).get("path", "/ready") in ("/ready", "/healthz")
-    ours = [command for command in commands if "manage.py" in " ".join(command)]
-    assert len(ours) == 6
-    for command in ours:
-        assert re.search(r"python manage\.py ring ready \S+$", " ".join(command)), command
-    assert launcher.manage(["ring", "ready", "--help"], launcher.clean_environment()).returncode == 0
+        if manifest["kind"] in ("Deployment", "StatefulSet") and manifest["metadata"]["name"] != "redis":
+            (container,) = manifest["spec"]["template"]["spec"]["containers"]
+            assert manifest["metadata"]["labels"]["app"] == container["name"], "upgrade.sh applies it by this label"
+            yield container["name"], container
+
+
+def optional(kind: str) -> dict[str, Any]:
+    """Return the only manifest of a kind among the components."""
+    files = DEPLOY.glob("kubernetes/*/*.yaml")
+    found = (one for file in files for one in yaml.load_all(file.read_text(encoding="utf-8"), yaml.CSafeLoader))
+    (manifest,) = [one for one in found if one["kind"] == kind]
+    return manifest
+
+
+def test_every_container_is_probed_on_the_port_on_which_it_listens() -> None:
+    for name, service in COMPOSE["services"].items():
+        variables = service.get("environment", {})
+        if role := variables.get("PHLARE_ROLE"):
+            port = "4040" if role == "web" else variables["PHLARE_METRICS_PORT"]
+            assert f"http://127.0.0.1:{port}/ready" in service["healthcheck"]["test"][-1], name
+            assert variables["PHLARE_METRICS_BIND"] == "0.0.0.0"
+    (settings,) = [one["data"] for one in MANIFESTS if one["kind"] == "ConfigMap"]
+    assert settings["PHLARE_METRICS_BIND"] == "0.0.0.0"
+    for role, container in pods():
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        listens = 4040 if role == "web" else int(settings["PHLARE_METRICS_PORT"])
+        probes = {kind: probe["httpGet"] for kind, probe in container.items() if kind.endswith("Probe")}
+        assert {ports[probe["port"]] for probe in probes.values()} == {listens}, role
+        restarting = {} if role == "ingester" else {"startupProbe": "/healthz", "livenessProbe": "/healthz"}
+        assert {kind: probe["path"] for kind, probe in probes.items()} == {"readinessProbe": "/ready", **restarting}
+
+
+def test_prometheus_finds_every_pod_once_and_has_the_token() -> None:
+    service, monitor = optional("Service"), optional("ServiceMonitor")["spec"]
+    (kustomization,) = [one for one in MANIFESTS if one["kind"] == "Kustomization"]
+    assert kustomization["labels"] == [{"pairs": service["spec"]["selector"], "includeTemplates": True}]
+    assert monitor["selector"]["matchLabels"] == service["metadata"]["labels"]
+    targets = {port["name"]: port["targetPort"] for port in service["spec"]["ports"]}
+    scraped = {targets[endpoint["port"]] for endpoint in monitor["endpoints"]}
+    for role, container in pods():
+        assert len(scraped & {port["name"] for port in container["ports"]}) == 1, role
+    secrets = {one["metadata"]["name"]: one["stringData"] for one in MANIFESTS if one["kind"] == "Secret"}
+    for endpoint in monitor["endpoints"]:
+        credentials = endpoint["authorization"]["credentials"]
+        assert credentials["key"] in secrets[credentials["name"]]
+
+
+def test_the_ingress_leads_to_web() -> None:
+    (rule,) = optional("Ingress")["spec"]["rules"]
+    (path,) = rule["http"]["paths"]
+    backend = path["backend"]["service"]
+    (service,) = [one for one in MANIFESTS if one["kind"] == "Service" and one["metadata"]["name"] == backend["name"]]
+    assert {"name": backend["port"]["name"], "port": 4040, "targetPort": "http"} in service["spec"]["ports"]
+
+
+def test_units_of_one_host_have_different_ports_for_their_metrics() -> None:
+    names = ("phlareweb-ingester@.service", "phlareweb-worker.service", "phlareweb-beat.service")
+    assert len({read_unit(name, INSTANCE).environment["PHLARE_METRICS_PORT"] for name in names}) == 3
 
 
 def test_redis_never_evicts() -> None:

@@ -1,0 +1,5 @@
+# For the Prometheus Operator: list this folder under components of your overlay.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - monitor.yaml

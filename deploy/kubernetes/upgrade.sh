@@ -1,0 +1,90 @@
+#!/usr/bin/env bash
+# Applies a new version or new settings in the order that rejects no push: deploy/kubernetes/upgrade.sh OVERLAY
+# A plain "kubectl apply" would replace web first, whose requests older ingesters and workers may not understand.
+# It stops at the first step that fails, and can be run again.
+set -euo pipefail
+
+overlay=${1:?usage: upgrade.sh OVERLAY, the folder with your kustomization.yaml}
+namespace=${NAMESPACE:-phlareweb}
+# For each step. An ingester may replay its log, and compile kernels on a new kind of processor.
+patience=${PATIENCE_SECONDS:-900}
+
+kube() { kubectl --namespace "$namespace" "$@"; }
+apply() { kube apply --kustomize "$overlay" --selector "$1"; }
+field() { kube get "$1" --output "jsonpath={$2}"; }
+fail() { echo "upgrade.sh: $1" >&2; exit 1; }
+
+# await WHAT COMMAND...: repeats a command until it succeeds.
+await() {
+    local what=$1 until=$((SECONDS + patience))
+    shift
+    until "$@"; do
+        ((SECONDS < until)) || fail "waited $patience s until $what; nothing after it was changed"
+        sleep 2
+    done
+}
+
+is_migrated() {
+    local conditions
+    conditions=$(field job/migrate '.status.conditions[?(@.status=="True")].type')
+    [[ $conditions != *Failed* ]] || fail "the migration failed: kubectl --namespace $namespace logs job/migrate"
+    [[ $conditions == *Complete* ]]
+}
+
+is_observed() { [ "$(field "$1" .status.observedGeneration)" = "$(field "$1" .metadata.generation)" ]; }
+
+# Whether all ingesters of a StatefulSet are ready, and no push waits for one of them.
+has_caught_up() {
+    local name=${1#*/} replicas number ready queues
+    replicas=$(field "$1" .spec.replicas) || return
+    for ((number = 0; number < replicas; number++)); do
+        ready=$(field "pod/$name-$number" '.status.conditions[?(@.type=="Ready")].status' 2>/dev/null) || return
+        [ "$ready" = True ] || return
+        queues=$(kube exec "$name-$number" -- python manage.py queues) || return
+        grep -Eq "^$name-$number +0 " <<<"$queues" || return
+    done
+}
+
+# Changed settings alone leave a Deployment as it is.
+roll() {
+    local before
+    before=$(field "deployment/$1" .spec.template)
+    apply "app=$1"
+    [ "$(field "deployment/$1" .spec.template)" != "$before" ] || kube rollout restart "deployment/$1"
+    kube rollout status "deployment/$1" --timeout "${patience}s"
+}
+
+sets=$(kube get statefulset --selector app=ingester --output name)
+[ -n "$sets" ] || fail "no ingesters in the namespace $namespace; install with: kubectl apply -k $overlay"
+
+echo "== settings and services"
+apply 'app notin (migrate, ingester, worker, beat, web)'
+
+echo "== database"
+kube delete job migrate --ignore-not-found
+apply app=migrate
+await "the database is migrated" is_migrated
+
+echo "== ingesters"
+apply app=ingester
+for set in $sets; do
+    await "Kubernetes has seen the change of $set" is_observed "$set"
+done
+# A zone that is down goes first: it may be waiting for this very change, and no other can be stopped meanwhile.
+down=() up=()
+for set in $sets; do
+    if [ "$(field "$set" .status.readyReplicas)" = "$(field "$set" .spec.replicas)" ]; then up+=("$set"); else down+=("$set"); fi
+done
+for set in "${down[@]}" "${up[@]}"; do
+    for other in $sets; do
+        [ "$other" = "$set" ] || await "$other has caught up" has_caught_up "$other"
+    done
+    zone=$(field "$set" .metadata.labels.zone)
+    kube delete pod --selector "app=ingester,zone=$zone"
+    await "$set has caught up" has_caught_up "$set"
+done
+
+for role in worker beat web; do
+    echo "== $role"
+    roll "$role"
+done

@@ -1,0 +1,82 @@
+"""Static files in Redis, so that web processes of two versions behind one balancer serve each other's.
+
+A page names its files by their content, and the browser's request for one may reach the other version.
+"""
+
+from __future__ import annotations
+
+import gzip
+import threading
+import time
+from collections.abc import Collection
+from pathlib import Path
+from typing import Any
+
+import redis
+import structlog
+from django.conf import settings
+
+from ingest.adapters.keys import static_file_key, static_version_key
+from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.signatures import SIGNATURE_BYTES, is_signed, signature_of
+
+log = structlog.get_logger(__name__)
+
+#: A version's files are stored again after so long, and live twice as long: pages stay open after an upgrade.
+RENEW_SECONDS = 24 * 3600
+#: Pause between two looks whether Redis has lost them.
+LOOK_SECONDS = 30.0
+_TIMEOUT_SECONDS = 2.0
+
+
+class SharedStatic:
+    """The files of all versions that run, or ran until a day ago. They are signed, for browsers run them."""
+
+    def __init__(self, client: redis.Redis) -> None:
+        self._client = client
+
+    def share(self, version: str, folder: Path, names: Collection[str]) -> None:
+        """Store the collected files of a version, unless they are there. Raises redis.RedisError and OSError."""
+        if self._client.exists(static_version_key(version)):
+            return
+        pipeline = self._client.pipeline(transaction=True)
+        for name in names:
+            packed = _packed(folder / name)
+            pipeline.set(static_file_key(name), signature_of(name, packed) + packed, ex=2 * RENEW_SECONDS)
+        pipeline.set(static_version_key(version), "", ex=RENEW_SECONDS)
+        pipeline.execute()
+
+    def keep_sharing(self, version: str, folder: Path, names: Collection[str]) -> None:
+        """Share them on a thread, for as long as the process lives."""
+
+        def run() -> None:
+            while True:
+                try:
+                    self.share(version, folder, names)
+                except (redis.RedisError, OSError) as error:
+                    log.debug("static_files_not_shared", error=str(error))
+                time.sleep(LOOK_SECONDS)
+
+        threading.Thread(target=run, name="shared-static", daemon=True).start()
+
+    def find(self, name: str) -> bytes | None:
+        """Return the content of a file; None if no version has shared it, or Redis is away."""
+        try:
+            stored: Any = self._client.get(static_file_key(name))
+        except redis.RedisError:
+            return None
+        if stored is None or not is_signed(name, stored[SIGNATURE_BYTES:], stored[:SIGNATURE_BYTES]):
+            return None
+        return gzip.decompress(stored[SIGNATURE_BYTES:])
+
+
+def connect() -> SharedStatic:
+    """Return the files in the Redis of the settings."""
+    seconds = _TIMEOUT_SECONDS
+    return SharedStatic(redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS))
+
+
+def _packed(file: Path) -> bytes:
+    """Return a file as gzip; most were collected in that form as well."""
+    beside = file.with_name(f"{file.name}.gz")
+    return beside.read_bytes() if beside.exists() else gzip.compress(file.read_bytes(), compresslevel=1)

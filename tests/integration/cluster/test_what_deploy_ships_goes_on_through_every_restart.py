@@ -1,0 +1,140 @@
+"""PostgreSQL, Redis, S3, nginx, two versions of web, three ingesters, two workers and beat, started as deploy/ says."""
+
+from __future__ import annotations
+
+import re
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import grpc
+import pytest
+
+from ingest.ui.shell import NAVIGATION
+from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.deployed import INGESTERS, METRICS_TOKEN, PROCESSES, WEBS, WORKERS, Deployment, deployed
+from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.cluster.pushers import Book, Pushers, audit
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+
+PUSH = "/api/v1/profiles?__name__=process_cpu&service_name=single"
+OPERATOR = "the-token-of-the-operator"
+
+
+def new_token(deployment: Deployment, name: str) -> str:
+    printed = deployment.manage(
+        "tokens", "create", "anonymous", "--name", name, "--scope", "push", "--scope", "query", "--yes"
+    )
+    token = printed.strip()
+    for web in WEBS:
+        wait_for(lambda web=web: push_to(deployment, web, token) == 200, 60, f"{web} knows the token")
+    return token
+
+
+def push_to(deployment: Deployment, web: str, token: str = "") -> int:
+    return deployment.ask(web, "POST", PUSH, marked_profile("mark-single"), token)[0]
+
+
+@pytest.fixture(scope="module")
+def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    with deployed(tmp_path_factory.mktemp("deployed")) as made:
+        made.token = new_token(made, "agents")
+        yield made
+
+
+@contextmanager
+def counted_load(deployment: Deployment, service: str, statuses: set[int]) -> Iterator[Pushers]:
+    """Push through the balancer; at the end nothing is lost or doubled, and no other status was answered."""
+    book, started_ms = Book(service), time.time_ns() // 1_000_000
+    with Pushers(deployment, book, service, pushers=6) as pushers:
+        pushers.wait_for_more(6, 60)
+        yield pushers
+        pushers.wait_for_more(6, 120)
+    found = audit(deployment, book, started_ms - 1000)
+    print(f"{service}: answers {book.answers}, {len(found.lost)} lost, {len(found.doubled)} doubled")
+    assert found.is_clean, found
+    assert book.answers.keys() <= statuses, book.answers
+
+
+def test_each_version_of_web_serves_the_files_of_all_pages_of_the_other(deployment: Deployment) -> None:
+    pages = ["/", "/explore", "/overview", "/alerts", "/diff", "/upload", "/ring", "/inbox", "/start", "/status"]
+    pages += ["/limits", "/api/docs", "/accounts/login/"]
+    assert len(pages) == len(NAVIGATION)
+    named: dict[str, set[str]] = {web: set() for web in WEBS}
+    for web in WEBS:
+        for page in pages:
+            status, body, _ = deployment.ask(web, "GET", page, token=OPERATOR)
+            assert status == 200, (web, page)
+            named[web] |= set(re.findall(r'"(/static/[^"]+)"', body.decode()))
+    assert len(named["web-0"] ^ named["web-1"]) == 2, "each has a stylesheet of its own"
+    for file in named["web-0"] | named["web-1"]:
+        answers = [*(deployment.ask(web, "GET", file) for web in WEBS), deployment.request("GET", file)]
+        alike = {
+            (status, body, got["content-type"].replace('"', ""), got["cache-control"]) for status, body, got in answers
+        }
+        assert [status for status, *_ in alike] == [200], file
+    assert deployment.request("GET", "/static/phlare/theme.0123456789ab.css")[0] == 404
+
+
+def test_every_role_has_metrics_of_its_own_for_who_has_the_token(deployment: Deployment) -> None:
+    def metrics(name: str) -> str:
+        status, body, _ = deployment.ask(name, "GET", "/metrics", token=METRICS_TOKEN)
+        assert status == 200
+        return body.decode()
+
+    for name in PROCESSES:
+        assert deployment.probe(name, "/healthz") == 200
+        assert deployment.probe(name, "/metrics") == deployment.ask(name, "GET", "/metrics", token="wrong")[0] == 401
+    for name in INGESTERS:
+        assert re.findall(r'^phlare_ingester_ready\{ingester="(.*)"\}', metrics(name), re.MULTILINE) == [name]
+        assert "\nphlare_retention_last_success_timestamp_seconds " not in metrics(name)
+    assert all("\nprocess_cpu_seconds_total " in metrics(name) for name in (*WORKERS, "beat"))
+
+
+def test_the_balancer_passes_on_large_bodies_and_grpc(deployment: Deployment) -> None:
+    stacks = b"main;work 1\n" * 200_000  # above nginx's own bound of 1 MiB
+    assert deployment.request("POST", "/api/v1/upload?service_name=large&sample_rate=100", stacks)[0] == 200
+    trust = grpc.ssl_channel_credentials(deployment.certificate.read_bytes())
+    address = f"127.0.0.1:{deployment.grpc_ports['nginx']}"
+    with grpc.secure_channel(address, trust, [("grpc.enable_http_proxy", 0)]) as channel:
+        assert channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=60) == b"\x08\x01"  # SERVING
+
+
+def test_no_restart_of_one_process_costs_a_push(deployment: Deployment) -> None:
+    killed = ("web-1", "ingester-1", "worker-1")
+    with counted_load(deployment, "restarts", {200}) as pushers:
+        for name in PROCESSES:
+            deployment.stop(name, signal.SIGKILL if name in killed else signal.SIGTERM)
+            pushers.wait_for_more(6, 60)
+            deployment.start(name)
+            deployment.wait_until_ready(name)
+
+
+def test_web_that_starts_without_postgresql_takes_pushes_but_no_revoked_token(deployment: Deployment) -> None:
+    revoked = new_token(deployment, "leaked")
+    with counted_load(deployment, "database", {200}):
+        deployment.manage("tokens", "revoke", revoked[: len("phl_mfzwizlt")])
+        deployment.database.shut()
+        try:
+            for web, access_enabled in zip(WEBS, "10", strict=True):
+                deployment.stop(web)
+                deployment.start(web, PHLARE_ACCESS_ENABLED=access_enabled)
+                deployment.wait_until_ready(web)
+            assert [push_to(deployment, "web-0", token) for token in (deployment.token, revoked, "")] == [200, 401, 401]
+            assert push_to(deployment, "web-1") == 200
+        finally:
+            deployment.database.open()
+    deployment.stop("web-1")
+    deployment.start("web-1")
+    deployment.wait_until_ready("web-1")
+
+
+def test_without_redis_nobody_is_ready_and_nobody_is_to_be_restarted(deployment: Deployment) -> None:
+    with counted_load(deployment, "redis", {200, 503}):
+        deployment.stop("redis", signal.SIGKILL)
+        for name in ("worker-0", "beat"):
+            assert (deployment.probe(name), deployment.probe(name, "/healthz")) == (503, 200)
+        deployment.start_redis()
+        deployment.wait_until_ready(*PROCESSES)
