@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext, suppress
 from importlib import import_module
 from pathlib import Path
 
@@ -32,6 +33,8 @@ def run(argv: Sequence[str]) -> None:
     if IS_INSTALLED:
         # Beside the code, compiled kernels would outlive the installation, or could not be written.
         os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
+    elif not os.environ.get("NUMBA_CACHE_DIR"):
+        share_kernels(HOME, user_cache_folder() / "kernels")
     if argv[1:2] == ["up"]:
         start_ahead()
     if argv[1:2] and argv[1] in ON_DATA and _ABOUT_ITSELF.isdisjoint(argv):
@@ -41,8 +44,24 @@ def run(argv: Sequence[str]) -> None:
             sys.exit(chosen)
         if chosen is not None:
             _share_settings(chosen)
-    # By name, because loading it takes a fifth of a second.
-    import_module("django.core.management").execute_from_command_line(list(argv))
+    # Before Django loads: a web process that starts at the same time has to find that it is not the one to compile.
+    is_compiler = argv[1:2] == ["compile_kernels"]
+    with import_module("ingest.profiles.compiling").announced() if is_compiler else nullcontext():
+        # By name, because loading it takes a fifth of a second.
+        import_module("django.core.management").execute_from_command_line(list(argv))
+
+
+def share_kernels(checkout: Path, cache: Path) -> None:
+    """Make the place where a checkout keeps compiled kernels a link to ``cache``, unless it has some already.
+
+    A link, because tests and scripts find the kernels without passing through here.
+    """
+    place = checkout / "ingest" / "profiles" / "__pycache__" / "kernels"
+    if not os.path.lexists(place):
+        with suppress(OSError):  # then they are kept wherever that is possible
+            cache.mkdir(parents=True, exist_ok=True)
+            place.parent.mkdir(exist_ok=True)
+            place.symlink_to(cache)
 
 
 def _share_settings(server: LocalServer) -> None:

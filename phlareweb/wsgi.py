@@ -10,6 +10,7 @@ from django.urls import is_valid_path
 from django.utils.module_loading import import_string
 
 from ingest.adapters.redis_connections import refuse_old_server
+from ingest.profiles import compiling
 from phlareweb.base_path import BasePath
 from phlareweb.checks import refuse_bad_environment, warn_of_open_ports
 from phlareweb.up.launch import die_with_parent
@@ -27,6 +28,9 @@ rarely_collect()
 _site = get_wsgi_application()
 # By name, because what it imports needs the applications that the line above sets up.
 application = import_string("ingest.api.push_application.PushApplication")(_site)
+if settings.ROLE == "web" and compiling.progress() is not None:
+    _has_started = import_string("ingest.wiring.verdict.has_started")
+    application = import_string("phlareweb.starting_site.StartingSite")(application, _has_started, compiling.progress)
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":

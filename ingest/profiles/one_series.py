@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ingest.profiles import one_series_kernels as kernels
+from ingest.profiles.compiling import SHORT_WAY, Awaited
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, told_language
 from ingest.profiles.pprof.normalize import SLOT_SEED, dropped_of, with_head
@@ -27,6 +28,7 @@ from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
 _LANE = (1 << 64) - 1
 #: Most of its arguments come from a tuple, which the type checker cannot count.
 _encode_profile: Any = kernels.encode_profile
+_IS_AWAITED = Awaited(SHORT_WAY)
 
 
 class Encoded(NamedTuple):
@@ -82,10 +84,11 @@ class OneSeries:
     def encode(self, data: bytes, now_ns: int) -> Encoded | None:
         """Return the record of an uncompressed profile that was received now.
 
-        None when its samples have labels, or when anything about it has to be refused or mended.
+        None when its samples have labels, when anything about it has to be refused or mended, and while a first start
+        still compiles the kernel.
         """
         limits = self._limits
-        if len(data) > limits.max_profile_size_bytes:
+        if len(data) > limits.max_profile_size_bytes or _IS_AWAITED:
             return None
         report = np.zeros(kernels.REPORT_SIZE, np.int64)
         body, kinds = _encode_profile(np.frombuffer(data, np.uint8), now_ns, *self._arguments, report)

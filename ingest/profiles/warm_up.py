@@ -2,9 +2,32 @@
 
 from __future__ import annotations
 
+import time
 from functools import cache
 
-from ingest.profiles import jit
+from ingest.profiles import compiling, jit, kernel_cache
 
-#: To see that they are loaded takes a twentieth of a second too: all of them are called.
-warm_up_core_once = cache(jit.warm_up_core)
+_PAUSE_SECONDS = 0.2
+
+
+@cache  # to see that they are loaded takes a twentieth of a second too: all of them are called
+def warm_up_core_once() -> None:
+    """Load the core kernels, and compile those that are missing.
+
+    If another process compiles them, wait for the first ones only. The others are loaded by their first use.
+    """
+    while compiling.progress() is not None:
+        time.sleep(_PAUSE_SECONDS)
+    if kernel_cache.missing(kernel_cache.core_kernel_modules()) and compiling.is_under_way():
+        warm_up_compiled()
+    else:
+        jit.warm_up_core()
+
+
+def warm_up_compiled() -> None:
+    """Load the core kernels that are in the cache."""
+    core = kernel_cache.core_kernel_modules()
+    missing = kernel_cache.missing(core)
+    for name in core:
+        if name not in missing:
+            jit.warm_up_module(name)

@@ -21,8 +21,9 @@ from ingest.adapters.watch_parts import FactFinder, HostVoice
 from ingest.administration.facts import Facts, Service, Shards, Word
 from ingest.administration.health import Health, HealthChecks, Question
 from ingest.administration.outages import Outages
-from ingest.administration.verdict import Verdict, judge, judge_without
+from ingest.administration.verdict import State, Verdict, judge, judge_without
 from ingest.administration.watch import HealthWatch
+from ingest.profiles import compiling
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
 from ingest.wiring.access import access_problems
@@ -37,6 +38,8 @@ from ring.redis_store import RedisRingStore
 START_SECONDS = 60.0
 #: Rounds that may be missed before scheduler or worker count as away, and what a round may take.
 _ROUNDS, _ROUND_SECONDS = 3, 15.0
+_LOADING = "The numeric kernels are being loaded."
+_COMPILING = "The numeric kernels are being compiled, which takes about a minute, once for each version."
 
 
 def uptime_seconds() -> float:
@@ -61,7 +64,7 @@ def get_health_watch() -> HealthWatch:
             Snapshot(RingDesc(), settings.RING.rules),
             _now_ms(),
             settings.RING.silence_ms,
-            unprepared=("The numeric kernels are being loaded.",),
+            unprepared=(_LOADING if compiling.progress() is None else _COMPILING,),
             is_young=True,
         )
         voice = HostVoice(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
@@ -70,6 +73,12 @@ def get_health_watch() -> HealthWatch:
         return made
 
     return once("health_watch", build)
+
+
+def has_started() -> bool:
+    """Return whether this process takes pushes, or has stopped waiting for what they need."""
+    verdict = get_health_watch().verdict
+    return verdict.is_ready or verdict.state is not State.STARTING
 
 
 def forecast(ingester: str, leaves: bool) -> Verdict:

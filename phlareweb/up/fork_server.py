@@ -24,7 +24,7 @@ from importlib import import_module
 from setproctitle import setproctitle
 
 from ingest.profiles import kernel_cache
-from ingest.profiles.warm_up import warm_up_core_once
+from ingest.profiles.warm_up import warm_up_compiled, warm_up_core_once
 from phlareweb.up.ending import run_and_end
 from phlareweb.up.forks import LOADED, MAX_REQUEST_BYTES, Request
 from phlareweb.up.launch import die_with_parent
@@ -76,14 +76,16 @@ def serve(requests: socket.socket) -> Request | None:
     gc.collect()
     gc.freeze()
     requests.sendall(LOADED)
+    lacked: list[str] | None = None
     while True:
         message, outputs, _, _ = socket.recv_fds(requests, MAX_REQUEST_BYTES, 1)
         if not message:
             return None
-        if not is_warm:  # on the first start they were compiled meanwhile
-            warm_up_core_once()
+        # On a first start more are compiled from fork to fork; those loaded here are memory that all share.
+        if not is_warm and (missing := kernel_cache.missing(kernel_cache.core_kernel_modules())) != lacked:
+            warm_up_compiled()
             gc.freeze()
-            is_warm = True
+            lacked = missing
         pid = _fork_orphan()
         if pid == 0:
             requests.close()

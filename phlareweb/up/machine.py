@@ -6,11 +6,12 @@ Events go in (:meth:`Supervision.handle`), instructions come out; the clock and 
                   |          |
                   +--> BACKOFF (died) -> STARTING ...
                   +--> RELOADING (its source changed) -> BACKOFF (of no time) -> STARTING ...
-                  +--> DONE (a task that ended well)
+                  +--> DONE (a task that ended well; one with a probe may have been READY before)
 
 Invariants:
 
-* a process starts only when every needed process of an earlier start stage is READY or DONE, so Redis comes first;
+* a process starts only when every process of an earlier start stage is READY or DONE, so Redis comes first;
+  ``overlaps_stages`` lets later ones begin sooner;
 * on stop, a process is told to end only when no process of an earlier stop stage lives, so that pushes stop before the
   ingesters that store them, and Redis ends last;
 * once stopping, nothing is started any more.
@@ -45,7 +46,7 @@ class State(StrEnum):
 ALLOWED: dict[State, frozenset[State]] = {
     State.WAITING: frozenset({State.STARTING, State.STOPPED}),
     State.STARTING: frozenset({State.READY, State.BACKOFF, State.RELOADING, State.DONE, State.STOPPING, State.STOPPED}),
-    State.READY: frozenset({State.BACKOFF, State.RELOADING, State.STOPPING, State.STOPPED}),
+    State.READY: frozenset({State.BACKOFF, State.RELOADING, State.DONE, State.STOPPING, State.STOPPED}),
     State.RELOADING: frozenset({State.BACKOFF, State.STOPPING, State.STOPPED}),
     State.BACKOFF: frozenset({State.STARTING, State.STOPPED}),
     State.STOPPING: frozenset({State.STOPPED}),
@@ -63,13 +64,13 @@ class Rules:
     name: str
     start_stage: int
     stop_stage: int
-    #: Ends by itself, once; a failure ends everything. Otherwise it is a server that is restarted.
+    #: Ends by itself, once; a failure before it was ready ends everything. Otherwise it is a server that is restarted.
     is_task: bool = False
-    #: Whether serving needs it. What is not needed is not waited for, and a failure of such a task is only told.
-    is_needed: bool = True
     #: Whether it runs the project's code, and so is started again when that changes.
     is_reloaded: bool = False
     stop_timeout_seconds: float = 10.0
+    #: So many start stages after its own do not wait for it.
+    overlaps_stages: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +83,7 @@ class Exited:
 
 @dataclass(frozen=True, slots=True)
 class BecameReady:
-    """A server passed its probe for the first time since it was started."""
+    """A process passed its probe for the first time since it was started."""
 
     name: str
 
@@ -231,7 +232,7 @@ class Supervision:
         elif rules.is_task:
             process.move(State.STOPPED)
             how = f"{rules.name} {describe_exit(code)}"
-            yield from self._give_up(how) if rules.is_needed else [Say(how)]
+            yield from self._give_up(how) if not process.was_ready else [Say(how)]
         else:
             yield from self._retry(process, code, now)
 
@@ -316,16 +317,15 @@ class Supervision:
     def _start_due(self, now: float) -> Iterator[Instruction]:
         processes = self._processes.values()
         # After the first start a server that is away holds nothing back: the others wait for it by themselves.
-        needed = [process for process in processes if process.rules.is_needed]
-        blocked = [p.rules.start_stage for p in needed if not p.was_ready and p.state not in _PASSED]
-        stage = min(blocked, default=math.inf)
+        awaited = [p.rules for p in processes if not p.was_ready and p.state not in _PASSED]
+        stage = min((rules.start_stage + rules.overlaps_stages for rules in awaited), default=math.inf)
         for process in processes:
             is_due = process.state is State.BACKOFF and now >= process.retry_at
             if is_due or (process.state is State.WAITING and process.rules.start_stage <= stage):
                 process.move(State.STARTING)
                 process.started_at, process.kill_sent = now, False
                 yield Start(process.rules.name)
-        if not self.is_announced and all(process.state in _PASSED for process in needed):
+        if not self.is_announced and all(p.state in _PASSED or (p.rules.is_task and p.was_ready) for p in processes):
             self.is_announced = True
             yield Announce()
 

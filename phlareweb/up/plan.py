@@ -11,10 +11,10 @@ from pathlib import Path
 from phlareweb.up.forks import FORK_SERVER, READ_AT_EXEC, SINGLE_THREADED
 from phlareweb.up.machine import Rules
 
-#: Migrating, compiling, collecting and starting Redis need nothing of each other; all others need them. Periodic work
-#: and reads of the bucket begin when pushes can be taken: before, their processes would only slow the others down.
-#: Kernels for formats that only some clients send are compiled while the server serves.
-_STAGE_PREPARE, _STAGE_SERVE, _STAGE_PERIODIC, _STAGE_LATER = range(4)
+#: Migrating, compiling, collecting and starting Redis need nothing of each other; all others need them, but pages
+#: need no kernels. Periodic work and reads of the bucket begin when pushes can be taken: before, their processes would
+#: only slow the others down.
+_STAGE_PREPARE, _STAGE_PAGES, _STAGE_STORE, _STAGE_PERIODIC = range(4)
 #: Pushes end first, then periodic work, then the work on blocks; ingesters have to find Redis until they left the ring.
 _STOP_WEB, _STOP_BEAT, _STOP_WORKER, _STOP_INGESTERS, _STOP_REDIS = range(5)
 
@@ -32,6 +32,7 @@ class Probe(StrEnum):
     REDIS = "redis"
     WEB = "web"
     FORKS = "forks"
+    KERNELS = "kernels"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +54,6 @@ class Options:
     #: process of its own takes seconds to find that out, so the supervisor does.
     must_migrate: bool = True
     must_compile: bool = True
-    must_compile_formats: bool = True
     must_collect: bool = True
     #: Whether what runs a module of Python is forked from a process that has loaded the code.
     can_fork: bool = False
@@ -109,13 +109,12 @@ def plan(options: Options) -> list[Process]:
     processes = [
         *([_fork_server()] if options.can_fork else []),
         *([_task("migrate", "migrate", "--verbosity", "0", "--skip-checks")] if options.must_migrate else []),
-        *([_task("kernels", "compile_kernels", "--core")] if options.must_compile else []),
+        *([_kernels()] if options.must_compile else []),
         *([_task("static", "collect_static")] if options.must_collect else []),
         _web(options),
         *(_ingester(number, options) for number in range(options.ingesters)),
         _worker(),
         _beat(),
-        *([_formats()] if options.must_compile_formats else []),
     ]
     if options.profiles_itself:
         processes = [_profiled(process, options) for process in processes]
@@ -168,9 +167,10 @@ def _fork_server() -> Process:
     return Process(rules, FORK_SERVER, Probe.FORKS, SINGLE_THREADED)
 
 
-def _formats() -> Process:
-    rules = Rules("formats", _STAGE_LATER, _STOP_WEB, is_task=True, is_needed=False)
-    return Process(rules, (sys.executable, "manage.py", "compile_kernels", "--low-priority"))
+def _kernels() -> Process:
+    """The compiler: ready with the kernels of a first push and its flame graph; it goes on while the server serves."""
+    rules = Rules("kernels", _STAGE_PREPARE, _STOP_WEB, is_task=True, overlaps_stages=1)
+    return Process(rules, (sys.executable, "manage.py", "compile_kernels", "--background"), Probe.KERNELS)
 
 
 def _redis(command: tuple[str, ...]) -> Process:
@@ -185,7 +185,10 @@ def _web(options: Options) -> Process:
         "PHLARE_GRPC_BIND": options.bind,
         "PHLARE_GRPC_PORT": str(options.grpc_port),
     }
-    rules = Rules("web", _STAGE_SERVE, _STOP_WEB, is_reloaded=True, stop_timeout_seconds=WEB_STOP_SECONDS)
+    # It is ready once the ingesters have joined.
+    rules = Rules(
+        "web", _STAGE_PAGES, _STOP_WEB, is_reloaded=True, stop_timeout_seconds=WEB_STOP_SECONDS, overlaps_stages=1
+    )
     return Process(rules, tuple(command), Probe.WEB, environment)
 
 
@@ -204,7 +207,7 @@ def _ingester(number: int, options: Options) -> Process:
     name = f"ingester-{number}"
     timeout = options.leave_timeout_seconds + INGESTER_STOP_MARGIN_SECONDS
     return Process(
-        Rules(name, _STAGE_SERVE, _STOP_INGESTERS, is_reloaded=True, stop_timeout_seconds=timeout),
+        Rules(name, _STAGE_STORE, _STOP_INGESTERS, is_reloaded=True, stop_timeout_seconds=timeout),
         _celery_worker(name, f"ingester.{name},ingester.{name}.read", "-P", "solo"),
         environment={"PHLARE_ROLE": "ingester", "PHLARE_INSTANCE_ID": name, "PHLARE_ZONE": options.zone_of(number)},
     )

@@ -94,9 +94,10 @@ class Supervisor:
         self._changed.clear()
 
     def _newly_ready(self) -> list[str]:
-        """Return the starting servers that answer now."""
-        starting = [name for name in self._supervision.names_in(State.STARTING) if not self._plan[name].rules.is_task]
-        return [name for name in starting if self._probes[self._plan[name].probe]()]
+        """Return the starting processes that pass their probe now. That a task runs does not make it ready."""
+        starting = (self._plan[name] for name in self._supervision.names_in(State.STARTING))
+        probed = (one for one in starting if not (one.rules.is_task and one.probe is Probe.RUNS))
+        return [one.rules.name for one in probed if self._probes[one.probe]()]
 
     def _patience_seconds(self) -> float:
         states = set(self._supervision.states().values())

@@ -17,6 +17,7 @@ from typing import Any
 
 MODULES = (
     "start",
+    "first_start",
     "decode",
     "jfr",
     "symbols",

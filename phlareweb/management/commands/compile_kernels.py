@@ -6,6 +6,7 @@ import gc
 import multiprocessing
 import os
 import time
+from collections.abc import Mapping
 from concurrent.futures import Future, ProcessPoolExecutor, as_completed
 from graphlib import TopologicalSorter
 from typing import Any
@@ -13,7 +14,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandParser
 from django.utils.module_loading import import_string
 
-from ingest.profiles import kernel_cache
+from ingest.profiles import compiling, kernel_cache
 
 #: Below this a filled cache was only checked, which is not worth a line.
 _SILENT_SECONDS = 2.0
@@ -24,13 +25,16 @@ _LOWEST_PRIORITY = 19
 class Command(BaseCommand):
     """Compile the numeric kernels."""
 
-    help = "Compile the numeric kernels that are not in their cache. All of them take about half a minute."
+    help = "Compile the numeric kernels that are not in their cache. All take over a minute on two cores."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Add the options."""
         parser.add_argument("--core", action="store_true", help="only the kernels that every push and query needs")
         parser.add_argument("--low-priority", action="store_true", help="run at the lowest priority")
+        parser.add_argument(
+            "--background", action="store_true", help="go to the lowest priority once a profile can be pushed and shown"
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["low_priority"]:
@@ -38,25 +42,23 @@ class Command(BaseCommand):
         started = time.monotonic()
         names = kernel_cache.core_kernel_modules() if options["core"] else kernel_cache.kernel_modules()
         if missing := kernel_cache.missing(names):
-            self._compile_side_by_side(missing, started)
+            self._compile_side_by_side(missing, started, options["background"])
         kernel_cache.remove_forgotten()
         took = time.monotonic() - started
         if took > _SILENT_SECONDS:
             self.stdout.write(f"compiled [{'#' * _BAR_WIDTH}] in {took:.0f} s")
 
-    def _compile_side_by_side(self, names: list[str], started: float) -> None:
+    def _compile_side_by_side(self, names: list[str], started: float, in_background: bool) -> None:
         """Fill the cache with one process a core: the compiler uses one core only."""
-        # By name, because it loads the compiler, which takes longer than to see that nothing is missing.
-        warm_up_module = import_string("ingest.profiles.jit.warm_up_module")
         # A module also compiles what it calls in others, unless that is in the cache: two processes would do the same.
         needs = kernel_cache.needs(names)
         order = TopologicalSorter(needs)
         order.prepare()
-        # What most others wait for goes first, then the longest, which compile longest.
-        urgency = {name: (sum(name in needed for needed in needs.values()), _source_bytes(name)) for name in names}
+        urgency = urgencies(needs)
+        awaited = set(names).intersection(compiling.first_kernel_modules())
         cores = min(len(names), os.cpu_count() or 1)
         ready: list[str] = []
-        running: dict[Future[str], str] = {}
+        running: dict[Future[None], str] = {}
         spawn = multiprocessing.get_context("spawn")
         # A compiler keeps most of what it makes, and all of it would be looked through for garbage again and again.
         with ProcessPoolExecutor(cores, mp_context=spawn, initializer=gc.disable) as pool:
@@ -64,16 +66,37 @@ class Command(BaseCommand):
                 ready = sorted([*ready, *order.get_ready()], key=urgency.__getitem__)
                 while ready and len(running) < cores:
                     next_name = ready.pop()
-                    running[pool.submit(warm_up_module, next_name)] = next_name
+                    running[pool.submit(_compile, next_name, in_background and not awaited)] = next_name
                 finished = next(as_completed(running))
                 name = running.pop(finished)
                 finished.result()
                 order.done(name)
+                awaited.discard(name)
                 if time.monotonic() - started > _SILENT_SECONDS:
                     done = number * _BAR_WIDTH // len(names)
                     bar = "#" * done + "." * (_BAR_WIDTH - done)
                     self.stdout.write(f"compiling [{bar}] {number}/{len(names)} {name}")
                     self.stdout.flush()
+
+
+def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int, int]]:
+    """Return a key for each module by which the most urgent is the largest; ``needs`` are the modules that each calls.
+
+    What a first profile needs comes first, then the other core kernels, then those of formats. Within each, what most
+    others wait for, then the longest, which compile longest.
+    """
+    first, core = compiling.first_kernel_modules(), kernel_cache.core_kernel_modules()
+    return {
+        name: (name in first, name in core, sum(name in needed for needed in needs.values()), _source_bytes(name))
+        for name in needs
+    }
+
+
+def _compile(module: str, at_low_priority: bool) -> None:
+    if at_low_priority:
+        os.nice(_LOWEST_PRIORITY)
+    # By name, because it loads the compiler, which only the processes of the pool need.
+    import_string("ingest.profiles.jit.warm_up_module")(module)
 
 
 def _source_bytes(module: str) -> int:

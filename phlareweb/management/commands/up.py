@@ -24,7 +24,7 @@ from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
 from ingest.management.typed_options import whole_number
-from ingest.profiles import kernel_cache
+from ingest.profiles import compiling, kernel_cache
 from phlareweb.checks import TAG, open_to_others
 from phlareweb.data_dir import admin_token_path, redis_socket
 from phlareweb.local_servers import LocalServer, recorded
@@ -118,6 +118,8 @@ class Command(BaseCommand):
             _prepare_folders(options)
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
+            if kernel_cache.missing(compiling.first_kernel_modules()):
+                self.stdout.write(f"Compiling for this machine, once; {options.url} will show how far it is.")
             self.stdout.flush()
             forks = self.forks() if options.can_fork else None
             if forks is None:
@@ -137,12 +139,12 @@ def _restart_on(data_dir: Path) -> None:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
-def _kernels_are_missing(modules: list[str]) -> bool:
+def _kernels_are_missing() -> bool:
     """Return whether some kernels have to be compiled. Where no other folder can keep them, the data directory does."""
     if kernel_cache.root() is None:
         os.environ["NUMBA_CACHE_DIR"] = str(settings.DATA_DIR / "run" / "kernels")
         kernel_cache.root.cache_clear()
-    return bool(kernel_cache.missing(modules))
+    return bool(kernel_cache.missing(kernel_cache.kernel_modules()))
 
 
 def _options(arguments: dict[str, Any]) -> Options:
@@ -176,8 +178,7 @@ def _options(arguments: dict[str, Any]) -> Options:
         can_fork=sys.platform == "linux" and not arguments["reload"],
         profiles_itself=arguments["profile_self"],
         must_migrate=_must_migrate(),
-        must_compile=_kernels_are_missing(kernel_cache.core_kernel_modules()),
-        must_compile_formats=_kernels_are_missing(kernel_cache.kernel_modules()),
+        must_compile=_kernels_are_missing(),
         must_collect=not (settings.DEBUG or is_collected()),
     )
 
@@ -296,12 +297,18 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
         {
             Probe.RUNS: lambda: True,
             Probe.FORKS: lambda: forks is not None and forks.is_loaded(),
+            Probe.KERNELS: _has_first_kernels,
             Probe.REDIS: lambda: probes.redis_answers(redis_socket(options.data_dir)),
             Probe.WEB: probes.Background(lambda: probes.web_has_started(options.url, options.web_workers)),
         },
         lambda: _ready_text(options.url),
         SourceWatch(settings.BASE_DIR / name for name in SOURCE_FOLDERS) if reloads else None,
     )
+
+
+def _has_first_kernels() -> bool:
+    """Return whether ingesters can start. Before the compiler has announced itself they would compile the rest too."""
+    return not kernel_cache.missing(compiling.first_kernel_modules()) and compiling.is_under_way()
 
 
 def _ready_text(url: str) -> str:

@@ -30,7 +30,8 @@ BACKOFF = Backoff(base_seconds=1.0, factor=2.0, max_seconds=8.0, jitter=0.5, sta
 REDIS = Rules("redis", start_stage=0, stop_stage=9)
 MIGRATE = Rules("migrate", start_stage=0, stop_stage=0, is_task=True)
 WEB = Rules("web", start_stage=1, stop_stage=0, stop_timeout_seconds=5.0)
-FORMATS = Rules("formats", start_stage=2, stop_stage=0, is_task=True, is_needed=False)
+KERNELS = Rules("kernels", start_stage=0, stop_stage=0, is_task=True, overlaps_stages=1)
+WORKER = Rules("worker", start_stage=2, stop_stage=0)
 INGESTER = Rules("ingester", start_stage=1, stop_stage=1, stop_timeout_seconds=20.0)
 
 
@@ -68,17 +69,20 @@ class TestStart:
         assert commands(supervised, BecameReady("web")) == [Announce()]
         assert commands(supervised, Tick()) == []
 
-    def test_what_is_not_needed_starts_when_all_is_ready_and_is_not_waited_for(self):
-        supervised = supervision(REDIS, FORMATS, WEB)
-        assert commands(supervised, Tick()) == [Start("redis")]
+    def test_a_task_holds_up_no_stage_that_it_overlaps_and_none_once_it_is_ready(self):
+        supervised = supervision(REDIS, KERNELS, WEB, WORKER)
+        assert commands(supervised, Tick()) == [Start("redis"), Start("kernels")]
         assert commands(supervised, BecameReady("redis")) == [Start("web")]
-        assert commands(supervised, BecameReady("web")) == [Start("formats"), Announce()]
-        assert commands(supervised, Exited("formats", 0)) == []
+        assert commands(supervised, BecameReady("web")) == []
+        assert commands(supervised, BecameReady("kernels")) == [Start("worker")]
+        assert commands(supervised, BecameReady("worker")) == [Announce()]
+        assert commands(supervised, Exited("kernels", 0)) == []
+        assert supervised.states()["kernels"] is State.DONE
 
     @pytest.mark.parametrize(("code", "how"), [(3, "ended with status 3"), (-9, "was killed by signal 9")])
-    def test_what_is_not_needed_fails_with_a_word_and_nothing_else(self, code: int, how: str):
-        supervised = started(REDIS, WEB, FORMATS)
-        assert supervised.handle(Exited("formats", code), 1.0) == [Say(f"formats {how}")]
+    def test_a_task_that_was_ready_fails_with_a_word_and_nothing_else(self, code: int, how: str):
+        supervised = started(REDIS, WEB, KERNELS)
+        assert supervised.handle(Exited("kernels", code), 1.0) == [Say(f"kernels {how}")]
         assert commands(supervised, Tick(), 100.0) == []
         assert supervised.exit_code == 0
         assert commands(supervised, StopRequested(), 100.0) == [Terminate("web")]
@@ -253,8 +257,8 @@ _STEPS = st.lists(
 @given(_STEPS)
 def test_whatever_happens_nothing_starts_twice_or_after_a_stop_and_all_ends_in_order(steps):
     """Plays any history in which only live processes report, and checks the instructions against what is alive."""
-    supervised = supervision(REDIS, MIGRATE, WEB, INGESTER, FORMATS, draw=0.3)
-    rules = {rule.name: rule for rule in (REDIS, MIGRATE, WEB, INGESTER, FORMATS)}
+    supervised = supervision(REDIS, MIGRATE, WEB, INGESTER, KERNELS, draw=0.3)
+    rules = {rule.name: rule for rule in (REDIS, MIGRATE, WEB, INGESTER, KERNELS)}
     alive: set[str] = set()
     now = 0.0
 
@@ -285,7 +289,7 @@ def test_whatever_happens_nothing_starts_twice_or_after_a_stop_and_all_ends_in_o
             play(StopRequested())
         elif what == "kill":
             play(KillRequested())
-        elif what == "ready" and name is not None and not rules[name].is_task:
+        elif what == "ready" and name is not None:
             play(BecameReady(name))
         elif name is not None:
             play(Exited(name, 0 if what == "end" else -9))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.up.plan import Options, plan, shared_environment
+from phlareweb.up.plan import Options, Probe, plan, shared_environment
 
 OPTIONS = Options(
     data_dir=Path("/data"),
@@ -40,23 +40,21 @@ def test_the_default_is_everything_a_database_needs():
         "ingester-2",
         "worker",
         "beat",
-        "formats",
     ]
     assert names(OPTIONS) == expected
 
 
 def test_what_is_done_already_is_left_out():
-    left = names(
-        replace(OPTIONS, must_migrate=False, must_compile=False, must_compile_formats=False, must_collect=False)
-    )
+    left = names(replace(OPTIONS, must_migrate=False, must_compile=False, must_collect=False))
     assert left[:2] == ["redis", "web"]
-    assert "formats" not in left
 
 
-def test_kernels_of_formats_are_compiled_when_all_is_ready_and_nobody_waits_for_them():
-    rules = {process.rules.name: process.rules for process in plan(OPTIONS)}
-    assert [name for name, rule in rules.items() if not rule.is_needed] == ["formats"]
-    assert all(rule.start_stage < rules["formats"].start_stage for name, rule in rules.items() if name != "formats")
+def test_pages_are_served_while_kernels_are_compiled_and_ingesters_wait_for_the_first_ones():
+    processes = {process.rules.name: process for process in plan(OPTIONS)}
+    kernels, web, ingester, worker = (processes[name].rules for name in ("kernels", "web", "ingester-0", "worker"))
+    assert web.start_stage <= kernels.start_stage + kernels.overlaps_stages < ingester.start_stage
+    assert ingester.start_stage <= web.start_stage + web.overlaps_stages < worker.start_stage
+    assert processes["kernels"].probe is Probe.KERNELS
 
 
 def test_pushes_are_served_before_periodic_work_begins():
