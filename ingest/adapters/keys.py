@@ -149,6 +149,11 @@ def series_key(tenant: str) -> str:
     return f"{_PREFIX}phlare:series:{tenant}"
 
 
+def totals_key(tenant: str, name: str) -> str:
+    """The running total of a series whose samples come as deltas."""
+    return f"{_PREFIX}phlare:total:{tenant}:{name}"
+
+
 def replica_key(tenant: str) -> str:
     """Beginning of the keys that say which replica of each Prometheus a tenant's samples are taken from."""
     return f"{_PREFIX}phlare:replica:{tenant}"

@@ -45,7 +45,7 @@ def _moment(context: click.Context, parameter: click.Parameter, text: str | None
 def sql(query: str, address: str | None, format_name: str, output: Path | None, **wanted: Any) -> None:
     """Run QUERY over the profiles in the bucket, by DuckDB and without a server.
 
-    The views are profiles, samples, stacks, functions, series, blocks and metrics.
+    The views are profiles, samples, stacks, functions, series, blocks, metrics and histograms.
     """
     if (format_name == "parquet") != (output is not None):
         raise click.UsageError("--format parquet and --output FILE go together.")

@@ -50,6 +50,8 @@ MAX_SENDING_SECONDS = 1.0
 #: Batches remembered for hints alone, about 600 bytes each, so that their payloads can be dropped as soon as the
 #: ingester is back and has them. Payloads of those forgotten live until they expire.
 MAX_HINTED_BATCHES = 20_000
+#: Magic and version of a record.
+_KIND_BYTES = 6
 
 
 class PushWait:
@@ -267,14 +269,14 @@ class Batcher:
         return False
 
     def _publish(self, batch_id: str, writes: Sequence[Write], now_seconds: float) -> None:
-        by_set: dict[tuple[tuple[str, ...], tuple[str, ...], bool], list[Write]] = {}
+        by_set: dict[tuple[tuple[str, ...], tuple[str, ...], bytes], list[Write]] = {}
         for write in writes:
             # The order of a set is that of the walk to it and differs from key to key.
             replicas = write.replicas
             absent = tuple(sorted(replicas.absent)) if replicas.absent else ()
-            # Profiles and metrics travel apart: an ingester that does not know these refuses a payload with any.
-            is_of_metrics = write.record.startswith(SAMPLES_MAGIC)
-            by_set.setdefault((tuple(sorted(replicas.instances)), absent, is_of_metrics), []).append(write)
+            # Profiles, floats and histograms travel apart: an ingester refuses a payload with a kind new to it.
+            kind = write.record[:_KIND_BYTES] if write.record.startswith(SAMPLES_MAGIC) else b""
+            by_set.setdefault((tuple(sorted(replicas.instances)), absent, kind), []).append(write)
         payloads: dict[str, _Payload | None] = {}
         bodies: dict[str, bytes] = {}
         messages: dict[str, tuple[str, ...]] = {}

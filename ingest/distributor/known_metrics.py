@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple
 
 import numpy as np
 
@@ -15,8 +15,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64
-from ingest.storage.metrics.samples import Flags, left_of
-from ingest.storage.metrics.union import F64
+from ingest.storage.metrics.samples import Flags, V, left_of
 
 #: What a series takes beside its key and its identity: the object and a row of columns.
 _SERIES_BYTES: Final = 100
@@ -37,13 +36,14 @@ class Identified(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class NumberedSamples:
+class NumberedSamples(Generic[V]):
     """Samples whose series have their numbers in a :class:`KnownMetrics`."""
 
     numbers: I64  #: int64[series]
     offsets: I64  #: int64[series + 1]: where the samples of each begin
     times_ms: I64
-    values: F64
+    values: V
+    periods: I64 | None = None  #: of each sample: 0, or it is a delta and this tells its period from others
 
     def __len__(self) -> int:
         return len(self.times_ms)
@@ -53,14 +53,15 @@ class NumberedSamples:
         """int64[series], samples of each."""
         return np.diff(self.offsets)
 
-    def where(self, kept: Flags) -> NumberedSamples:
+    def where(self, kept: Flags) -> NumberedSamples[V]:
         """Return these of the samples, and the series that have any of them."""
-        if kept.all():
+        if kept.all() and self.counts.all():
             return self
         rows, offsets = left_of(self.offsets, kept)
-        return NumberedSamples(self.numbers[rows], offsets, self.times_ms[kept], self.values[kept])
+        periods = None if self.periods is None else self.periods[kept]
+        return NumberedSamples(self.numbers[rows], offsets, self.times_ms[kept], self.values[kept], periods)
 
-    def of_series(self, kept: Flags) -> NumberedSamples:
+    def of_series(self, kept: Flags) -> NumberedSamples[V]:
         """Return the samples of these of the series."""
         return self if kept.all() else self.where(np.repeat(kept, self.counts))
 
@@ -111,7 +112,7 @@ class KnownMetrics:
         tokens: I64 = self._columns[_TOKEN][numbers]
         return tokens
 
-    def heard(self, samples: NumberedSamples, elections: Elections) -> NumberedSamples:
+    def heard(self, samples: NumberedSamples[V], elections: Elections) -> NumberedSamples[V]:
         """Return the samples of replicas that are listened to, and those that have none."""
         whose = self._columns[_REPLICA][samples.numbers]
         present = np.unique(whose[whose != _NOBODY]).tolist()

@@ -10,7 +10,7 @@ import xxhash
 
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.profiles.stacks.columns import I64
-from ingest.storage.metrics.samples import Samples
+from ingest.storage.metrics.samples import Samples, V
 from ring.core.tokens import token_for
 
 
@@ -19,7 +19,9 @@ def metric_token(tenant: str, identity: bytes) -> int:
     return token_for(tenant, f"{xxhash.xxh64_intdigest(identity):016x}")
 
 
-def place(placement: Placement, tenant: str, samples: Samples, tokens: I64) -> dict[ReplicaSet, Samples] | NoReplicaSet:
+def place(
+    placement: Placement, tenant: str, samples: Samples[V], tokens: I64
+) -> dict[ReplicaSet, Samples[V]] | NoReplicaSet:
     """Divide samples by who stores them; ``tokens`` has the place of each series."""
     sets, kinds = placement.divide(tenant, tokens)
     numbers: dict[ReplicaSet, int] = {}

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 
 from ingest.distributor.batcher import MAX_LINGER_SECONDS, Batcher, PushWait, Write
+from ingest.distributor.deltas import Totals
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.replicas import Elections
@@ -121,12 +122,13 @@ class Distributor:
         series: SeriesLimiter | None = None,
         elections: Elections | None = None,
         hash_seed: int = 0,
+        totals: Totals | None = None,
     ) -> None:
         """``admission`` says why no push at all can be taken now, or None; it is asked before any work is done.
 
         Without ``rates`` and ``series`` the limits that are shared with other distributors do not hold,
         without ``elections`` replicas of one Prometheus are stored apart. ``hash_seed`` should be unpredictable, so
-        that no sender can choose labels that collide.
+        that no sender can choose labels that collide. Without ``totals`` deltas of metrics are refused.
         """
         self._jobs: deque[_Job] = deque()  # that wait to be prepared
         self._prepares = threading.Lock()
@@ -141,7 +143,17 @@ class Distributor:
         self._series = series
         #: Stores samples of metrics, within the same limits.
         self.samples = SampleDistributor(
-            placement, batcher, limits_of, now_ns, deadline_seconds, admission, rates, series, elections, hash_seed
+            placement,
+            batcher,
+            limits_of,
+            now_ns,
+            deadline_seconds,
+            admission,
+            rates,
+            series,
+            elections,
+            hash_seed,
+            totals,
         )
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:

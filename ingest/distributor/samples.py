@@ -9,30 +9,31 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
-from ingest.distributor.batcher import Batcher, PushWait, Write
+from ingest.distributor.batcher import Batcher
+from ingest.distributor.deltas import Summed, Totals, TotalsAway, summed
 from ingest.distributor.known_metrics import Identified, KnownMetrics, MetricsMemory, NumberedSamples
-from ingest.distributor.metric_places import place
-from ingest.distributor.ports import NoReplicaSet, Placement
+from ingest.distributor.ports import Placement
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.replicas import Elections, without_replica
+from ingest.distributor.sample_writes import SampleWriter
 from ingest.distributor.series import SeriesLimiter, series_of_metric
 from ingest.distributor.types import ItemResult, Outcome, PushResult
 from ingest.profiles.formats.message_fields import Damaged
 from ingest.profiles.formats.remote_write import read_version_1
-from ingest.profiles.formats.sent_samples import Metadata, SentSamples
+from ingest.profiles.formats.sent_samples import STALE, Metadata, SentHistograms, SentSamples
+from ingest.profiles.histograms import SUM, Histograms
 from ingest.profiles.labels.labels import LABEL_NAME, validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.promql.series import TooManySamples
 from ingest.storage.metrics.exemplars import exemplar_labels
-from ingest.storage.metrics.record import encode_samples
-from ingest.storage.metrics.samples import METADATA, Flags, Samples, identity_of
+from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
 from ingest.storage.metrics.union import F64
-from ring.core.quorum import Verdict
 
 #: Metrics of which a process remembers that what they are was stored, some 700 bytes each.
 MAX_DESCRIBED: Final = 50_000
@@ -55,6 +56,15 @@ _TOO_OLD: Final = Rejection(
     Reason.OUT_OF_ORDER,
     "Some samples are older than the newest of the tenant by more than out_of_order_window; the others are stored.",
 )
+_LATE_DELTA: Final = Rejection(
+    Reason.OUT_OF_ORDER,
+    "Some deltas are not newer than the last one of their series, and were not added. Give each sender its own "
+    "service.instance.id.",
+)
+_NO_TOTALS: Final = Rejection(Reason.BAD_REQUEST, "This server does not sum deltas.")
+_LARGE_DELTAS: Final = Rejection(
+    Reason.BAD_REQUEST, "The deltas have too many buckets to be summed; send fewer at once."
+)
 
 
 class SampleDistributor:
@@ -72,13 +82,13 @@ class SampleDistributor:
         series: SeriesLimiter | None,
         elections: Elections | None,
         hash_seed: int,
+        totals: Totals | None = None,
     ) -> None:
         """The parameters are those of :class:`ingest.distributor.push.Distributor`, which shares them."""
-        self._placement = placement
-        self._batcher = batcher
+        self._writer = SampleWriter(placement, batcher, deadline_seconds)
+        self._totals = totals
         self._limits_of = limits_of
         self._now_ns = now_ns
-        self._deadline_seconds = deadline_seconds
         self._admission = admission
         self._rates = rates
         self._series = series
@@ -127,26 +137,74 @@ class SampleDistributor:
         identify = partial(_identify, request.labels_of, limits, elections is not None)
         known = self._memory.series(tenant, (request.labels_of, elections is not None), limits, identify)
         numbers = known.numbers(request.keys)
-        sent = NumberedSamples(numbers, request.offsets, request.times_ms, request.values)
-        valid = self._valid(sent, known, limits, refused)
-        heard = valid if elections is None else known.heard(valid, elections)
-        stored = self._write(tenant, heard, known, limits, refused)
-        exemplars = 0
-        if all(item.outcome is Outcome.STORED for item in stored):  # else there is more to wait for, and it comes again
-            self._describe(tenant, request.metadata, limits)
-            exemplars = self._illustrate(tenant, request, known.is_good(numbers), limits) if request.exemplars else 0
+        try:
+            floats, passed_floats = self._chosen(
+                tenant, _numbered(request, request, numbers), known, limits, refused, elections
+            )
+            histograms: list[NumberedSamples[Any]] = []
+            passed_histograms = 0
+            if request.histograms is not None:
+                sent = _numbered(request, request.histograms, numbers)
+                chosen, passed_histograms = self._chosen(tenant, sent, known, limits, refused, elections)
+                histograms = [part for some in chosen for part in _with_ends_apart(some)]
+        except TotalsAway as error:
+            message = f"The deltas could not be added to their totals: {error}"
+            return PushResult(push_id, (_failed(Rejection(Reason.INGESTER_UNAVAILABLE, message)),))
+        parts = [*floats, *histograms]
+        counts = self._writer.write(tenant, parts, known)
+        if isinstance(counts, Rejection):  # it comes again, with its metadata and exemplars
+            return PushResult(push_id, (_failed(counts), *refused.items()))
+        refused.add(_TOO_OLD, sum(map(len, parts)) - sum(counts))
+        series = sum(len(part.numbers) for part in parts)
+        stored = [ItemResult(0, 0, Outcome.STORED, samples=sum(counts), series_count=series)] if any(counts) else []
+        self._describe(tenant, request.metadata, limits)
         return PushResult(
-            push_id, (*stored, *refused.items()), passed_over=len(valid) - len(heard), exemplars=exemplars
+            push_id,
+            (*stored, *refused.items()),
+            passed_over=passed_floats + passed_histograms,
+            histograms=passed_histograms + sum(counts[len(floats) :]),
+            exemplars=self._illustrate(tenant, request, known.is_good(numbers), limits) if request.exemplars else 0,
         )
 
-    def _write(
-        self, tenant: str, samples: NumberedSamples, known: KnownMetrics, limits: Limits, refused: _Refused
-    ) -> list[ItemResult]:
-        """Store what is within the tenant's number of series; return what became of it, if there is any."""
-        admitted = self._admitted(tenant, samples, known, limits, refused)
-        return [self._store(tenant, admitted, known, refused)] if len(admitted) else []
+    def _chosen(
+        self,
+        tenant: str,
+        sent: NumberedSamples[V],
+        known: KnownMetrics,
+        limits: Limits,
+        refused: _Refused,
+        elections: Elections | None,
+    ) -> tuple[list[NumberedSamples[V]], int]:
+        """Return the samples to store, and how many others are passed over. Raises TotalsAway."""
+        valid = self._valid(sent, known, limits, refused)
+        heard = valid if elections is None else known.heard(valid, elections)
+        parts, repeated = self._whole(tenant, self._admitted(tenant, heard, known, limits, refused), known, refused)
+        return parts, len(valid) - len(heard) + repeated
 
-    def _valid(self, sent: NumberedSamples, known: KnownMetrics, limits: Limits, refused: _Refused) -> NumberedSamples:
+    def _whole(
+        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, refused: _Refused
+    ) -> tuple[list[NumberedSamples[V]], int]:
+        """Return the samples with totals in the place of deltas, and how many deltas are in a total and need none.
+
+        Raises TotalsAway.
+        """
+        if samples.periods is None or not samples.periods.any():
+            return [samples], 0
+        others, deltas = samples.where(samples.periods == 0), samples.where(samples.periods != 0)
+        if self._totals is None:
+            refused.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
+            return [others], 0
+        try:
+            found: Summed = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
+        except TooManySamples:
+            refused.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
+            return [others], 0
+        refused.add(_LATE_DELTA, found.late, _LATE_DELTA.message)
+        return [others, *found.totals], found.repeated
+
+    def _valid(
+        self, sent: NumberedSamples[V], known: KnownMetrics, limits: Limits, refused: _Refused
+    ) -> NumberedSamples[V]:
         """Return the samples that are valid."""
         is_good = known.is_good(sent.numbers)
         bad = np.flatnonzero(~is_good)
@@ -181,10 +239,10 @@ class SampleDistributor:
         samples = samples.where(~self._is_outside(times_ms, limits))
         if self._elections is not None:
             samples = known.heard(samples, self._elections)
-        if not len(samples) or self._store(tenant, samples, known, _Refused()).outcome is not Outcome.STORED:
-            return 0
-        self._illustrated[tenant] += len(samples)
-        return len(samples)
+        counts = self._writer.write(tenant, [samples], known)
+        stored = 0 if isinstance(counts, Rejection) else counts[0]
+        self._illustrated[tenant] += stored
+        return stored
 
     def _describe(self, tenant: str, metadata: Sequence[Metadata], limits: Limits) -> None:
         """Store what metrics are, as series of their own: a sample for some minutes is enough. Senders say it again and
@@ -199,12 +257,13 @@ class SampleDistributor:
         texts = [[(key, value[:_METADATA_CHARS]) for key, value in one._asdict().items() if value] for one in news]
         series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *one]))) for one in texts]
         known, described = _own(tenant, series, np.full(len(series), now_ms), np.ones(len(series)), False)
-        if all(item.outcome is Outcome.STORED for item in self._write(tenant, described, known, limits, _Refused())):
+        admitted = self._admitted(tenant, described, known, limits, _Refused())
+        if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
             self._described.update((tenant, one) for one in news)
 
     def _admitted(
-        self, tenant: str, samples: NumberedSamples, known: KnownMetrics, limits: Limits, refused: _Refused
-    ) -> NumberedSamples:
+        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, limits: Limits, refused: _Refused
+    ) -> NumberedSamples[V]:
         """Return the samples whose series are within the tenant's limit."""
         if self._series is None or not limits.max_global_series_per_tenant:
             return samples
@@ -222,27 +281,6 @@ class SampleDistributor:
         if era and not self._series.unknown(tenant, within, limits):  # else the registry was away
             known.count(samples.numbers[rows][is_within[rows]], era)
         return samples.of_series(is_within)
-
-    def _store(self, tenant: str, numbered: NumberedSamples, known: KnownMetrics, refused: _Refused) -> ItemResult:
-        """Send one record to each replica set and wait for the quorum of each."""
-        numbers = numbered.numbers
-        samples = Samples(known.identities(numbers), numbered.offsets, numbered.times_ms, numbered.values)
-        placed = place(self._placement, tenant, samples, known.tokens(numbers))
-        if isinstance(placed, NoReplicaSet):
-            return _failed(Reason.INGESTER_UNAVAILABLE, placed.message)
-        wait = PushWait(len(placed))
-        writes = [Write(encode_samples(tenant, part), target, wait) for target, part in placed.items()]
-        if not self._batcher.submit(writes):
-            return _failed(Reason.INGESTER_UNAVAILABLE, "Too much data is waiting for ingesters; nothing was stored.")
-        self._batcher.wait(wait, self._deadline_seconds)
-        verdicts = [write.verdict for write in writes]
-        if Verdict.FAILED_SERVER in verdicts:
-            return _failed(Reason.INGESTER_UNAVAILABLE, "A quorum of ingesters could not store the samples.")
-        if Verdict.PENDING in verdicts:
-            return _failed(Reason.DEADLINE, "A quorum of ingesters did not confirm the samples in time.")
-        if Verdict.FAILED_CLIENT in verdicts:
-            refused.add(_TOO_OLD, 1)
-        return ItemResult(0, 0, Outcome.STORED, samples=len(samples), series_count=len(samples.series))
 
 
 class _Refused:
@@ -266,6 +304,25 @@ class _Refused:
         ]
 
 
+def _numbered(request: SentSamples, kind: SentSamples | SentHistograms, numbers: I64) -> NumberedSamples[Any]:
+    """Return the floats or the histograms of a request."""
+    values: Any = kind.values
+    periods = None if request.deltas is None else np.repeat(request.deltas, np.diff(kind.offsets))
+    return NumberedSamples(numbers, kind.offsets, kind.times_ms, values, periods)
+
+
+def _failed(why: Rejection) -> ItemResult:
+    return ItemResult(0, 0, Outcome.FAILED, why.reason, why.message)
+
+
+def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSamples[Any]]:
+    """Return histograms, and as floats those that only say that their series ended."""
+    is_end = samples.values.heads[:, SUM].view(np.uint64) == STALE
+    ends = samples.where(is_end)
+    floats = NumberedSamples(ends.numbers, ends.offsets, ends.times_ms, ends.values.heads[:, SUM].copy())
+    return [samples.where(~is_end), floats]
+
+
 def _identify(
     labels_of: Callable[[bytes], Labels], limits: Limits, is_replicated: bool, key: bytes
 ) -> Identified | Rejection:
@@ -287,7 +344,3 @@ def _own(
     """Return a sample for each of some series that say something of others. They are not worth remembering."""
     known = KnownMetrics(tenant, partial(_identified, is_replicated))
     return known, NumberedSamples(known.numbers(series), np.arange(len(series) + 1), times_ms, values)
-
-
-def _failed(reason: Reason, message: str) -> ItemResult:
-    return ItemResult(0, 0, Outcome.FAILED, reason, message)

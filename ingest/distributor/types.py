@@ -63,7 +63,10 @@ class PushResult(NamedTuple):
     items: tuple[ItemResult, ...] = ()
     request_rejection: Rejection | None = None  #: set when the request as a whole was refused; then no items
     retry_after_seconds: int | None = None  #: when trying again makes sense, if anything failed
-    passed_over: int = 0  #: samples of a replica that is not listened to, for another sends the same
+    passed_over: int = (
+        0  #: samples that are there without being stored: another replica sends them, or a total has them
+    )
+    histograms: int = 0  #: how many of the samples that were stored or passed over are native histograms
     exemplars: int = 0  #: how many of a metric's were stored
 
     @property

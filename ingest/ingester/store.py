@@ -365,7 +365,7 @@ class IngesterStore:
         if (directory / head.part_id).exists():
             fsync_dir(directory, self._files)  # all that had failed was to make the name of the whole block durable
         elif isinstance(head, SampleHead):
-            write_samples(next(head.read((), -(2**62), 2**62)), identity, directory, self._files)
+            write_samples(list(head.read((), -(2**62), 2**62)), identity, directory, self._files)
         elif isinstance(head, Head):
             write_block(head.snapshot().content(), identity, directory, self._files)
         head.advance(HeadState.WRITTEN, self._now_ns(), "block complete")

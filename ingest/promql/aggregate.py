@@ -9,9 +9,12 @@ from typing import Final
 
 import numpy as np
 
+from ingest.profiles.histograms import COUNT, SUM, Histograms
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
+from ingest.promql import histogram_math
 from ingest.promql import window_kernels as kernels
-from ingest.promql.series import F64, I64, Flags, Labels, QueryError, Scalar, Vector, with_label
+from ingest.promql.notes import MIXED_SCHEMAS, RECONCILED, Notes
+from ingest.promql.series import F64, I64, Flags, Labels, Placed, QueryError, Scalar, Vector, some_of, with_label
 
 #: A label set without metric name -> that of its group.
 Grouping = Callable[[Labels], Labels]
@@ -25,6 +28,8 @@ _REDUCING: Final[Mapping[str, int]] = {
     "stddev": kernels.STDVAR,
 }
 _MOST: Final = 2**62
+#: Aggregations that do not compute with values.
+_OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio", "limitk"})
 
 
 def grouping(names: Sequence[str], *, are_dropped: bool) -> Grouping:
@@ -68,8 +73,41 @@ class Members:
         return by_row
 
 
-def aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping) -> Vector:
+def aggregate(
+    operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping, notes: Notes
+) -> Vector:
     """Return the aggregation of a vector. Raises QueryError for a parameter that makes no sense."""
+    if vector.histograms is None or operation in _OF_ANY_VALUE:
+        return _aggregate(operation, parameter, vector, group_of)
+    floats = _aggregate(operation, parameter, vector.floats(), group_of)
+    if operation in ("sum", "avg"):
+        return _with_totals(floats, vector, vector.histograms, group_of, notes, are_means=operation == "avg")
+    if vector.is_histogram.any():
+        notes.inform(f"ignored histogram in {operation} aggregation")
+    return floats
+
+
+def _with_totals(
+    floats: Vector, vector: Vector, placed: Placed, group_of: Grouping, notes: Notes, *, are_means: bool
+) -> Vector:
+    """Return the results for floats with those for histograms. A group that has both at a step has none."""
+    members = Members(Vector(vector.labels, placed.rows.astype(np.float64), vector.is_histogram), group_of)
+    has_histograms = members.high > members.low
+    cells = has_histograms & ~floats.present
+    terms, low, high = members.values.astype(np.int64), members.low[cells], members.high[cells]
+    sums = histogram_math.totals(placed.table, terms, low, high, are_means=are_means)
+    if (has_histograms & floats.present).any():
+        notes.warn("encountered a mix of histograms and floats for aggregation")
+    if not sums.is_compatible.all():
+        notes.warn_of(
+            MIXED_SCHEMAS, vector.labels, vector.is_histogram & some_of(cells, ~sums.is_compatible)[members.groups]
+        )
+    if sums.is_reconciled.any():
+        notes.inform(f"{RECONCILED} aggregation")
+    return floats.where(~has_histograms).with_histograms(cells, sums.histograms, sums.is_compatible)
+
+
+def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping) -> Vector:
     if operation == "count_values":
         assert isinstance(parameter, str)
         return _count_values(parameter, vector, group_of)
@@ -99,7 +137,7 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
     if operation == "limit_ratio":
         kept = np.array([_falls_into(one, parameter) for one in vector.labels]).reshape(vector.present.shape)
         present = vector.present & kept
-        return Vector(vector.labels, vector.values, present).selected(np.flatnonzero(present.any(axis=1)))
+        return vector.where(kept).selected(np.flatnonzero(present.any(axis=1)))
     members = Members(vector, group_of)
     counts = np.clip(parameter, 0, _MOST).astype(np.int64)
     keys = {"topk": -members.values, "bottomk": members.values}.get(operation, np.zeros(len(members.values)))
@@ -112,7 +150,7 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
         first[members.groups[there[::-1]]] = there[::-1]
         by_value = vector.values[rows, 0] * (-1 if operation == "topk" else 1)
         rows = rows[np.lexsort((by_value, first[members.groups[rows]]))]
-    return Vector(vector.labels, vector.values, chosen).selected(rows)
+    return vector.where(chosen).selected(rows)
 
 
 def _falls_into(labels: Labels, ratio: Scalar) -> Flags:
@@ -128,6 +166,10 @@ def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
         raise QueryError(f"invalid label name {name!r}")
     found, value_of = np.unique(vector.values[vector.present], return_inverse=True)
     texts = [number_text(value) for value in found]
+    if (placed := vector.histograms_at(vector.present)) is not None:
+        _, firsts, distinct = np.unique(placed.table.digests(), return_index=True, return_inverse=True)
+        value_of[placed.flags] = len(texts) + distinct
+        texts += _histogram_texts(placed.table[firsts])
     rows, steps = np.nonzero(vector.present)
     labels: dict[Labels, int] = {}
     groups = [group_of(one) for one in vector.labels]
@@ -138,6 +180,24 @@ def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
     counts = np.zeros((len(labels), vector.present.shape[1]))
     np.add.at(counts, (np.array(targets, np.intp)[pair_of.ravel()], steps), 1)
     return Vector(list(labels), counts, counts > 0)
+
+
+def _histogram_texts(table: Histograms) -> list[str]:
+    """Return histograms as Prometheus has them in a label."""
+    texts = [
+        [f"count:{_short(count)}", f"sum:{_short(total)}"] for count, total in table.heads[:, [COUNT, SUM]].tolist()
+    ]
+    is_custom = table.is_custom.tolist()
+    for row, lower, upper, count in zip(*(column.tolist() for column in table.buckets()), strict=True):
+        begin = "[" if (lower == -np.inf if is_custom[row] else lower <= 0) else "("
+        end = "]" if is_custom[row] or upper >= 0 else ")"
+        texts[row].append(f"{begin}{_short(lower)},{_short(upper)}{end}:{_short(count)}")
+    return ["{" + ", ".join(parts) + "}" for parts in texts]
+
+
+def _short(value: float) -> str:
+    """Return a number as Go's ``%g`` does."""
+    return repr(value) if 0 < abs(value) < 1e-4 or 1e21 <= abs(value) < np.inf else number_text(value)
 
 
 def number_text(value: float) -> str:

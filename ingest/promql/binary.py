@@ -10,7 +10,9 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
-from ingest.promql.series import F64, Labels, QueryError, Vector, empty_vector, only, with_label, without
+from ingest.promql.histogram_operators import Operand, with_histograms
+from ingest.promql.notes import Notes
+from ingest.promql.series import F64, Labels, QueryError, Vector, empty_vector, only, stacked, with_label, without
 
 ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "+": np.add,
@@ -55,20 +57,25 @@ def between_numbers(operator: str, left: F64, right: F64) -> F64:
     return result
 
 
-def with_number(operator: str, vector: Vector, number: F64, *, is_left: bool, as_number: bool) -> Vector:
+def with_number(operator: str, vector: Vector, number: F64, notes: Notes, *, is_left: bool, as_number: bool) -> Vector:
     """Return a vector combined with a number; ``is_left``: the number stands on the left."""
-    left, right = (number, vector.values) if is_left else (vector.values, number)
-    return _result(vector, operator, left, right, vector.values, as_number)
+    sides = Operand(vector.values, vector.histograms), Operand(number)
+    left, right = sides[::-1] if is_left else sides
+    return _result(vector, operator, left, right, notes, as_number)
 
 
-def _result(named: Vector, operator: str, left: F64, right: F64, kept: F64, as_number: bool) -> Vector:
+def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes, as_number: bool) -> Vector:
+    """``named`` has the labels, the cells in which both sides have a value, and what a comparison keeps."""
     with np.errstate(all="ignore"):
-        if operator in ARITHMETIC:
-            return Vector(named.labels, ARITHMETIC[operator](left, right), named.present).unnamed()
-        holds = COMPARISONS[operator](left, right)
-    if as_number:
-        return Vector(named.labels, holds.astype(np.float64), named.present).unnamed()
-    return Vector(named.labels, kept, named.present & holds)
+        values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
+    is_filter = operator in COMPARISONS and not as_number
+    if is_filter:
+        found = Vector(named.labels, named.values, named.present & values)
+    else:
+        found = Vector(named.labels, values.astype(np.float64, copy=False), named.present)
+    if left.histograms or right.histograms:
+        found = with_histograms(found, named.present, operator, left, right, notes, as_number=as_number)
+    return found if is_filter else found.unnamed()
 
 
 def _by_key(vector: Vector, matching: Matching) -> dict[Labels, list[int]]:
@@ -90,20 +97,18 @@ def of_sets(operator: str, left: Vector, right: Vector, matching: Matching) -> V
         present = right.present.copy()
         for key, rows in rights.items():
             present[rows] &= ~there(left, lefts.get(key, []))
-        both = Vector(
-            [*left.labels, *right.labels],
-            np.concatenate([left.values, right.values]),
-            np.concatenate([left.present, present]),
-        )
+        both = stacked([left, right.where(present)])
         return both.renamed(both.labels)
     present = left.present.copy()
     for key, rows in lefts.items():
         has_match = there(right, rights.get(key, []))
         present[rows] &= has_match if operator == "and" else ~has_match
-    return Vector(left.labels, left.values, present)
+    return left.where(present)
 
 
-def between_vectors(operator: str, left: Vector, right: Vector, matching: Matching, *, as_number: bool) -> Vector:
+def between_vectors(
+    operator: str, left: Vector, right: Vector, matching: Matching, notes: Notes, *, as_number: bool
+) -> Vector:
     """Return a vector of the series that match. Raises QueryError where they do so in more ways than the query says."""
     if matching.fill_left is not None or matching.fill_right is not None:
         left, right = _filled(left, right, matching)
@@ -127,10 +132,13 @@ def between_vectors(operator: str, left: Vector, right: Vector, matching: Matchi
         return empty_vector(left.present.shape[1])
     other_rows, one_rows = np.array(pairs, np.intp).T
     present = other.present[other_rows] & one.present[one_rows]
-    values = other.values[other_rows], one.values[one_rows]
+    values = [
+        Operand(vector.values[rows], vector.histograms and vector.histograms[rows])
+        for vector, rows in ((other, other_rows), (one, one_rows))
+    ]
     lefts, rights = values if side == "right" else values[::-1]
     labels = [_joined(other.labels[row], one.labels[match], matching) for row, match in pairs]
-    found = _result(Vector(labels, lefts, present), operator, lefts, rights, lefts, as_number)
+    found = _result(Vector(labels, lefts.values, present), operator, lefts, rights, notes, as_number)
     try:
         return found.renamed(found.labels)
     except QueryError as error:
@@ -182,8 +190,4 @@ def _with_missing(side: Vector, other: Vector, matching: Matching, fill: float |
     if not labels:
         return side
     flags = np.stack(present)
-    return Vector(
-        [*side.labels, *labels],
-        np.concatenate([side.values, np.full(flags.shape, fill)]),
-        np.concatenate([side.present, flags]),
-    )
+    return stacked([side, Vector(labels, np.full(flags.shape, fill), flags)])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -10,29 +9,53 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
-from ingest.promql.series import F64, Labels, Scalar, Vector, without
+from ingest.promql.notes import Notes
+from ingest.promql.series import F64, Flags, Labels, Scalar, Vector, without
 
 _BUCKET: Final = "le"
 #: Counts of neighbours that differ by less, relative to them, are equal: sums of rates are not exact.
 _TOLERANCE: Final = 1e-12
 
+_MIXED: Final = "vector contains a mix of classic and native histograms for metric name"
+_NOT_RISING: Final = (
+    "input to histogram_quantile needed to be fixed for monotonicity "
+    "(see https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)"
+)
+
 #: (upper bounds in order, cumulated counts by bucket and step, steps) -> a result for each of these steps
 _Compute = Callable[[F64, F64, np.typing.NDArray[np.intp]], F64]
 
 
-def histogram_quantile(part: Scalar, vector: Vector) -> Vector:
+def apart(vector: Vector, notes: Notes) -> tuple[Vector, Flags]:
+    """Return the floats of a vector, and the cells of its native histograms. What is both at a step is in neither."""
+    floats, native = vector.floats(), vector.is_histogram
+    if not native.any():
+        return floats, native
+    floats = floats.selected(np.flatnonzero(floats.present.any(axis=1)))
+    row_of = {labels: row for row, labels in enumerate(vector.labels)}
+    mixed = np.zeros_like(native)
+    for name, rows, _ in _histograms(floats, notes):
+        if (row := row_of.get(name)) is not None:
+            mixed[row] = native[row] & floats.present[rows].any(axis=0)
+            floats.present[rows] &= ~mixed[row]
+    notes.warn_of(_MIXED, vector.labels, mixed)
+    return floats, native & ~mixed
+
+
+def histogram_quantile(part: Scalar, vector: Vector, notes: Notes) -> Vector:
     """Return a quantile of each histogram, taken from within its bucket as if that were evenly filled."""
-    return _each(vector, lambda bounds, counts, steps: _quantile(bounds, counts, part[steps]))
+    return _each(vector, lambda bounds, counts, steps: _quantile(bounds, counts, part[steps]), notes, _NOT_RISING)
 
 
-def histogram_fraction(low: Scalar, high: Scalar, vector: Vector) -> Vector:
+def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) -> Vector:
     """Return the part of each histogram's observations that lie between two numbers."""
-    return _each(vector, lambda bounds, counts, steps: _fraction(bounds, counts, low[steps], high[steps]))
+    return _each(vector, lambda bounds, counts, steps: _fraction(bounds, counts, low[steps], high[steps]), notes)
 
 
-def _each(vector: Vector, compute: _Compute) -> Vector:
+def _each(vector: Vector, compute: _Compute, notes: Notes, if_falling: str = "") -> Vector:
+    """Return the results under the names of their metrics."""
     labels, results, flags = [], [], []
-    for name, rows, bounds in _histograms(vector):
+    for name, rows, bounds in _histograms(vector, notes):
         present = vector.present[rows]
         result = np.zeros(present.shape[1])
         # Buckets come and go with their series; mostly all of them are there at every step.
@@ -40,7 +63,9 @@ def _each(vector: Vector, compute: _Compute) -> Vector:
         for number in np.flatnonzero(patterns.any(axis=0)):
             steps = np.flatnonzero(pattern_of.ravel() == number)
             there = patterns[:, number]
-            upper, counts = _merged(bounds[there], vector.values[rows][there][:, steps])
+            upper, counts, has_fallen = _merged(bounds[there], vector.values[rows][there][:, steps])
+            if has_fallen and if_falling:
+                notes.inform(if_falling)
             with np.errstate(all="ignore"):
                 result[steps] = compute(upper, counts, steps) if np.isposinf(upper[-1]) else np.nan
         labels.append(name)
@@ -48,30 +73,37 @@ def _each(vector: Vector, compute: _Compute) -> Vector:
         flags.append(present.any(axis=0))
     if not labels:
         return Vector([], np.zeros((0, vector.values.shape[1])), np.zeros((0, vector.values.shape[1]), np.bool_))
-    return Vector(labels, np.stack(results), np.stack(flags)).unnamed()
+    return Vector(labels, np.stack(results), np.stack(flags))
 
 
-def _histograms(vector: Vector) -> Iterator[tuple[Labels, list[int], F64]]:
+def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int], F64]]:
     """Yield the labels of each histogram, its rows by their upper bounds, and these."""
     found: dict[Labels, list[tuple[float, int]]] = defaultdict(list)
     for row, labels in enumerate(vector.labels):
-        with contextlib.suppress(ValueError, KeyError):
-            found[without(labels, (_BUCKET,))].append((float(dict(labels)[_BUCKET]), row))
+        text = dict(labels).get(_BUCKET, "")
+        try:
+            bucket = float(text), row
+        except ValueError:
+            sentence = f'bucket label "{_BUCKET}" is missing or has a malformed value of "{text}" for metric name'
+            notes.warn_of(sentence, [labels], vector.present[row : row + 1])
+        else:
+            found[without(labels, (_BUCKET,))].append(bucket)
     for name, buckets in found.items():
         buckets.sort()
         yield name, [row for _, row in buckets], np.array([bound for bound, _ in buckets])
 
 
-def _merged(bounds: F64, counts: F64) -> tuple[F64, F64]:
-    """Add up buckets with the same bound, and make counts rise: rates of single series need not."""
+def _merged(bounds: F64, counts: F64) -> tuple[F64, F64, bool]:
+    """Add up buckets with the same bound, and make counts rise: rates of single series need not. Say if one fell."""
     upper, into = np.unique(bounds, return_inverse=True)
     merged = np.zeros((len(upper), counts.shape[1]))
     np.add.at(merged, into, counts)
+    sent = merged.copy()
     for bucket in range(1, len(upper)):
         before, count = merged[bucket - 1], merged[bucket]
         is_equal = np.abs(count - before) <= _TOLERANCE * np.minimum(np.abs(count), np.abs(before))
         merged[bucket] = np.where(is_equal | (count < before), before, count)
-    return upper, merged
+    return upper, merged, bool((merged - sent > _TOLERANCE * np.abs(merged)).any())
 
 
 def _quantile(bounds: F64, counts: F64, part: Scalar) -> F64:

@@ -4,37 +4,47 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
 import promql_parser as ast
 
-from ingest.promql import binary, classic_histograms, label_functions, range_functions, value_functions
+from ingest.profiles.histograms import HINT, NO_HINT, RESET, Histograms
+from ingest.promql import (
+    binary,
+    classic_histograms,
+    histogram_functions,
+    histogram_math,
+    histogram_ranges,
+    label_functions,
+    range_functions,
+    value_functions,
+)
 from ingest.promql.aggregate import aggregate, grouping, number_text
+from ingest.promql.notes import Notes
 from ingest.promql.range_functions import Windows, windows_of
 from ingest.promql.series import (
     I64,
     STALE,
     Labels,
+    Placed,
     QueryError,
     Scalar,
     Series,
     SeriesSource,
     TooManySamples,
     Vector,
+    check_buckets,
     empty_vector,
+    stacked,
     with_label,
 )
 from ingest.promql.syntax import bare, conditions, fixed_labels, fixed_time_ms, matching, metric_name, milliseconds
 
 Value = Vector | Scalar | str
 _MS_PER_SECOND: Final = 1000.0
-#: Functions that leave out all but native histograms, and so whatever there is here.
-_OF_NATIVE_HISTOGRAMS: Final = frozenset(
-    {"histogram_avg", "histogram_count", "histogram_stddev", "histogram_stdvar", "histogram_sum"}
-)
 
 
 def _steps(start_ms: int, end_ms: int, step_ms: int) -> I64:
@@ -71,34 +81,6 @@ DEFAULTS: Final = Settings()
 _FIRST_PARTS: Final = 8
 #: Ends of the names of counters; of another metric a rate may mean nothing.
 _OF_COUNTERS: Final = ("_total", "_sum", "_count", "_bucket")
-
-
-class Notes:
-    """What whoever asked should know about a result, in Prometheus' words, each once."""
-
-    def __init__(self) -> None:
-        self._warnings: dict[str, None] = {}
-        self._infos: dict[str, None] = {}
-
-    @property
-    def warnings(self) -> Sequence[str]:
-        """What makes the result wrong or incomplete."""
-        return tuple(self._warnings)
-
-    @property
-    def infos(self) -> Sequence[str]:
-        """What may have been meant otherwise."""
-        return tuple(self._infos)
-
-    def no_counter(self, name: str) -> None:
-        """Note that a rate was asked of a metric that seems to be no counter."""
-        ends = "/".join(_OF_COUNTERS)
-        self._infos[f'PromQL info: metric might not be a counter, name does not end in {ends}: "{name}"'] = None
-
-    def no_quantile(self, part: float) -> None:
-        """Note a quantile outside of 0 to 1."""
-        said = f"PromQL warning: quantile value should be between 0 and 1, got {number_text(part)}"
-        self._warnings[said] = None
 
 
 class Evaluator:
@@ -162,7 +144,15 @@ class Evaluator:
         values, present = np.zeros((len(rows), ends[-1])), np.zeros((len(rows), ends[-1]), np.bool_)
         for one, place, (first, last) in zip(vectors, places, pairwise(ends), strict=True):
             values[place, first:last], present[place, first:last] = one.values, one.present
-        return Vector(list(rows), values, present)
+        if not any(one.histograms for one in vectors):
+            return Vector(list(rows), values, present)
+        tables = [one.table_of(one.present) for one in vectors]
+        check_buckets(sum(len(table.keys) for table in tables))
+        numbers, before = np.full(values.shape, -1), 0
+        for one, table, place, (first, last) in zip(vectors, tables, places, pairwise(ends), strict=True):
+            own = Placed.of(one.is_histogram, table)
+            numbers[place, first:last], before = np.where(own.flags, own.rows + before, -1), before + len(table)
+        return Vector(list(rows), values, present, Placed(numbers, Histograms.joined(tables)))
 
     def samples(self, expression: ast.Expr) -> Series:
         """Return the samples that a range, such as ``x[5m]`` or ``x[5m:30s]``, means at the end of the query."""
@@ -171,7 +161,8 @@ class Evaluator:
         chosen = [np.arange(start, stop) for start, stop in zip(low, high, strict=True)]
         places = np.concatenate(chosen) if chosen else np.zeros(0, np.int64)
         offsets = np.concatenate(([0], np.cumsum(high - low)))
-        return Series(windows.labels, offsets, windows.times_ms[places], windows.values[places])
+        histograms = windows.histograms and windows.histograms[places].in_order()
+        return Series(windows.labels, offsets, windows.times_ms[places], windows.values[places], histograms)
 
     # ------------------------------------------------------------------------------------------------ expressions
 
@@ -225,12 +216,12 @@ class Evaluator:
             pairs = matching(node.modifier)
             if operator in binary.SETS:
                 return binary.of_sets(operator, left, right, pairs)
-            return binary.between_vectors(operator, left, right, pairs, as_number=as_number)
+            return binary.between_vectors(operator, left, right, pairs, self.notes, as_number=as_number)
         if isinstance(left, Vector):
             assert not isinstance(right, Vector)
-            return binary.with_number(operator, left, right, is_left=False, as_number=as_number)
+            return binary.with_number(operator, left, right, self.notes, is_left=False, as_number=as_number)
         if isinstance(right, Vector):
-            return binary.with_number(operator, right, left, is_left=True, as_number=as_number)
+            return binary.with_number(operator, right, left, self.notes, is_left=True, as_number=as_number)
         return binary.between_numbers(operator, left, right)
 
     def _aggregation(self, node: ast.AggregateExpr, steps: I64) -> Vector:
@@ -241,7 +232,7 @@ class Evaluator:
         by = node.modifier
         names = [] if by is None else list(by.labels)
         group_of = grouping(names, are_dropped=by is not None and by.type == ast.AggModifierType.Without)
-        return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of)
+        return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
 
     # -------------------------------------------------------------------------------------------------- selectors
 
@@ -256,7 +247,8 @@ class Evaluator:
         last = windows.high[present] - 1
         values[present], times[present] = series.values[last], series.times_ms[last] / _MS_PER_SECOND
         present &= values.view(np.uint64) != STALE
-        return Vector(series.labels, values, present), Vector(series.labels, times, present)
+        histograms = series.histograms and _without_resets(series.histograms.at(windows.high - 1, present))
+        return Vector(series.labels, values, present, histograms), Vector(series.labels, times, present)
 
     def _windows(self, node: Any, steps: I64) -> Windows:
         """Return the window of a range at each step."""
@@ -269,6 +261,9 @@ class Evaluator:
         ends = self._moved(selector, steps)
         series = self._source.select(conditions(selector), int(ends[0]) - length_ms, int(ends[-1]))
         return self._found(series.without_stale(), ends, length_ms, steps)
+
+    def _float_windows(self, node: Any, steps: I64) -> Windows:
+        return histogram_ranges.floats_of(self._windows(node, steps), self.notes)
 
     def _found(self, series: Series, ends: I64, length_ms: int, steps: I64) -> Windows:
         self._check_size(len(series.labels), len(ends))
@@ -293,7 +288,9 @@ class Evaluator:
         vector = value if isinstance(value, Vector) else _as_vector(value)
         offsets = np.concatenate(([0], np.cumsum(vector.present.sum(axis=1))))
         times = np.broadcast_to(inner, vector.present.shape)[vector.present]
-        return windows_of(Series(vector.labels, offsets, times, vector.values[vector.present]), ends, length_ms, steps)
+        histograms = vector.histograms_at(vector.present)
+        series = Series(vector.labels, offsets, times, vector.values[vector.present], histograms)
+        return windows_of(series, ends, length_ms, steps)
 
     def _moved(self, node: Any, steps: I64) -> I64:
         """Return the times that a selector means, with its ``@`` and ``offset``."""
@@ -306,18 +303,20 @@ class Evaluator:
     def _call(self, name: str, arguments: Sequence[Any], steps: I64) -> Value:
         if name in range_functions.OF_ONE_RANGE:
             windows = self._windows(arguments[0], steps)
-            if name in ("rate", "increase") and windows.labels:
+            if name in ("rate", "increase") and windows.labels and windows.histograms is None:
                 self._check_counter(bare(arguments[0]))
             with np.errstate(all="ignore"):
-                return range_functions.OF_ONE_RANGE[name](windows)
+                found = histogram_ranges.of_range(name, windows, self.notes)
+            if name not in range_functions.KEEPING_NAMES:
+                return found.unnamed()
+            return replace(found, histograms=found.histograms and _without_resets(found.histograms))
         if name in value_functions.OF_VALUES:
             return self._of_values(name, arguments, steps)
         if name in value_functions.OF_TIMES:
-            vector = self._vector(arguments[0], steps) if arguments else _as_vector(steps / _MS_PER_SECOND)
+            vector = self._vector(arguments[0], steps).floats() if arguments else _as_vector(steps / _MS_PER_SECOND)
             return Vector(vector.labels, value_functions.of_time(name, vector.values), vector.present).unnamed()
-        if name in _OF_NATIVE_HISTOGRAMS:
-            self._vector(arguments[0], steps)
-            return empty_vector(len(steps))
+        if name in histogram_functions.OF_HISTOGRAMS:
+            return histogram_functions.of_histograms(name, self._vector(arguments[0], steps))
         known: Callable[[Sequence[Any], I64], Value] | None = getattr(self, f"_call_{name}", None)
         if known is None:
             raise QueryError(f"the function {name} is not supported")
@@ -328,7 +327,8 @@ class Evaluator:
         if isinstance(node, ast.MatrixSelector):
             name = metric_name(node.vector_selector)
             if name and not name.endswith(_OF_COUNTERS):
-                self.notes.no_counter(name)
+                ends = "/".join(_OF_COUNTERS)
+                self.notes.inform(f'metric might not be a counter, name does not end in {ends}: "{name}"')
 
     def _quantile(self, node: Any, steps: I64) -> Scalar:
         part = self._scalar(node, steps)
@@ -338,10 +338,10 @@ class Evaluator:
     def _check_quantile(self, part: Scalar) -> None:
         outside = part[~((part >= 0) & (part <= 1))]
         if len(outside):
-            self.notes.no_quantile(float(outside[0]))
+            self.notes.warn(f"quantile value should be between 0 and 1, got {number_text(outside[0])}")
 
     def _of_values(self, name: str, arguments: Sequence[Any], steps: I64) -> Vector:
-        vector = self._vector(arguments[0], steps)
+        vector = self._vector(arguments[0], steps).floats()
         numbers = [self._scalar(one, steps) for one in arguments[1:]]
         present = vector.present
         if name == "round" and not numbers:
@@ -380,7 +380,7 @@ class Evaluator:
         return _as_vector(self._scalar(arguments[0], steps))
 
     def _call_scalar(self, arguments: Sequence[Any], steps: I64) -> Value:
-        vector = self._vector(arguments[0], steps)
+        vector = self._vector(arguments[0], steps).floats()
         if not len(vector.labels):
             return np.full(len(steps), np.nan)
         found = vector.values[vector.present.argmax(axis=0), np.arange(len(steps))]
@@ -402,16 +402,18 @@ class Evaluator:
         return _absence(fixed_labels(arguments[0]), self._windows(arguments[0], steps).filled.any(axis=0))
 
     def _call_quantile_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
-        return range_functions.quantile_over_time(
-            self._quantile(arguments[0], steps), self._windows(arguments[1], steps)
-        )
+        part = self._quantile(arguments[0], steps)
+        return range_functions.quantile_over_time(part, self._float_windows(arguments[1], steps)).unnamed()
 
     def _call_predict_linear(self, arguments: Sequence[Any], steps: I64) -> Value:
-        return range_functions.predict_linear(self._windows(arguments[0], steps), self._scalar(arguments[1], steps))
+        windows = self._float_windows(arguments[0], steps)
+        return range_functions.predict_linear(windows, self._scalar(arguments[1], steps)).unnamed()
 
     def _call_double_exponential_smoothing(self, arguments: Sequence[Any], steps: I64) -> Value:
         factors = [self._scalar(one, steps) for one in arguments[1:]]
-        return range_functions.double_exponential_smoothing(self._windows(arguments[0], steps), *factors)
+        return range_functions.double_exponential_smoothing(
+            self._float_windows(arguments[0], steps), *factors
+        ).unnamed()
 
     _call_holt_winters = _call_double_exponential_smoothing
 
@@ -425,10 +427,10 @@ class Evaluator:
         return label_functions.label_join(self._vector(arguments[0], steps), target, separator, sources)
 
     def _call_sort(self, arguments: Sequence[Any], steps: I64) -> Value:
-        return self._sorted(self._vector(arguments[0], steps), 1)
+        return self._sorted(self._vector(arguments[0], steps).floats(), 1)
 
     def _call_sort_desc(self, arguments: Sequence[Any], steps: I64) -> Value:
-        return self._sorted(self._vector(arguments[0], steps), -1)
+        return self._sorted(self._vector(arguments[0], steps).floats(), -1)
 
     def _sorted(self, vector: Vector, sign: int) -> Vector:
         """Order by value where there is one step; results over time are ordered by their labels."""
@@ -451,7 +453,7 @@ class Evaluator:
 
     def _call_histogram_quantile(self, arguments: Sequence[Any], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)
-        return classic_histograms.histogram_quantile(part, self._vector(arguments[1], steps))
+        return histogram_functions.histogram_quantile(part, self._vector(arguments[1], steps), self.notes)
 
     def _call_histogram_quantiles(self, arguments: Sequence[Any], steps: I64) -> Value:
         vector, name = self._vector(arguments[0], steps), self._text(arguments[1], steps)
@@ -460,19 +462,15 @@ class Evaluator:
         found = empty_vector(len(steps))
         for one in arguments[2:]:
             part = self._quantile(one, steps)
-            quantile = classic_histograms.histogram_quantile(part, vector)
+            quantile = histogram_functions.histogram_quantile(part, vector, self.notes)
             text = _float_text(float(part[0]))
             labels = [with_label(labels, name, text) for labels in quantile.labels]
-            found = Vector(
-                [*found.labels, *labels],
-                np.concatenate([found.values, quantile.values]),
-                np.concatenate([found.present, quantile.present]),
-            )
+            found = stacked([found, Vector(labels, quantile.values, quantile.present)])
         return found
 
     def _call_histogram_fraction(self, arguments: Sequence[Any], steps: I64) -> Value:
         low, high = (self._scalar(one, steps) for one in arguments[:2])
-        return classic_histograms.histogram_fraction(low, high, self._vector(arguments[2], steps))
+        return histogram_functions.histogram_fraction(low, high, self._vector(arguments[2], steps), self.notes)
 
 
 def _float_text(value: float) -> str:
@@ -481,7 +479,17 @@ def _float_text(value: float) -> str:
 
 
 def _negated(value: Vector | Scalar) -> Vector | Scalar:
-    return Vector(value.labels, -value.values, value.present).unnamed() if isinstance(value, Vector) else -value
+    if not isinstance(value, Vector):
+        return -value
+    if placed := value.histograms:
+        placed = Placed(placed.rows, histogram_math.multiplied(placed.table, np.full(len(placed.table), -1.0)))
+    return Vector(value.labels, -value.values, value.present, placed).unnamed()
+
+
+def _without_resets(placed: Placed) -> Placed:
+    """Return histograms that do not say that their counter began anew: a sample may stand for many steps."""
+    hints = placed.table.heads[:, HINT]
+    return Placed(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))
 
 
 def _as_vector(number: Scalar) -> Vector:

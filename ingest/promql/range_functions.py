@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from ingest.promql import window_kernels as kernels
-from ingest.promql.series import F64, I64, Flags, Labels, QueryError, Scalar, Series, Vector
+from ingest.promql.series import F64, I64, Flags, Labels, Placed, QueryError, Scalar, Series, Vector
 
 _MS_PER_SECOND: Final = 1000.0
 
@@ -26,23 +26,25 @@ class Windows:
     ends_ms: I64  #: by step
     length_ms: int
     steps_ms: I64  #: when the steps are evaluated, which an offset or @ moves the windows away from
+    histograms: Placed | None = None  #: the functions here are not for windows that have any
 
     @property
     def filled(self) -> Flags:
         """Return which windows have samples."""
         return self.high > self.low
 
-    def result(self, values: F64, present: Flags, *, keeps_names: bool = False) -> Vector:
-        """Return values of the windows."""
-        found = Vector(self.labels, values, present)
-        return found if keeps_names else found.unnamed()
+    def result(self, values: F64, present: Flags) -> Vector:
+        """Return values of the windows, under the names of their metrics."""
+        return Vector(self.labels, values, present)
 
 
 def windows_of(series: Series, ends_ms: I64, length_ms: int, steps_ms: I64) -> Windows:
     """Find the samples of each window. ``ends_ms`` never fall."""
     low, high = (np.empty((len(series.labels), len(ends_ms)), np.int64) for _ in range(2))
     kernels.find_windows(series.offsets, series.times_ms, ends_ms, length_ms, low, high)
-    return Windows(series.labels, series.times_ms, series.values, low, high, ends_ms, length_ms, steps_ms)
+    return Windows(
+        series.labels, series.times_ms, series.values, low, high, ends_ms, length_ms, steps_ms, series.histograms
+    )
 
 
 def reduced(windows: Windows, operation: int) -> F64:
@@ -56,9 +58,7 @@ def _reducing(operation: int, then: Callable[[F64], F64] = lambda found: found) 
     return lambda windows: windows.result(then(reduced(windows, operation)), windows.filled)
 
 
-def _taking(
-    place: Callable[[Windows], I64], *, times: bool = False, keeps_names: bool = False
-) -> Callable[[Windows], Vector]:
+def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable[[Windows], Vector]:
     """Return the function that takes one sample of each window, or its time in seconds."""
 
     def take(windows: Windows) -> Vector:
@@ -66,7 +66,7 @@ def _taking(
         column = windows.times_ms / _MS_PER_SECOND if times else windows.values
         values = np.zeros(filled.shape)
         values[filled] = column[place(windows)[filled]]
-        return windows.result(values, filled, keeps_names=keeps_names)
+        return windows.result(values, filled)
 
     return take
 
@@ -117,6 +117,8 @@ def _deriv(windows: Windows) -> Vector:
     return windows.result(slopes, present)
 
 
+#: Functions whose results are samples of their metric, and keep its name.
+KEEPING_NAMES: Final = frozenset({"first_over_time", "last_over_time"})
 #: Functions whose one argument is a range.
 OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
     "avg_over_time": _reducing(kernels.AVG),
@@ -124,11 +126,11 @@ OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
     "count_over_time": lambda windows: windows.result((windows.high - windows.low).astype(np.float64), windows.filled),
     "delta": _increase(is_counter=False, is_rate=False),
     "deriv": _deriv,
-    "first_over_time": _taking(lambda windows: windows.low, keeps_names=True),
+    "first_over_time": _taking(lambda windows: windows.low),
     "idelta": _last_step(is_rate=False),
     "increase": _increase(is_counter=True, is_rate=False),
     "irate": _last_step(is_rate=True),
-    "last_over_time": _taking(lambda windows: windows.high - 1, keeps_names=True),
+    "last_over_time": _taking(lambda windows: windows.high - 1),
     "mad_over_time": _reducing(kernels.MAD),
     "max_over_time": _reducing(kernels.MAX),
     "min_over_time": _reducing(kernels.MIN),

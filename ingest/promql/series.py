@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from typing import Final, Protocol
+from dataclasses import dataclass, replace
+from typing import Any, Final, Protocol
 
 import numpy as np
 import numpy.typing as npt
 
+from ingest.profiles.histograms import HEAD_WEIGHT, Histograms
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 
 Labels = tuple[tuple[str, str], ...]  #: sorted by name, without empty values
@@ -19,6 +20,8 @@ Scalar = F64  #: one number for each step
 
 #: The bits of the number that says that a series has ended; other NaN are values.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
+#: Buckets of all histograms of one result, or of one on the way to it: 16 bytes each.
+MAX_BUCKETS: Final = 10_000_000
 
 
 class QueryError(Exception):
@@ -33,6 +36,70 @@ class TooManySamples(QueryError):
     """A source has more samples for a selector than it hands over at once; those of a shorter range may be fewer."""
 
 
+def check_buckets(count: int) -> None:
+    """Raise TooManySamples for more buckets than there may be at once."""
+    if count > MAX_BUCKETS:
+        raise TooManySamples(
+            f"the histograms of the query have more than {MAX_BUCKETS} buckets; choose fewer series or a longer step"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Placed:
+    """The native histograms among some values, which have NaN in their places."""
+
+    rows: I64  #: in the shape of the values: the row of the table, or -1 for a float
+    table: Histograms
+
+    @classmethod
+    def of(cls, flags: Flags, table: Histograms) -> Placed:
+        """Return the histograms of a table in these places, in their order."""
+        rows = np.full(flags.shape, -1)
+        rows[flags] = np.arange(len(table))
+        return cls(rows, table)
+
+    @classmethod
+    def joined(cls, parts: Sequence[Series] | Sequence[Vector]) -> Placed | None:
+        """Return the histograms of parts whose values are joined along their first axis."""
+        tables = [part.histograms.table for part in parts if part.histograms is not None]
+        if not tables:
+            return None
+        check_buckets(sum(len(table.keys) for table in tables))
+        rows, before = [], 0
+        for part in parts:
+            if (placed := part.histograms) is None:
+                rows.append(np.full(part.values.shape, -1))
+            else:
+                rows.append(np.where(placed.flags, placed.rows + before, -1))
+                before += len(placed.table)
+        return cls(np.concatenate(rows), Histograms.joined(tables))
+
+    @property
+    def flags(self) -> Flags:
+        """Which of the values are histograms."""
+        return self.rows >= 0
+
+    def __getitem__(self, chosen: Any) -> Placed:
+        return Placed(self.rows[chosen], self.table)
+
+    def at(self, places: I64, present: Flags) -> Placed:
+        """Return those among the samples at these places, which count only where ``present`` is true."""
+        rows = np.full(places.shape, -1)
+        rows[present] = self.rows[places[present]]
+        return Placed(rows, self.table)
+
+    def in_order(self) -> Placed | None:
+        """Return the same with a row of the table for each place, in their order. Raises TooManySamples."""
+        flags = self.flags
+        rows = self.rows[flags]
+        if not len(rows):
+            return None
+        if len(rows) == len(self.table) and (np.diff(rows) == 1).all():
+            return self
+        check_buckets(int(self.table.sizes[rows].sum()) + HEAD_WEIGHT * len(rows))
+        return Placed.of(flags, self.table[rows])
+
+
 @dataclass(frozen=True, slots=True)
 class Series:
     """Samples of several series: those of series i are at ``offsets[i]`` to ``offsets[i + 1]``, by time."""
@@ -41,14 +108,45 @@ class Series:
     offsets: I64
     times_ms: I64
     values: F64
+    histograms: Placed | None = None  #: :meth:`Placed.in_order`
 
     def without_stale(self) -> Series:
         """Return the series without the samples that say that there are none."""
-        kept = self.values.view(np.uint64) != STALE
+        return self.where(self.values.view(np.uint64) != STALE)
+
+    def floats(self) -> Series:
+        """Return the series without their histograms."""
+        return self if self.histograms is None else self.where(~self.histograms.flags)
+
+    def where(self, kept: Flags) -> Series:
+        """Return the series with these of their samples."""
         if kept.all():
             return self
         before = np.concatenate(([0], np.cumsum(kept)))
-        return Series(self.labels, before[self.offsets], self.times_ms[kept], self.values[kept])
+        histograms = self.histograms and self.histograms[kept].in_order()
+        return Series(self.labels, before[self.offsets], self.times_ms[kept], self.values[kept], histograms)
+
+    def with_histograms(self, labels: Sequence[Labels], offsets: I64, times_ms: I64, table: Histograms) -> Series:
+        """Return these floats together with the histograms of the same or other series.
+
+        Where a series has both at one moment, the histogram counts.
+        """
+        numbers = {one: row for row, one in enumerate(self.labels)}
+        targets = np.array([numbers.setdefault(one, len(numbers)) for one in labels], np.int64)
+        sizes = np.concatenate((np.diff(self.offsets), np.diff(offsets)))
+        series = np.repeat(np.concatenate((np.arange(len(self.labels)), targets)), sizes)
+        times_ms = np.concatenate((self.times_ms, times_ms))
+        order = np.arange(len(series))
+        if (np.diff(targets, prepend=len(self.labels) - 1) != 1).any():  # else they are in order, one behind the other
+            order = np.lexsort((times_ms, series))
+            order = order[np.append((np.diff(series[order]) != 0) | (np.diff(times_ms[order]) != 0), True)]
+        return Series(
+            list(numbers),
+            np.searchsorted(series[order], np.arange(len(numbers) + 1)),
+            times_ms[order],
+            np.concatenate((self.values, np.full(len(table), np.nan)))[order],
+            Placed(np.maximum(order - len(self.values), -1), table).in_order(),
+        )
 
 
 class SeriesSource(Protocol):
@@ -65,10 +163,54 @@ class Vector:
     labels: Sequence[Labels]
     values: F64  #: by series and step
     present: Flags  #: the same
+    histograms: Placed | None = None
+
+    @property
+    def is_histogram(self) -> Flags:
+        """Which cells have a native histogram."""
+        return np.zeros_like(self.present) if self.histograms is None else self.present & self.histograms.flags
 
     def selected(self, rows: Sequence[int] | I64) -> Vector:
         """Return these rows in this order."""
-        return Vector([self.labels[row] for row in rows], self.values[rows], self.present[rows])
+        histograms = self.histograms and self.histograms[rows]
+        return Vector([self.labels[row] for row in rows], self.values[rows], self.present[rows], histograms)
+
+    def where(self, kept: Flags) -> Vector:
+        """Return the values in these cells."""
+        return replace(self, present=self.present & kept)
+
+    def floats(self) -> Vector:
+        """Return the vector without its histograms."""
+        return (
+            self if self.histograms is None else Vector(self.labels, self.values, self.present & ~self.histograms.flags)
+        )
+
+    def histograms_at(self, cells: Flags) -> Placed | None:
+        """Return the histograms among the values in these cells, for a :class:`Series` of them.
+
+        ``cells`` may have further rows, of series that the vector has not.
+        """
+        if self.histograms is None:
+            return None
+        rows = np.full(cells.shape, -1)
+        rows[: len(self.labels)] = np.where(self.present, self.histograms.rows, -1)
+        return Placed(rows[cells], self.histograms.table).in_order()
+
+    def table_of(self, cells: Flags) -> Histograms:
+        """Return the histograms in these cells, by series and step."""
+        placed = self.histograms_at(cells)
+        return Histograms.none() if placed is None else placed.table
+
+    def with_histograms(self, cells: Flags, table: Histograms, kept: Flags | None = None) -> Vector:
+        """Return the vector with histograms in cells that are empty: one for each, of which some may not be kept."""
+        rows = Placed.of(cells, table).rows
+        if kept is not None:
+            cells = some_of(cells, kept)
+            rows[~cells] = -1
+        if self.histograms is not None:
+            rows = np.where(cells, rows + len(self.histograms.table), self.histograms.rows)
+            table = Histograms.joined([self.histograms.table, table])
+        return Vector(self.labels, np.where(cells, np.nan, self.values), self.present | cells, Placed(rows, table))
 
     def renamed(self, labels: Iterable[Labels]) -> Vector:
         """Return the same values under other labels. Rows that become equal are one if they never are together.
@@ -78,20 +220,40 @@ class Vector:
         rows: dict[Labels, int] = {}
         target = np.array([rows.setdefault(one, len(rows)) for one in labels], np.intp)
         if len(rows) == len(target):
-            return Vector(list(rows), self.values, self.present)
+            return Vector(list(rows), self.values, self.present, self.histograms)
         values = np.zeros((len(rows), self.values.shape[1]))
         present = np.zeros(values.shape, np.bool_)
+        histograms = self.histograms and Placed(np.full(values.shape, -1), self.histograms.table)
         for row, into in enumerate(target):
             here = self.present[row]
             if (present[into] & here).any():
                 raise QueryError("vector cannot contain metrics with the same labelset")
             values[into, here] = self.values[row, here]
             present[into] |= here
-        return Vector(list(rows), values, present)
+            if histograms and self.histograms:
+                histograms.rows[into, here] = self.histograms.rows[row, here]
+        return Vector(list(rows), values, present, histograms)
 
     def unnamed(self) -> Vector:
         """Return the vector without metric names, as whatever computes new values does."""
         return self.renamed(map(without_name, self.labels))
+
+
+def stacked(vectors: Sequence[Vector]) -> Vector:
+    """Return the rows of one or more vectors, one below the other."""
+    return Vector(
+        [labels for one in vectors for labels in one.labels],
+        np.concatenate([one.values for one in vectors]),
+        np.concatenate([one.present for one in vectors]),
+        Placed.joined(vectors),
+    )
+
+
+def some_of(cells: Flags, kept: Flags) -> Flags:
+    """Return some of these cells; ``kept`` has a flag for each of them."""
+    found = cells.copy()
+    found[cells] = kept
+    return found
 
 
 def empty_vector(steps: int) -> Vector:

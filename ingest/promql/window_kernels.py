@@ -8,9 +8,13 @@ from __future__ import annotations
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ingest.profiles.jit import inlined_kernel, kernel
-from ingest.promql.series import F64, I64, Flags
+from ingest.profiles.stacks.columns import I64
+
+F64 = NDArray[np.float64]
+Flags = NDArray[np.bool_]
 
 SUM: Final = 0
 AVG: Final = 1
@@ -26,7 +30,7 @@ ARGMAX: Final = 9
 
 _MS_PER_SECOND = 1000.0
 #: How far beyond its samples a series is taken to go on, in mean distances between them.
-_EXTRAPOLATION = 1.1
+EXTRAPOLATION: Final = 1.1
 
 
 @kernel
@@ -44,7 +48,7 @@ def find_windows(offsets: I64, times: I64, ends: I64, length: int, low: I64, hig
 
 
 @inlined_kernel
-def _added(value: float, total: float, lost: float) -> tuple[float, float]:
+def added(value: float, total: float, lost: float) -> tuple[float, float]:
     """Add a value to a sum and to what rounding has lost of it (Kahan and Neumaier)."""
     result = total + value
     if np.isinf(result):
@@ -60,7 +64,7 @@ def _added(value: float, total: float, lost: float) -> tuple[float, float]:
 def _sum(window: F64) -> float:
     total, lost = 0.0, 0.0
     for value in window:
-        total, lost = _added(value, total, lost)
+        total, lost = added(value, total, lost)
     return total if np.isinf(total) else total + lost
 
 
@@ -72,14 +76,14 @@ def _mean(window: F64) -> float:
     for index in range(1, window.shape[0]):
         value, count = window[index], float(index + 1)
         if not is_carried:
-            new_total, new_lost = _added(value, total, lost)
+            new_total, new_lost = added(value, total, lost)
             if not np.isinf(new_total):
                 total, lost = new_total, new_lost
                 continue
             is_carried = True
             mean, lost = total / (count - 1.0), lost / (count - 1.0)
         part = (count - 1.0) / count
-        mean, lost = _added(value / count, part * mean, part * lost)
+        mean, lost = added(value / count, part * mean, part * lost)
     if is_carried:
         return mean + lost
     result: float = total / window.shape[0] + lost / window.shape[0]
@@ -92,8 +96,8 @@ def _variance(window: F64) -> float:
     for value in window:
         count += 1.0
         change = value - (mean + lost_mean)
-        mean, lost_mean = _added(change / count, mean, lost_mean)
-        total, lost = _added(change * (value - (mean + lost_mean)), total, lost)
+        mean, lost_mean = added(change / count, mean, lost_mean)
+        total, lost = added(change * (value - (mean + lost_mean)), total, lost)
     return (total + lost) / count
 
 
@@ -216,11 +220,11 @@ def increases(
             distance = covered / (last - first)
             before = (times[first] - (ends[step] - length)) / _MS_PER_SECOND
             after = (ends[step] - times[last]) / _MS_PER_SECOND
-            if before >= _EXTRAPOLATION * distance:
+            if before >= EXTRAPOLATION * distance:
                 before = distance / 2.0
             if is_counter and growth > 0.0 and values[first] >= 0.0:
                 before = min(before, covered * (values[first] / growth))  # it was never below zero
-            if after >= _EXTRAPOLATION * distance:
+            if after >= EXTRAPOLATION * distance:
                 after = distance / 2.0
             result[row, step] = growth * ((covered + before + after) / covered)
             present[row, step] = True
@@ -242,10 +246,10 @@ def regressions(
             for index in range(first, stop):
                 x, y = (times[index] - origins[row, step]) / _MS_PER_SECOND, values[index]
                 is_constant &= y == values[first]
-                sum_x, lost_x = _added(x, sum_x, lost_x)
-                sum_y, lost_y = _added(y, sum_y, lost_y)
-                sum_xy, lost_xy = _added(x * y, sum_xy, lost_xy)
-                sum_xx, lost_xx = _added(x * x, sum_xx, lost_xx)
+                sum_x, lost_x = added(x, sum_x, lost_x)
+                sum_y, lost_y = added(y, sum_y, lost_y)
+                sum_xy, lost_xy = added(x * y, sum_xy, lost_xy)
+                sum_xx, lost_xx = added(x * x, sum_xx, lost_xx)
             present[row, step] = True
             if is_constant:
                 is_infinite = np.isinf(values[first])

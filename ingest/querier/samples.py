@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
-from ingest.promql.series import Labels, Series, TooManySamples, with_label
+from ingest.promql.series import Labels, Placed, Series, TooManySamples, with_label
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.reading.messages import ReadOp, ReadReply, distinct_labels
 from ingest.reading.samples import MAX_SAMPLES, decoded
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
-from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged
+from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind
 
 #: Says whose a series is when several tenants are asked together, as in Mimir.
 TENANT_LABEL: Final = "__tenant_id__"
@@ -60,9 +60,11 @@ class StoredSamples:
         """
         parts = []
         for tenant in self._tenants:
-            found = self._samples(tenant, alternatives, start_ms + 1, end_ms)
-            labels = [self._labelled(_labels(one), tenant) for one in found.series]
-            parts.append(Series(labels, found.offsets, found.times_ms, found.values))
+            floats, *others = self._samples(tenant, alternatives, start_ms + 1, end_ms)
+            found = Series(self._labels_of(floats, tenant), floats.offsets, floats.times_ms, floats.values)
+            for one in others:
+                found = found.with_histograms(self._labels_of(one, tenant), one.offsets, one.times_ms, one.values)
+            parts.append(found)
         return joined(parts)
 
     def label_sets(
@@ -92,7 +94,7 @@ class StoredSamples:
         wanted = [of_exemplars(matchers) for matchers in alternatives]
         found: dict[Labels, list[tuple[int, float, dict[str, str]]]] = {}
         for tenant in self._tenants:
-            samples = self._samples(tenant, wanted, start_ms, end_ms)
+            samples = self._samples(tenant, wanted, start_ms, end_ms)[0]
             identities = np.repeat(np.arange(len(samples.series)), samples.counts).tolist()
             for row, time_ms, value in zip(identities, samples.times_ms.tolist(), samples.values.tolist(), strict=True):
                 series, own = exemplar_of(labels_of(samples.series[row]))
@@ -109,16 +111,16 @@ class StoredSamples:
             if _are_too_many(replies):
                 found, is_all = found + max(reply.rows for reply in replies), False
             else:
-                found += len(merged(decoded(one) for reply in replies for one in reply.samples))
+                found += sum(map(len, merged_by_kind(decoded(one) for reply in replies for one in reply.samples)))
         return found, is_all
 
-    def _samples(self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int) -> Samples:
-        """Return the samples that all sources have together."""
+    def _samples(self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Samples[Any]]:
+        """Return the floats that all sources have together, and their histograms if there are any."""
         replies = self._asked(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLES)
         if _are_too_many(replies):
-            asked = f"the selectors match more than {MAX_SAMPLES} samples for one step"
+            asked = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
             raise TooManySamples(f"{asked}; choose fewer series or a shorter range")
-        return merged(decoded(one) for reply in replies for one in reply.samples)
+        return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
 
     def _asked(
         self,
@@ -139,6 +141,9 @@ class StoredSamples:
                 found = whole(self._querier().samples(selection, op, names))
                 replies.extend(found)
         return replies
+
+    def _labels_of(self, samples: Samples[Any], tenant: str) -> list[Labels]:
+        return [self._labelled(_labels(one), tenant) for one in samples.series]
 
     def _labelled(self, labels: Labels, tenant: str) -> Labels:
         return with_label(labels, TENANT_LABEL, tenant) if len(self._tenants) > 1 else labels
@@ -178,4 +183,5 @@ def joined(parts: Sequence[Series]) -> Series:
         ),
         np.concatenate([part.times_ms for part in parts]),
         np.concatenate([part.values for part in parts]),
+        Placed.joined(parts),
     )

@@ -305,6 +305,7 @@ class Querier:
             (bounds[1] + 1) * _NS_PER_MS,
             labels=labels,
             takes_packed=takes_packed,
+            takes_histograms=op is ReadOp.SAMPLES,
         )
         return read_each(sel.tenants, request, self._gatherer.metadata)
 

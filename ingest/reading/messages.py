@@ -92,6 +92,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     #: MERGE, POINTS: of a level, when there are profiles (:meth:`~ingest.storage.parts.levels.Spans.to_bytes`). Empty
     #: as long as nobody knows, None where values are summed. Older versions sum all.
     present: bytes | None = None
+    takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
@@ -185,6 +186,8 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
     time_ms: bytes  #: int64[n]; a zstd frame of these if ``is_packed``, for most series have their times in common
     value: bytes  #: float64[n]
     is_packed: bool = False
+    #: In place of the values: a zstd frame of ``Histograms.to_bytes``, and the size of its content.
+    histograms: tuple[bytes, int] | None = None
 
 
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):

@@ -7,11 +7,12 @@ be planned or compared first.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 import numpy as np
 import pyarrow as pa
 
+from ingest.profiles.histograms import Histograms
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.stacks.columns import Labels
 from ingest.reading.messages import (
@@ -24,16 +25,21 @@ from ingest.reading.messages import (
     i64_column,
 )
 from ingest.storage.files.errors import StorageError
-from ingest.storage.metrics.samples import Samples, labels_of, merged, undeleted
+from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.interruption import check_wanted
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
-#: Samples that a source answers with at most, some 50 MiB; of more it only says how many there are.
+#: Floats that a source answers with at most, or their weight in histograms: some 50 MiB. Of more it only says how many
+#: samples there are.
 MAX_SAMPLES: Final = 3_000_000
 #: Samples in memory before those that several blocks have are counted once.
 _MOST_HELD: Final = 4 * MAX_SAMPLES
 _MS_NS: Final = 1_000_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
+
+
+class AskerTooOld(Exception):
+    """The answer has native histograms, which whoever asks would leave out or misread."""
 
 
 class SamplePart(Protocol):
@@ -54,16 +60,19 @@ class SamplePart(Protocol):
     def label_sets(self, matchers: Sequence[Matcher]) -> Iterator[Labels]:
         """Yield the labels of the series that satisfy all matchers."""
 
-    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples]:
+    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
 
 def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
-    """Answer one request over ``parts``. ``damaged`` is what could not be opened; it may grow meanwhile."""
+    """Answer one request over ``parts``. ``damaged`` is what could not be opened; it may grow meanwhile.
+
+    Raises AskerTooOld.
+    """
     matchers = matchers_from_json(request.matchers)
     start_ms, end_ms = -(-request.start_ns // _MS_NS), (request.end_ns - 1) // _MS_NS
     keep = frozenset(request.labels)
-    found: list[Samples] = []
+    found: list[Samples[Any]] = []
     series: set[Labels] = set()
     read: list[str] = []
     held = 0
@@ -76,12 +85,12 @@ def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: l
             if request.op is ReadOp.SAMPLES:
                 for one in part.read(matchers, start_ms, end_ms):
                     found.append(undeleted(one, deleted))
-                    held += len(one)
+                    held += one.weight
                     if held > _MOST_HELD:
-                        found = [merged(found)]
-                        held = len(found[0])
+                        found = merged_by_kind(found)
+                        held = sum(kind.weight for kind in found)
                         if held > MAX_SAMPLES:
-                            return ReadReply(rows=held, damaged=damaged)
+                            return ReadReply(rows=sum(map(len, found)), damaged=damaged)
                 read.append(part.part_id)
                 continue
             labels = part.label_sets(matchers)
@@ -94,24 +103,32 @@ def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: l
             damaged.append(f"{part.part_id} {error}")
     if request.op is ReadOp.SAMPLE_SERIES:
         return ReadReply(damaged=damaged, series=list(map(encode_labels, sorted(series))), whole=read)
-    whole = merged(found)
-    samples = [_encoded(whole, request.takes_packed)] if len(whole) <= MAX_SAMPLES else []
-    return ReadReply(rows=len(whole), damaged=damaged, samples=samples, whole=read)
+    kinds = merged_by_kind(found)
+    if kinds[-1].are_histograms and not request.takes_histograms:
+        raise AskerTooOld("the query selects native histograms, which only an upgraded process can evaluate")
+    is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
+    samples = [_encoded(kind, request.takes_packed) for kind in kinds] if is_small else []
+    return ReadReply(rows=sum(map(len, kinds)), damaged=damaged, samples=samples, whole=read)
 
 
-def _encoded(samples: Samples, is_packed: bool) -> SamplesReply:
+def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:
     """Return samples as a part of a reply."""
+    series, counts = list(samples.series), i64_bytes(samples.counts)
     times = _ZSTD.compress(samples.times_ms, asbytes=True) if is_packed else i64_bytes(samples.times_ms)
-    return SamplesReply(
-        list(samples.series), i64_bytes(samples.counts), times, samples.values.tobytes(), is_packed=is_packed
-    )
+    if not samples.are_histograms:
+        return SamplesReply(series, counts, times, samples.values.tobytes(), is_packed)
+    written = samples.values.to_bytes()
+    return SamplesReply(series, counts, times, b"", is_packed, (_ZSTD.compress(written, asbytes=True), len(written)))
 
 
-def decoded(reply: SamplesReply) -> Samples:
+def decoded(reply: SamplesReply) -> Samples[Any]:
     """Return the samples in a part of a reply."""
     offsets = np.concatenate(([0], np.cumsum(i64_column(reply.count))))
-    times = _ZSTD.decompress(reply.time_ms, len(reply.value)) if reply.is_packed else reply.time_ms
-    return Samples(reply.series, offsets, i64_column(times), np.frombuffer(reply.value, np.float64).copy())
+    times = _ZSTD.decompress(reply.time_ms, 8 * int(offsets[-1])) if reply.is_packed else reply.time_ms
+    if reply.histograms is None:
+        return Samples(reply.series, offsets, i64_column(times), np.frombuffer(reply.value, np.float64).copy())
+    histograms = Histograms.from_bytes(_ZSTD.decompress(*reply.histograms, asbytes=True))
+    return Samples(reply.series, offsets, i64_column(times), histograms)
 
 
 def _projected(labels: Labels, keep: frozenset[str]) -> Labels:

@@ -195,7 +195,7 @@ def recorded(
     times_ms = np.broadcast_to(steps, is_told.shape)[is_told]
     offsets = np.concatenate(([0], np.cumsum(is_told.sum(axis=1))))
     series = tuple(labels[row] for row in np.flatnonzero(present[:, -1]).tolist())
-    return Series(labels, offsets, times_ms, values[is_told]), series
+    return Series(labels, offsets, times_ms, values[is_told], vector.histograms_at(is_told)), series
 
 
 def _named(labels: Labels, name: str, added: Texts) -> Labels:

@@ -6,7 +6,7 @@ import uuid
 
 from ingest.adapters.orm_metrics import OrmMetrics
 from ingest.distributor.types import PushResult
-from ingest.profiles.formats.sent_samples import SentSamples
+from ingest.profiles.formats.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
 from ingest.querier.profile_metrics import ProfileMetrics
@@ -41,5 +41,8 @@ def count_deletable(sel: Selection) -> tuple[int, bool]:
 def store_samples(tenant: str, series: Series) -> PushResult:
     """Store samples that this server made, as if the tenant had pushed them."""
     keys = [identity_of(labels) for labels in series.labels]
-    samples = SentSamples(keys, labels_of, series.offsets, series.times_ms, series.values)
+    floats, histograms = series.floats(), None
+    if (placed := series.histograms) is not None:
+        histograms = SentHistograms(series.offsets - floats.offsets, series.times_ms[placed.flags], placed.table)
+    samples = SentSamples(keys, labels_of, floats.offsets, floats.times_ms, floats.values, histograms=histograms)
     return processes.get_distributor().samples.store(tenant, samples, uuid.uuid4().hex)

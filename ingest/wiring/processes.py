@@ -33,6 +33,7 @@ from ingest.adapters.redis_line import POLL_SECONDS
 from ingest.adapters.redis_memory import RedisMemory
 from ingest.adapters.redis_publisher import RedisPublisher
 from ingest.adapters.redis_sources import RedisSources
+from ingest.adapters.redis_totals import RedisTotals
 from ingest.adapters.ring_membership import RingPlacement, RingReaders
 from ingest.adapters.ring_view import RingView
 from ingest.adapters.storages_bucket import BLOCKS_ALIAS, blocks_bucket
@@ -150,6 +151,7 @@ def _build_distributor() -> Distributor:
         SeriesLimiter(get_shared_limits(), time.monotonic),
         get_shared_limits(),
         hash_seed=secrets.randbits(63),
+        totals=RedisTotals(_redis(REDIS_TIMEOUT_SECONDS)),
     )
 
 

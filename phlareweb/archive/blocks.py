@@ -16,7 +16,8 @@ from phlareweb.archive.places import Place
 META: Final = "meta.json"
 #: Versions of the meta that this program reads.
 _VERSIONS: Final = (1, 2, 3)
-_OF_METRICS: Final = (4, 5)
+_WITH_HISTOGRAMS: Final = 6
+_OF_METRICS: Final = (4, 5, _WITH_HISTOGRAMS)
 #: A meta in the folders of its tenant and its block. Deeper down, in a data directory without a bucket, lie the blocks
 #: that ingesters still have for themselves.
 _PATH: Final = re.compile(r"([^/]+/){0,2}meta\.json|[^/]+/metrics/[^/]+/meta\.json")
@@ -38,6 +39,7 @@ class StoredBlock:
     samples: int
     size_bytes: int
     is_of_metrics: bool
+    has_histograms: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,7 @@ def _block(meta: Any, folder: str) -> StoredBlock:
         int(meta["stats"]["samples"]),
         sum(int(file["size_bytes"]) for file in meta["files"]),
         meta["version"] in _OF_METRICS,
+        meta["version"] == _WITH_HISTOGRAMS,
     )
 
 

@@ -30,7 +30,8 @@ class Wanted:
 
 class Archive:
     """Stored profiles as views of DuckDB: ``profiles``, ``samples``, ``stacks``, ``functions``, ``series``, ``blocks``
-    and ``locations``; ``metrics`` has the samples of these. Each is there once, however many replicas hold it.
+    and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Each is there once, however many
+    replicas hold it.
     """
 
     def __init__(self, place: Place, wanted: Wanted) -> None:
@@ -156,12 +157,16 @@ def _register(connection: Any, place: Place, table: str, parts: Sequence[Part], 
 
 
 def _create_metrics(connection: Any, place: Place, wanted: Wanted, parts: Sequence[Part]) -> None:
-    """Create the view of metrics, of which service and profile type choose none."""
-    _register(connection, place, "samples", parts, ("alone_metrics", "shared_metrics"))
+    """Create the views of metrics, of which service and profile type choose none."""
     inside = _in_range(wanted).replace("time_ns", "epoch_ns(time)")
-    rows = (("alone_metrics", ""), ("shared_metrics", "DISTINCT"))
-    selects = (views.METRICS.format(rows=name, distinct=distinct, range=inside) for name, distinct in rows)
-    connection.execute(f"CREATE VIEW metrics AS {' UNION ALL '.join(selects)}")
+    for view, table, select, some in (
+        ("metrics", "samples", views.METRICS, parts),
+        ("histograms", "histograms", views.HISTOGRAMS, [part for part in parts if part.block.has_histograms]),
+    ):
+        rows = {f"alone_{view}": "", f"shared_{view}": "DISTINCT"}
+        _register(connection, place, table, some, (f"alone_{view}", f"shared_{view}"))
+        selects = (select.format(rows=name, distinct=distinct, range=inside) for name, distinct in rows.items())
+        connection.execute(f"CREATE VIEW {view} AS {' UNION ALL '.join(selects)}")
 
 
 def _create_blocks(connection: Any, parts: Sequence[Part]) -> None:

@@ -61,6 +61,12 @@ def schemas() -> Mapping[str, Any]:
             ("metric", pa.string()), ("labels", pa.map_(pa.string(), pa.string())),
             ("times", pa.list_(pa.timestamp("ms"))), ("values", pa.list_(pa.float64())),
         ],
+        "histograms": [
+            ("metric", pa.string()), ("labels", pa.map_(pa.string(), pa.string())),
+            ("times", pa.list_(pa.timestamp("ms"))), ("schemas", pa.list_(pa.int8())),
+            *((name, pa.list_(pa.float64())) for name in ("zero_thresholds", "zero_counts", "counts", "sums")),
+            *((name, pa.list_(pa.list_(pa.float64()))) for name in ("bucket_keys", "bucket_counts")),
+        ],
     }  # fmt: skip
     return {name: pa.schema([("block", pa.uint32()), *fields]) for name, fields in columns.items()}
 

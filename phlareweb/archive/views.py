@@ -56,6 +56,30 @@ FROM (
 WHERE {range} AND CASE WHEN isnan(value) THEN value::BIT::UBIGINT <> 9218868437227405314 ELSE true END
 """
 
+#: One row per native histogram, with its buckets that are not empty. The key of a custom bucket (schema -53) is its
+#: upper bound; that of an exponential one is 2 ** 20 more than its index, and negative below zero.
+HISTOGRAMS: Final = """
+SELECT tenant, metric, labels, time, count, sum, list_sort(list_filter(list_append(
+    list_transform(keys, lambda key, i: {{
+        'lower': CASE WHEN schema = -53 THEN CASE WHEN i = 1 THEN '-inf'::DOUBLE ELSE keys[i - 1] END
+            ELSE sign(key) * 2 ** ((abs(key) - 2 ** 20 - (key > 0)::INTEGER) / 2 ** schema) END,
+        'upper': CASE WHEN schema = -53 THEN key
+            ELSE sign(key) * 2 ** ((abs(key) - 2 ** 20 - (key < 0)::INTEGER) / 2 ** schema) END,
+        'count': counts[i]
+    }}),
+    {{'lower': -threshold, 'upper': threshold, 'count': zero}}
+), lambda bucket: bucket.count <> 0)) AS buckets
+FROM (
+    SELECT {distinct} * FROM (
+        SELECT b.tenant, f.metric, f.labels, unnest(f.times)::TIMESTAMP AS time, unnest(f.schemas) AS schema,
+            unnest(f.zero_thresholds) AS threshold, unnest(f.zero_counts) AS zero, unnest(f.counts) AS count,
+            unnest(f.sums) AS sum, unnest(f.bucket_keys) AS keys, unnest(f.bucket_counts) AS counts
+        FROM {rows} f JOIN blocks b USING (block)
+    )
+    WHERE {range}
+)
+"""
+
 #: The names of the functions of a stack from the root to the leaf. Stacks are a tree in the files, so each is its
 #: parent's and its own; a location has a function per inlined call, the innermost first. Code without a function is
 #: named as ``ingest.profiles.stacks.frame_name_kernels`` does for flame graphs. The root, which samples without a stack

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+from itertools import product
 from typing import Any
 
 import msgspec
@@ -22,6 +23,8 @@ from ingest.profiles.reasons import Reason, Rejection
 MAX_JSON_BYTES = 8 << 20
 
 _IDENTIFIERS = ("traceId", "trace_id", "spanId", "span_id")
+_TO_METRICS = (("resourceMetrics", "resource_metrics"), ("scopeMetrics", "scope_metrics"), ("metrics",))
+_WITH_EXEMPLARS = ("gauge", "sum", "histogram", "exponentialHistogram", "exponential_histogram")
 #: Fields that are not looked at, some of which are written in ways of their own.
 _UNUSED = ("profileId", "profile_id", "originalPayload", "original_payload")
 
@@ -37,7 +40,15 @@ def proto_of(body: bytes) -> bytes | Rejection:
 def metrics_of(body: bytes) -> bytes | Rejection:
     """Return a request with metrics in protobuf; ``bad_request`` for anything that is not one."""
     try:
-        return _encoded(_document(body), otlp_metrics_pb2.ExportMetricsServiceRequest)
+        document = _document(body)
+        found = [document]
+        for names in _TO_METRICS:
+            found = [inner for one in found for inner in _list_of(one, *names)]
+        for metric, kind in product(found, _WITH_EXEMPLARS):
+            for point in _objects(metric, kind, "dataPoints", "data_points"):
+                for exemplar in _list_of(point, "exemplars"):
+                    _rewrite_identifiers(exemplar)
+        return _encoded(document, otlp_metrics_pb2.ExportMetricsServiceRequest)
     except ConnectError as error:
         return Rejection(Reason.BAD_REQUEST, error.message)
 

@@ -8,14 +8,21 @@ from typing import Any
 
 import msgspec
 import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
 from django.http import HttpResponse
 
 from ingest.api.http.json_answers import json_response
+from ingest.profiles.histograms import COUNT, SUM, Histograms, offsets_of
 from ingest.promql.aggregate import number_text
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import F64, Labels, Series, Vector
 
 _MS_PER_SECOND = 1000
+_TEXTS = pa.large_binary()
+
+#: The points of one kind that a series has, written already.
+_Line = msgspec.Raw | None
 
 
 def success(data: Any, *, warnings: Sequence[str] = (), infos: Sequence[str] = ()) -> HttpResponse:
@@ -51,18 +58,18 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
     if isinstance(value, np.ndarray):
         return {"resultType": "scalar", "result": [time, number_text(value[0])]}
     if isinstance(value, Series):
-        times, numbers = _written(value.times_ms / _MS_PER_SECOND).split(b","), _number_texts(value.values)
-        ranges = sorted(zip(value.labels, value.offsets[:-1].tolist(), value.offsets[1:].tolist(), strict=True))
-        lines = [
-            {"metric": dict(labels), "values": _pairs(times[first:last], numbers[first:last])}
-            for labels, first, last in ranges
-            if first < last
-        ]
-        return {"resultType": "matrix", "result": lines}
+        return _matrix(value.labels, _lines(value.floats()), _histogram_lines(value))
     rows = np.flatnonzero(value.present[:, 0]).tolist()
     if not are_ordered:
         rows.sort(key=value.labels.__getitem__)
-    found = [{"metric": dict(value.labels[row]), "value": [time, number_text(value.values[row, 0])]} for row in rows]
+    cells = value.is_histogram
+    histograms = dict(zip(np.flatnonzero(cells[:, 0]).tolist(), _histogram_texts(value.table_of(cells)), strict=True))
+    found = [
+        {"metric": dict(value.labels[row]), "histogram": [time, msgspec.Raw(histograms[row])]}
+        if row in histograms
+        else {"metric": dict(value.labels[row]), "value": [time, number_text(value.values[row, 0])]}
+        for row in rows
+    ]
     return {"resultType": "vector", "result": found}
 
 
@@ -72,15 +79,81 @@ def over_time(value: Value, when: Range) -> dict[str, Any]:
     steps = when.steps
     if isinstance(value, np.ndarray):
         value = Vector([()], value[None, :], np.ones((1, len(steps)), np.bool_))
-    times, numbers = _written(steps / _MS_PER_SECOND).split(b","), _number_texts(value.values[value.present])
-    bounds = pairwise([0, *np.cumsum(value.present.sum(axis=1)).tolist()])
-    found = sorted(zip(value.labels, value.present.tolist(), bounds, strict=True), key=lambda line: line[0])
+    times, floats = _written(steps / _MS_PER_SECOND).split(b","), value.floats()
+    numbers = _number_texts(floats.values[floats.present])
+    bounds = pairwise([0, *np.cumsum(floats.present.sum(axis=1)).tolist()])
     lines = [
-        {"metric": dict(labels), "values": _pairs(compress(times, there), numbers[first:last])}
-        for labels, there, (first, last) in found
-        if first < last
+        _pairs(compress(times, there), numbers[first:last]) if first < last else None
+        for there, (first, last) in zip(floats.present.tolist(), bounds, strict=True)
     ]
-    return {"resultType": "matrix", "result": lines}
+    if value.histograms is None:
+        return _matrix(value.labels, lines, [None] * len(lines))
+    cells = value.is_histogram
+    offsets, times_ms = offsets_of(cells.sum(axis=1)), np.broadcast_to(steps, cells.shape)[cells]
+    histograms = Series(value.labels, offsets, times_ms, value.values[cells], value.histograms_at(cells))
+    return _matrix(value.labels, lines, _histogram_lines(histograms))
+
+
+def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Sequence[_Line]) -> dict[str, Any]:
+    """Return the series that have points of either kind, by their labels."""
+    found = []
+    for row in sorted(range(len(labels)), key=labels.__getitem__):
+        kinds = {"values": floats[row], "histograms": histograms[row]}
+        if points := {name: line for name, line in kinds.items() if line is not None}:
+            found.append({"metric": dict(labels[row]), **points})
+    return {"resultType": "matrix", "result": found}
+
+
+def _lines(series: Series) -> list[_Line]:
+    times, numbers = _written(series.times_ms / _MS_PER_SECOND).split(b","), _number_texts(series.values)
+    bounds = pairwise(series.offsets.tolist())
+    return [_pairs(times[first:last], numbers[first:last]) if first < last else None for first, last in bounds]
+
+
+def _histogram_lines(series: Series) -> list[_Line]:
+    if (placed := series.histograms) is None:
+        return [None] * len(series.labels)
+    times = _written(series.times_ms[placed.flags] / _MS_PER_SECOND).split(b",")
+    points = list(map(b",".join, zip(times, _histogram_texts(placed.table), strict=True)))
+    return [
+        msgspec.Raw(b"[[" + b"],[".join(points[first:last]) + b"]]") if first < last else None
+        for first, last in pairwise(offsets_of(placed.flags)[series.offsets].tolist())
+    ]
+
+
+def _histogram_texts(table: Histograms) -> list[bytes]:
+    """Return each histogram as an object of JSON."""
+    if not len(table):
+        return []
+    rows, lower, upper, counts = table.buckets()
+    is_custom = table.is_custom[rows]
+    has_lower, has_upper = np.where(is_custom, np.isneginf(lower), lower <= 0), is_custom | (upper >= 0)
+    # Which bounds belong to a bucket: 0 the upper one, 1 the lower one, 3 both.
+    rules = pa.array([b"0", b"1", b"3"], _TEXTS).take(has_lower.astype(np.int8) * (1 + has_upper))
+    buckets = _joined(b"[", rules, b',"', _column(lower), b'","', _column(upper), b'","', _column(counts), b'"]')
+    offsets = np.searchsorted(rows, np.arange(len(table) + 1))
+    lists = pc.binary_join(pa.LargeListArray.from_arrays(offsets, buckets), pa.scalar(b",", _TEXTS))
+    ends = pc.if_else(np.diff(offsets) > 0, _joined(b'","buckets":[', lists, b"]}"), pa.scalar(b'"}', _TEXTS))
+    counted, summed = (_column(table.heads[:, column]) for column in (COUNT, SUM))
+    found: list[bytes] = _joined(b'{"count":"', counted, b'","sum":"', summed, ends).to_pylist()
+    return found
+
+
+def _column(numbers: F64) -> Any:
+    """Return the text of each number of histograms, where very small and very large ones have an exponent."""
+    bits, places = np.unique(numbers.view(np.uint64), return_inverse=True)
+    distinct = bits.view(np.float64)
+    texts, sizes = _number_texts(distinct), np.abs(distinct)
+    for place in np.flatnonzero(((sizes > 0) & (sizes < 1e-6)) | ((sizes >= 1e21) & (sizes < np.inf))).tolist():
+        texts[place] = repr(float(distinct[place])).encode()
+    return pa.array(texts, _TEXTS).take(places)
+
+
+def _joined(*parts: Any) -> Any:
+    """Return columns of texts, and texts that are the same for all, side by side."""
+    return pc.binary_join_element_wise(
+        *(pa.scalar(one, _TEXTS) if isinstance(one, bytes) else one for one in (*parts, b""))
+    )
 
 
 def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str]]]) -> dict[str, Any]:

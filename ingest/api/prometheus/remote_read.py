@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
@@ -12,6 +14,7 @@ from ingest.api.prometheus.view import PrometheusView
 from ingest.profiles.formats.remote_read import packed_response, read_request, written_series
 from ingest.profiles.formats.remote_write import unpack_snappy
 from ingest.profiles.reasons import Rejection
+from ingest.promql.series import Series
 
 #: A request has some selectors.
 _MAX_BYTES = 1 << 20
@@ -30,5 +33,11 @@ class ReadView(PrometheusView):
             raise Refused(wanted)
         stored = self.source().stored
         found = [stored.select([one.matchers], one.start_ms - 1, one.end_ms) for one in wanted]
-        written = packed_response(written_series(one.labels, one.offsets, one.times_ms, one.values) for one in found)
+        written = packed_response(map(_written, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})
+
+
+def _written(found: Series) -> Iterator[bytes]:
+    placed = found.histograms
+    histograms = None if placed is None else (placed.flags, placed.table)
+    return written_series(found.labels, found.offsets, found.times_ms, found.values, histograms)

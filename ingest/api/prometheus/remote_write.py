@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 import time
+from typing import NamedTuple
 
 from django.http import HttpRequest, HttpResponse
 
@@ -37,6 +38,14 @@ _RETRY_AFTER_SECONDS = 2
 _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 
 
+class _Written(NamedTuple):
+    """How much need not be sent again, by the words of the headers."""
+
+    samples: int = 0
+    histograms: int = 0
+    exemplars: int = 0
+
+
 def view(request: HttpRequest) -> HttpResponse:
     """Answer a request."""
     started = time.perf_counter()
@@ -54,34 +63,34 @@ def _answer(request: HttpRequest) -> HttpResponse:
     _, _, named = request.META.get("CONTENT_TYPE", "").partition("proto=")
     version = named.partition(";")[0].strip(' "') or _VERSION_1
     try:
-        response, samples, exemplars = _write(request, version)
+        response, written = _write(request, version)
     except Exception:
         logger.exception("remote write failed")
         response = _refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
-        samples = exemplars = 0
+        written = _Written()
     if version == _VERSION_2:
-        for what, count in {"Samples": samples, "Histograms": 0, "Exemplars": exemplars}.items():
-            response[_WRITTEN.format(what)] = str(count)
+        for what, count in written._asdict().items():
+            response[_WRITTEN.format(what.title())] = str(count)
     return response
 
 
-def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, int, int]:
-    """Return the answer, how many samples need not be sent again, and how many exemplars were stored."""
+def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _Written]:
+    """Return the answer, and what was written."""
     environ = request.META
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return _refused(tenant), 0, 0
+        return _refused(tenant), _Written()
     origin = PushOrigin(tenant, Endpoint.WRITE, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     message = _message(request, version, processes.get_limits(tenant).ingestion_body_limit_bytes)
     if isinstance(message, Rejection):
         refuse_unread(origin, message)
-        return _refused(message), 0, 0
+        return _refused(message), _Written()
     result = store_samples(origin, message, _READERS[version])
     if result.request_rejection is not None:
-        return _refused(result.request_rejection, result.retry_after_seconds), 0, 0
-    samples = 0 if result.failed else sum(item.samples for item in result.items) + result.passed_over
-    return _told(result), samples, result.exemplars
+        return _refused(result.request_rejection, result.retry_after_seconds), _Written()
+    samples = sum(item.samples for item in result.items) + result.passed_over
+    return _told(result), _Written(samples - result.histograms, result.histograms, result.exemplars)
 
 
 def _message(request: HttpRequest, version: str, max_bytes: int) -> bytes | Rejection:

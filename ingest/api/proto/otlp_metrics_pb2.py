@@ -25,15 +25,15 @@ _sym_db = _symbol_database.Default()
 from ingest.api.proto import otlp_pb2 as ingest_dot_api_dot_proto_dot_otlp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#ingest/api/proto/otlp_metrics.proto\x12\x16phlareweb.otlp_metrics\x1a\x1bingest/api/proto/otlp.proto\"`\n\x1b\x45xportMetricsServiceRequest\x12\x41\n\x10resource_metrics\x18\x01 \x03(\x0b\x32\'.phlareweb.otlp_metrics.ResourceMetrics\"l\n\x1c\x45xportMetricsServiceResponse\x12L\n\x0fpartial_success\x18\x01 \x01(\x0b\x32\x33.phlareweb.otlp_metrics.ExportMetricsPartialSuccess\"R\n\x1b\x45xportMetricsPartialSuccess\x12\x1c\n\x14rejected_data_points\x18\x01 \x01(\x03\x12\x15\n\rerror_message\x18\x02 \x01(\t\"z\n\x0fResourceMetrics\x12*\n\x08resource\x18\x01 \x01(\x0b\x32\x18.phlareweb.otlp.Resource\x12;\n\rscope_metrics\x18\x02 \x03(\x0b\x32$.phlareweb.otlp_metrics.ScopeMetrics\"?\n\x0cScopeMetrics\x12/\n\x07metrics\x18\x02 \x03(\x0b\x32\x1e.phlareweb.otlp_metrics.Metric\"\xd3\x02\n\x06Metric\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\x30\n\x05gauge\x18\x05 \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.NumbersH\x00\x12.\n\x03sum\x18\x07 \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.NumbersH\x00\x12\x36\n\thistogram\x18\t \x01(\x0b\x32!.phlareweb.otlp_metrics.HistogramH\x00\x12\x42\n\x15\x65xponential_histogram\x18\n \x01(\x0b\x32!.phlareweb.otlp_metrics.HistogramH\x00\x12\x32\n\x07summary\x18\x0b \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.SummaryH\x00\x42\x06\n\x04\x64\x61ta\"\xae\x01\n\x07Numbers\x12<\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32\'.phlareweb.otlp_metrics.NumberDataPoint\x12O\n\x17\x61ggregation_temporality\x18\x02 \x01(\x0e\x32..phlareweb.otlp_metrics.AggregationTemporality\x12\x14\n\x0cis_monotonic\x18\x03 \x01(\x08\"\x9d\x01\n\tHistogram\x12?\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32*.phlareweb.otlp_metrics.HistogramDataPoint\x12O\n\x17\x61ggregation_temporality\x18\x02 \x01(\x0e\x32..phlareweb.otlp_metrics.AggregationTemporality\"H\n\x07Summary\x12=\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32(.phlareweb.otlp_metrics.SummaryDataPoint\"\x96\x01\n\x0fNumberDataPoint\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\x13\n\tas_double\x18\x04 \x01(\x01H\x00\x12\x10\n\x06\x61s_int\x18\x06 \x01(\x10H\x00\x12,\n\nattributes\x18\x07 \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\x08 \x01(\rB\x07\n\x05value\"\xc2\x01\n\x12HistogramDataPoint\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\r\n\x05\x63ount\x18\x04 \x01(\x06\x12\x10\n\x03sum\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\rbucket_counts\x18\x06 \x03(\x06\x12\x17\n\x0f\x65xplicit_bounds\x18\x07 \x03(\x01\x12,\n\nattributes\x18\t \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\n \x01(\rB\x06\n\x04_sum\"\xc5\x01\n\x10SummaryDataPoint\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\r\n\x05\x63ount\x18\x04 \x01(\x06\x12\x0b\n\x03sum\x18\x05 \x01(\x01\x12@\n\x0fquantile_values\x18\x06 \x03(\x0b\x32\'.phlareweb.otlp_metrics.ValueAtQuantile\x12,\n\nattributes\x18\x07 \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\x08 \x01(\r\"2\n\x0fValueAtQuantile\x12\x10\n\x08quantile\x18\x01 \x01(\x01\x12\r\n\x05value\x18\x02 \x01(\x01*\x8c\x01\n\x16\x41ggregationTemporality\x12\'\n#AGGREGATION_TEMPORALITY_UNSPECIFIED\x10\x00\x12!\n\x1d\x41GGREGATION_TEMPORALITY_DELTA\x10\x01\x12&\n\"AGGREGATION_TEMPORALITY_CUMULATIVE\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#ingest/api/proto/otlp_metrics.proto\x12\x16phlareweb.otlp_metrics\x1a\x1bingest/api/proto/otlp.proto\"`\n\x1b\x45xportMetricsServiceRequest\x12\x41\n\x10resource_metrics\x18\x01 \x03(\x0b\x32\'.phlareweb.otlp_metrics.ResourceMetrics\"l\n\x1c\x45xportMetricsServiceResponse\x12L\n\x0fpartial_success\x18\x01 \x01(\x0b\x32\x33.phlareweb.otlp_metrics.ExportMetricsPartialSuccess\"R\n\x1b\x45xportMetricsPartialSuccess\x12\x1c\n\x14rejected_data_points\x18\x01 \x01(\x03\x12\x15\n\rerror_message\x18\x02 \x01(\t\"z\n\x0fResourceMetrics\x12*\n\x08resource\x18\x01 \x01(\x0b\x32\x18.phlareweb.otlp.Resource\x12;\n\rscope_metrics\x18\x02 \x03(\x0b\x32$.phlareweb.otlp_metrics.ScopeMetrics\"?\n\x0cScopeMetrics\x12/\n\x07metrics\x18\x02 \x03(\x0b\x32\x1e.phlareweb.otlp_metrics.Metric\"\xde\x02\n\x06Metric\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\x30\n\x05gauge\x18\x05 \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.NumbersH\x00\x12.\n\x03sum\x18\x07 \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.NumbersH\x00\x12\x36\n\thistogram\x18\t \x01(\x0b\x32!.phlareweb.otlp_metrics.HistogramH\x00\x12M\n\x15\x65xponential_histogram\x18\n \x01(\x0b\x32,.phlareweb.otlp_metrics.ExponentialHistogramH\x00\x12\x32\n\x07summary\x18\x0b \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.SummaryH\x00\x42\x06\n\x04\x64\x61ta\"\xae\x01\n\x07Numbers\x12<\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32\'.phlareweb.otlp_metrics.NumberDataPoint\x12O\n\x17\x61ggregation_temporality\x18\x02 \x01(\x0e\x32..phlareweb.otlp_metrics.AggregationTemporality\x12\x14\n\x0cis_monotonic\x18\x03 \x01(\x08\"\x9d\x01\n\tHistogram\x12?\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32*.phlareweb.otlp_metrics.HistogramDataPoint\x12O\n\x17\x61ggregation_temporality\x18\x02 \x01(\x0e\x32..phlareweb.otlp_metrics.AggregationTemporality\"\xb3\x01\n\x14\x45xponentialHistogram\x12J\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32\x35.phlareweb.otlp_metrics.ExponentialHistogramDataPoint\x12O\n\x17\x61ggregation_temporality\x18\x02 \x01(\x0e\x32..phlareweb.otlp_metrics.AggregationTemporality\"H\n\x07Summary\x12=\n\x0b\x64\x61ta_points\x18\x01 \x03(\x0b\x32(.phlareweb.otlp_metrics.SummaryDataPoint\"\xe9\x01\n\x0fNumberDataPoint\x12\x1c\n\x14start_time_unix_nano\x18\x02 \x01(\x06\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\x13\n\tas_double\x18\x04 \x01(\x01H\x00\x12\x10\n\x06\x61s_int\x18\x06 \x01(\x10H\x00\x12\x33\n\texemplars\x18\x05 \x03(\x0b\x32 .phlareweb.otlp_metrics.Exemplar\x12,\n\nattributes\x18\x07 \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\x08 \x01(\rB\x07\n\x05value\"\x95\x02\n\x12HistogramDataPoint\x12\x1c\n\x14start_time_unix_nano\x18\x02 \x01(\x06\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\r\n\x05\x63ount\x18\x04 \x01(\x06\x12\x10\n\x03sum\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\rbucket_counts\x18\x06 \x03(\x06\x12\x17\n\x0f\x65xplicit_bounds\x18\x07 \x03(\x01\x12\x33\n\texemplars\x18\x08 \x03(\x0b\x32 .phlareweb.otlp_metrics.Exemplar\x12,\n\nattributes\x18\t \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\n \x01(\rB\x06\n\x04_sum\"\x91\x03\n\x1d\x45xponentialHistogramDataPoint\x12,\n\nattributes\x18\x01 \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\x1c\n\x14start_time_unix_nano\x18\x02 \x01(\x06\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\r\n\x05\x63ount\x18\x04 \x01(\x06\x12\x10\n\x03sum\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05scale\x18\x06 \x01(\x11\x12\x12\n\nzero_count\x18\x07 \x01(\x06\x12\x31\n\x08positive\x18\x08 \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.Buckets\x12\x31\n\x08negative\x18\t \x01(\x0b\x32\x1f.phlareweb.otlp_metrics.Buckets\x12\r\n\x05\x66lags\x18\n \x01(\r\x12\x33\n\texemplars\x18\x0b \x03(\x0b\x32 .phlareweb.otlp_metrics.Exemplar\x12\x16\n\x0ezero_threshold\x18\x0e \x01(\x01\x42\x06\n\x04_sum\"0\n\x07\x42uckets\x12\x0e\n\x06offset\x18\x01 \x01(\x11\x12\x15\n\rbucket_counts\x18\x02 \x03(\x04\"u\n\x08\x45xemplar\x12\x16\n\x0etime_unix_nano\x18\x02 \x01(\x06\x12\x13\n\tas_double\x18\x03 \x01(\x01H\x00\x12\x10\n\x06\x61s_int\x18\x06 \x01(\x10H\x00\x12\x0f\n\x07span_id\x18\x04 \x01(\x0c\x12\x10\n\x08trace_id\x18\x05 \x01(\x0c\x42\x07\n\x05value\"\xc5\x01\n\x10SummaryDataPoint\x12\x16\n\x0etime_unix_nano\x18\x03 \x01(\x06\x12\r\n\x05\x63ount\x18\x04 \x01(\x06\x12\x0b\n\x03sum\x18\x05 \x01(\x01\x12@\n\x0fquantile_values\x18\x06 \x03(\x0b\x32\'.phlareweb.otlp_metrics.ValueAtQuantile\x12,\n\nattributes\x18\x07 \x03(\x0b\x32\x18.phlareweb.otlp.KeyValue\x12\r\n\x05\x66lags\x18\x08 \x01(\r\"2\n\x0fValueAtQuantile\x12\x10\n\x08quantile\x18\x01 \x01(\x01\x12\r\n\x05value\x18\x02 \x01(\x01*\x8c\x01\n\x16\x41ggregationTemporality\x12\'\n#AGGREGATION_TEMPORALITY_UNSPECIFIED\x10\x00\x12!\n\x1d\x41GGREGATION_TEMPORALITY_DELTA\x10\x01\x12&\n\"AGGREGATION_TEMPORALITY_CUMULATIVE\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ingest.api.proto.otlp_metrics_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_AGGREGATIONTEMPORALITY']._serialized_start=1929
-  _globals['_AGGREGATIONTEMPORALITY']._serialized_end=2069
+  _globals['_AGGREGATIONTEMPORALITY']._serialized_start=2861
+  _globals['_AGGREGATIONTEMPORALITY']._serialized_end=3001
   _globals['_EXPORTMETRICSSERVICEREQUEST']._serialized_start=92
   _globals['_EXPORTMETRICSSERVICEREQUEST']._serialized_end=188
   _globals['_EXPORTMETRICSSERVICERESPONSE']._serialized_start=190
@@ -45,19 +45,27 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SCOPEMETRICS']._serialized_start=508
   _globals['_SCOPEMETRICS']._serialized_end=571
   _globals['_METRIC']._serialized_start=574
-  _globals['_METRIC']._serialized_end=913
-  _globals['_NUMBERS']._serialized_start=916
-  _globals['_NUMBERS']._serialized_end=1090
-  _globals['_HISTOGRAM']._serialized_start=1093
-  _globals['_HISTOGRAM']._serialized_end=1250
-  _globals['_SUMMARY']._serialized_start=1252
-  _globals['_SUMMARY']._serialized_end=1324
-  _globals['_NUMBERDATAPOINT']._serialized_start=1327
-  _globals['_NUMBERDATAPOINT']._serialized_end=1477
-  _globals['_HISTOGRAMDATAPOINT']._serialized_start=1480
-  _globals['_HISTOGRAMDATAPOINT']._serialized_end=1674
-  _globals['_SUMMARYDATAPOINT']._serialized_start=1677
-  _globals['_SUMMARYDATAPOINT']._serialized_end=1874
-  _globals['_VALUEATQUANTILE']._serialized_start=1876
-  _globals['_VALUEATQUANTILE']._serialized_end=1926
+  _globals['_METRIC']._serialized_end=924
+  _globals['_NUMBERS']._serialized_start=927
+  _globals['_NUMBERS']._serialized_end=1101
+  _globals['_HISTOGRAM']._serialized_start=1104
+  _globals['_HISTOGRAM']._serialized_end=1261
+  _globals['_EXPONENTIALHISTOGRAM']._serialized_start=1264
+  _globals['_EXPONENTIALHISTOGRAM']._serialized_end=1443
+  _globals['_SUMMARY']._serialized_start=1445
+  _globals['_SUMMARY']._serialized_end=1517
+  _globals['_NUMBERDATAPOINT']._serialized_start=1520
+  _globals['_NUMBERDATAPOINT']._serialized_end=1753
+  _globals['_HISTOGRAMDATAPOINT']._serialized_start=1756
+  _globals['_HISTOGRAMDATAPOINT']._serialized_end=2033
+  _globals['_EXPONENTIALHISTOGRAMDATAPOINT']._serialized_start=2036
+  _globals['_EXPONENTIALHISTOGRAMDATAPOINT']._serialized_end=2437
+  _globals['_BUCKETS']._serialized_start=2439
+  _globals['_BUCKETS']._serialized_end=2487
+  _globals['_EXEMPLAR']._serialized_start=2489
+  _globals['_EXEMPLAR']._serialized_end=2606
+  _globals['_SUMMARYDATAPOINT']._serialized_start=2609
+  _globals['_SUMMARYDATAPOINT']._serialized_end=2806
+  _globals['_VALUEATQUANTILE']._serialized_start=2808
+  _globals['_VALUEATQUANTILE']._serialized_end=2858
 # @@protoc_insertion_point(module_scope)

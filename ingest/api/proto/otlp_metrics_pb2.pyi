@@ -67,9 +67,9 @@ class Metric(_message.Message):
     gauge: Numbers
     sum: Numbers
     histogram: Histogram
-    exponential_histogram: Histogram
+    exponential_histogram: ExponentialHistogram
     summary: Summary
-    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., unit: _Optional[str] = ..., gauge: _Optional[_Union[Numbers, _Mapping]] = ..., sum: _Optional[_Union[Numbers, _Mapping]] = ..., histogram: _Optional[_Union[Histogram, _Mapping]] = ..., exponential_histogram: _Optional[_Union[Histogram, _Mapping]] = ..., summary: _Optional[_Union[Summary, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., unit: _Optional[str] = ..., gauge: _Optional[_Union[Numbers, _Mapping]] = ..., sum: _Optional[_Union[Numbers, _Mapping]] = ..., histogram: _Optional[_Union[Histogram, _Mapping]] = ..., exponential_histogram: _Optional[_Union[ExponentialHistogram, _Mapping]] = ..., summary: _Optional[_Union[Summary, _Mapping]] = ...) -> None: ...
 
 class Numbers(_message.Message):
     __slots__ = ("data_points", "aggregation_temporality", "is_monotonic")
@@ -89,6 +89,14 @@ class Histogram(_message.Message):
     aggregation_temporality: AggregationTemporality
     def __init__(self, data_points: _Optional[_Iterable[_Union[HistogramDataPoint, _Mapping]]] = ..., aggregation_temporality: _Optional[_Union[AggregationTemporality, str]] = ...) -> None: ...
 
+class ExponentialHistogram(_message.Message):
+    __slots__ = ("data_points", "aggregation_temporality")
+    DATA_POINTS_FIELD_NUMBER: _ClassVar[int]
+    AGGREGATION_TEMPORALITY_FIELD_NUMBER: _ClassVar[int]
+    data_points: _containers.RepeatedCompositeFieldContainer[ExponentialHistogramDataPoint]
+    aggregation_temporality: AggregationTemporality
+    def __init__(self, data_points: _Optional[_Iterable[_Union[ExponentialHistogramDataPoint, _Mapping]]] = ..., aggregation_temporality: _Optional[_Union[AggregationTemporality, str]] = ...) -> None: ...
+
 class Summary(_message.Message):
     __slots__ = ("data_points",)
     DATA_POINTS_FIELD_NUMBER: _ClassVar[int]
@@ -96,36 +104,94 @@ class Summary(_message.Message):
     def __init__(self, data_points: _Optional[_Iterable[_Union[SummaryDataPoint, _Mapping]]] = ...) -> None: ...
 
 class NumberDataPoint(_message.Message):
-    __slots__ = ("time_unix_nano", "as_double", "as_int", "attributes", "flags")
+    __slots__ = ("start_time_unix_nano", "time_unix_nano", "as_double", "as_int", "exemplars", "attributes", "flags")
+    START_TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
     TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
     AS_DOUBLE_FIELD_NUMBER: _ClassVar[int]
     AS_INT_FIELD_NUMBER: _ClassVar[int]
+    EXEMPLARS_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
     FLAGS_FIELD_NUMBER: _ClassVar[int]
+    start_time_unix_nano: int
     time_unix_nano: int
     as_double: float
     as_int: int
+    exemplars: _containers.RepeatedCompositeFieldContainer[Exemplar]
     attributes: _containers.RepeatedCompositeFieldContainer[_otlp_pb2.KeyValue]
     flags: int
-    def __init__(self, time_unix_nano: _Optional[int] = ..., as_double: _Optional[float] = ..., as_int: _Optional[int] = ..., attributes: _Optional[_Iterable[_Union[_otlp_pb2.KeyValue, _Mapping]]] = ..., flags: _Optional[int] = ...) -> None: ...
+    def __init__(self, start_time_unix_nano: _Optional[int] = ..., time_unix_nano: _Optional[int] = ..., as_double: _Optional[float] = ..., as_int: _Optional[int] = ..., exemplars: _Optional[_Iterable[_Union[Exemplar, _Mapping]]] = ..., attributes: _Optional[_Iterable[_Union[_otlp_pb2.KeyValue, _Mapping]]] = ..., flags: _Optional[int] = ...) -> None: ...
 
 class HistogramDataPoint(_message.Message):
-    __slots__ = ("time_unix_nano", "count", "sum", "bucket_counts", "explicit_bounds", "attributes", "flags")
+    __slots__ = ("start_time_unix_nano", "time_unix_nano", "count", "sum", "bucket_counts", "explicit_bounds", "exemplars", "attributes", "flags")
+    START_TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
     TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     SUM_FIELD_NUMBER: _ClassVar[int]
     BUCKET_COUNTS_FIELD_NUMBER: _ClassVar[int]
     EXPLICIT_BOUNDS_FIELD_NUMBER: _ClassVar[int]
+    EXEMPLARS_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
     FLAGS_FIELD_NUMBER: _ClassVar[int]
+    start_time_unix_nano: int
     time_unix_nano: int
     count: int
     sum: float
     bucket_counts: _containers.RepeatedScalarFieldContainer[int]
     explicit_bounds: _containers.RepeatedScalarFieldContainer[float]
+    exemplars: _containers.RepeatedCompositeFieldContainer[Exemplar]
     attributes: _containers.RepeatedCompositeFieldContainer[_otlp_pb2.KeyValue]
     flags: int
-    def __init__(self, time_unix_nano: _Optional[int] = ..., count: _Optional[int] = ..., sum: _Optional[float] = ..., bucket_counts: _Optional[_Iterable[int]] = ..., explicit_bounds: _Optional[_Iterable[float]] = ..., attributes: _Optional[_Iterable[_Union[_otlp_pb2.KeyValue, _Mapping]]] = ..., flags: _Optional[int] = ...) -> None: ...
+    def __init__(self, start_time_unix_nano: _Optional[int] = ..., time_unix_nano: _Optional[int] = ..., count: _Optional[int] = ..., sum: _Optional[float] = ..., bucket_counts: _Optional[_Iterable[int]] = ..., explicit_bounds: _Optional[_Iterable[float]] = ..., exemplars: _Optional[_Iterable[_Union[Exemplar, _Mapping]]] = ..., attributes: _Optional[_Iterable[_Union[_otlp_pb2.KeyValue, _Mapping]]] = ..., flags: _Optional[int] = ...) -> None: ...
+
+class ExponentialHistogramDataPoint(_message.Message):
+    __slots__ = ("attributes", "start_time_unix_nano", "time_unix_nano", "count", "sum", "scale", "zero_count", "positive", "negative", "flags", "exemplars", "zero_threshold")
+    ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
+    START_TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
+    TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    SUM_FIELD_NUMBER: _ClassVar[int]
+    SCALE_FIELD_NUMBER: _ClassVar[int]
+    ZERO_COUNT_FIELD_NUMBER: _ClassVar[int]
+    POSITIVE_FIELD_NUMBER: _ClassVar[int]
+    NEGATIVE_FIELD_NUMBER: _ClassVar[int]
+    FLAGS_FIELD_NUMBER: _ClassVar[int]
+    EXEMPLARS_FIELD_NUMBER: _ClassVar[int]
+    ZERO_THRESHOLD_FIELD_NUMBER: _ClassVar[int]
+    attributes: _containers.RepeatedCompositeFieldContainer[_otlp_pb2.KeyValue]
+    start_time_unix_nano: int
+    time_unix_nano: int
+    count: int
+    sum: float
+    scale: int
+    zero_count: int
+    positive: Buckets
+    negative: Buckets
+    flags: int
+    exemplars: _containers.RepeatedCompositeFieldContainer[Exemplar]
+    zero_threshold: float
+    def __init__(self, attributes: _Optional[_Iterable[_Union[_otlp_pb2.KeyValue, _Mapping]]] = ..., start_time_unix_nano: _Optional[int] = ..., time_unix_nano: _Optional[int] = ..., count: _Optional[int] = ..., sum: _Optional[float] = ..., scale: _Optional[int] = ..., zero_count: _Optional[int] = ..., positive: _Optional[_Union[Buckets, _Mapping]] = ..., negative: _Optional[_Union[Buckets, _Mapping]] = ..., flags: _Optional[int] = ..., exemplars: _Optional[_Iterable[_Union[Exemplar, _Mapping]]] = ..., zero_threshold: _Optional[float] = ...) -> None: ...
+
+class Buckets(_message.Message):
+    __slots__ = ("offset", "bucket_counts")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_COUNTS_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    bucket_counts: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, offset: _Optional[int] = ..., bucket_counts: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Exemplar(_message.Message):
+    __slots__ = ("time_unix_nano", "as_double", "as_int", "span_id", "trace_id")
+    TIME_UNIX_NANO_FIELD_NUMBER: _ClassVar[int]
+    AS_DOUBLE_FIELD_NUMBER: _ClassVar[int]
+    AS_INT_FIELD_NUMBER: _ClassVar[int]
+    SPAN_ID_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
+    time_unix_nano: int
+    as_double: float
+    as_int: int
+    span_id: bytes
+    trace_id: bytes
+    def __init__(self, time_unix_nano: _Optional[int] = ..., as_double: _Optional[float] = ..., as_int: _Optional[int] = ..., span_id: _Optional[bytes] = ..., trace_id: _Optional[bytes] = ...) -> None: ...
 
 class SummaryDataPoint(_message.Message):
     __slots__ = ("time_unix_nano", "count", "sum", "quantile_values", "attributes", "flags")

@@ -16,6 +16,8 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from ingest.profiles.formats.message_fields import Damaged, walk
+from ingest.profiles.formats.remote_histograms import written_histograms
+from ingest.profiles.histograms import Flags, Histograms, offsets_of
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
@@ -81,18 +83,32 @@ def packed_response(results: Iterable[Iterable[bytes]]) -> bytes:
 
 
 def written_series(
-    labels: Sequence[Labels], offsets: I64, times_ms: I64, values: NDArray[np.float64]
+    labels: Sequence[Labels],
+    offsets: I64,
+    times_ms: I64,
+    values: NDArray[np.float64],
+    histograms: tuple[Flags, Histograms] | None = None,
 ) -> Iterator[bytes]:
-    """Yield a ``TimeSeries`` for each series that has samples, ordered by labels."""
+    """Yield a ``TimeSeries`` for each series that has samples, ordered by labels.
+
+    ``histograms`` says which of the samples are no floats, and has these in their order.
+    """
+    written: list[bytes] = []
+    before = np.zeros_like(offsets)  # histograms before each series
+    if histograms is not None:
+        is_histogram, table = histograms
+        written, before = written_histograms(times_ms[is_histogram], table), offsets_of(is_histogram)[offsets]
+        offsets, times_ms, values = offsets - before, times_ms[~is_histogram], values[~is_histogram]
     samples = np.zeros(len(times_ms), _SAMPLE)
     samples["tag"], samples["size"] = 0x12, _SAMPLE.itemsize - 2
     samples["value_tag"], samples["value"], samples["time_tag"] = 0x09, values, 0x10
     septets = (times_ms[:, None] >> np.arange(0, 49, 7)) & 0x7F
     samples["time"] = septets | ([0x80] * 6 + [0])
-    for one, (start, end) in sorted(zip(labels, pairwise(offsets.tolist()), strict=True)):
-        if start < end:
+    bounds = pairwise(offsets.tolist()), pairwise(before.tolist())
+    for one, (start, end), (first, last) in sorted(zip(labels, *bounds, strict=True)):
+        if start < end or first < last:
             named = b"".join([_field(1, _text(1, name) + _text(2, value)) for name, value in one])
-            yield named + samples[start:end].tobytes()
+            yield b"".join((named, samples[start:end].tobytes(), *written[first:last]))
 
 
 def _text(number: int, text: str) -> bytes:

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.formats.field_kernels import TABLE_ROWS
 from ingest.profiles.formats.message_fields import MAX_FIELDS, Damaged, Fields, walk
+from ingest.profiles.formats.remote_histograms import read_histograms
 from ingest.profiles.formats.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
 from ingest.profiles.formats.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
@@ -37,10 +38,6 @@ _TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "
 #: Types whose metric is several series, and the endings that tell these apart.
 _FAMILIES: Final = frozenset({"histogram", "gaugehistogram", "summary"})
 _MEMBER: Final = re.compile("_(bucket|sum|count)$")
-_NATIVE: Final = Rejection(
-    Reason.BAD_REQUEST,
-    "Native histograms are not stored: leave `send_native_histograms` off in the `remote_write` section of Prometheus.",
-)
 
 
 def unpack_snappy(body: bytes, max_bytes: int) -> bytes | Rejection:
@@ -83,13 +80,15 @@ def read_version_2(message: bytes) -> SentSamples | Rejection:
 def _version_1(message: bytes) -> SentSamples:
     fields = Fields.of_message(message)
     keys, offsets, times_ms, values, others = _series(fields.of(1))
+    histograms, refused = read_histograms(others.of(4), len(keys))
     return SentSamples(
         keys,
         _labels_of_messages,
         offsets,
         times_ms,
         values,
-        refused=[(_NATIVE, len(others.of(4)))],
+        histograms=histograms,
+        refused=refused,
         metadata=[_metadata(one) for one in fields.of(3).texts()],
         exemplars=_exemplars(others.of(3), lambda labels, count: map(_labels_of_messages, labels.runs(count, message))),
     )
@@ -127,12 +126,14 @@ def _version_2(message: bytes) -> SentSamples:
     inner = series.inner()
     labels, samples = inner.of(1), inner.of(2)
     names, bounds = _numbered(texts, labels, len(series))
+    histograms, refused = read_histograms(inner.of(3), len(series))
     return SentSamples(
         _joined(texts, names, bounds),
         _labels_of_texts,
         samples.offsets(len(series)),
         *_points(samples),
-        refused=[(_NATIVE, len(inner.of(3)))],
+        histograms=histograms,
+        refused=refused,
         metadata=list(_described(texts, names, bounds, inner.of(5))),
         exemplars=_exemplars(
             inner.of(4),

@@ -9,11 +9,14 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.histograms import Histograms
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, Labels
 
 #: Exemplars of a request that are looked at, from all parts of it.
 MOST_EXEMPLARS: Final = 20
+#: Bits of the value, or of the sum of a histogram, with which Prometheus says that a series ended.
+STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
 
 
 class Metadata(NamedTuple):
@@ -34,6 +37,14 @@ class Exemplar(NamedTuple):
     value: float
 
 
+class SentHistograms(NamedTuple):
+    """The native histograms of a request; those of a series lie side by side."""
+
+    offsets: I64  #: int64[series + 1], of all series of the request
+    times_ms: I64
+    values: Histograms
+
+
 @dataclass(frozen=True, slots=True)
 class SentSamples:
     """The samples of a request; those of a series lie side by side."""
@@ -47,3 +58,7 @@ class SentSamples:
     refused: Sequence[tuple[Rejection, int]] = ()  #: why some samples are not among these, and how many
     metadata: Sequence[Metadata] = ()
     exemplars: Sequence[Exemplar] = ()
+    histograms: SentHistograms | None = None
+    deltas: I64 | None = None
+    """int64[series]: 0, or the series has a delta, what was counted since its last sample; then a number that tells its
+    period from others more exactly than its time does."""

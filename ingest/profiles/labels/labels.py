@@ -48,6 +48,8 @@ _BEFORE_RULES = Limits(max_label_names_per_series=256, max_label_name_length=409
 #: How metrics end whose value is always 1, and how many labels they may have, as in Mimir.
 _INFO_SERIES = "_info"
 _MOST_LABELS_OF_INFO = 80
+#: Bytes of a value of theirs: the command line of a Java program with its class path is one.
+_LONGEST_VALUE_OF_INFO = 64 << 10
 
 # How much of a label set and of one text a message repeats: a refusal must not be larger than what it refuses.
 _MESSAGE_LABELS_CHARS = 1000
@@ -105,12 +107,16 @@ def validate_labels(labels: Labels, limits: Limits) -> Rejection | None:
 def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
     """Return the first rule that the sorted labels of a metric break, or None: it needs a name and no service.
 
-    Series such as ``target_info`` are labels and nothing else, and may have more of them.
+    Series such as ``target_info`` are labels and nothing else, and may have more and longer ones.
     """
     unnamed = None
     name = label_value(labels, LABEL_NAME)
-    if name.endswith(_INFO_SERIES) and limits.max_label_names_per_series < _MOST_LABELS_OF_INFO:
-        limits = replace(limits, max_label_names_per_series=_MOST_LABELS_OF_INFO)
+    if name.endswith(_INFO_SERIES):
+        limits = replace(
+            limits,
+            max_label_names_per_series=max(limits.max_label_names_per_series, _MOST_LABELS_OF_INFO),
+            max_label_value_length=max(limits.max_label_value_length, _LONGEST_VALUE_OF_INFO),
+        )
     if not name:
         unnamed = Rejection(Reason.INVALID_LABELS, f"series {describe_labels(labels)} has no metric name (__name__)")
     return _check_number(labels, limits) or unnamed or _check_each(labels, limits)

@@ -66,6 +66,8 @@ PUSH_MAGIC = b"PWRP"
 STACK_PROFILE_MAGIC = b"PWRS"
 #: A record of series samples, whose header has the same layout: see :mod:`ingest.storage.metrics.record`.
 SAMPLES_MAGIC = b"PWRM"
+#: Version of such a record with native histograms.
+HISTOGRAMS_VERSION = 2
 VERSION = 1
 #: A push record with trace ids; one without is still written as version 1, which older readers know.
 TRACES_VERSION = 2
@@ -256,7 +258,10 @@ def _record_bytes(data: memoryview) -> int:
     magic, version, flags, stored_bytes = _START.unpack_from(data)
     if magic not in (PUSH_MAGIC, STACK_PROFILE_MAGIC, SAMPLES_MAGIC):
         raise RecordError(f"magic is {magic!r}")
-    known = version == VERSION or (version == TRACES_VERSION and magic == PUSH_MAGIC)
+    known = version == VERSION or (magic, version) in (
+        (PUSH_MAGIC, TRACES_VERSION),
+        (SAMPLES_MAGIC, HISTOGRAMS_VERSION),
+    )
     if not known or flags not in (0, _FLAG_ZSTD):
         raise RecordError(f"version {version} with flags {flags} is not known")
     size = HEADER_BYTES + int(stored_bytes) + -int(stored_bytes) % 8

@@ -26,7 +26,10 @@ RULE_VERSION: Final = 3
 SAMPLES_VERSION: Final = 4
 #: Version 5 is one of these with ``retention_rule``.
 RULED_SAMPLES_VERSION: Final = 5
-_VERSIONS: Final = (META_VERSION, OUT_OF_ORDER_VERSION, RULE_VERSION, SAMPLES_VERSION, RULED_SAMPLES_VERSION)
+#: Version 6 is one of these, with that rule or not, that has a second file: of native histograms.
+HISTOGRAMS_VERSION: Final = 6
+_OF_SAMPLES: Final = (SAMPLES_VERSION, RULED_SAMPLES_VERSION, HISTOGRAMS_VERSION)
+_VERSIONS: Final = (META_VERSION, OUT_OF_ORDER_VERSION, RULE_VERSION, *_OF_SAMPLES)
 #: Owner of the blocks that compaction writes. They hold what all replicas had, each profile once.
 COMPACTED: Final = "(compacted)"
 #: Version of the columns of each file, so that one file can change without the others.
@@ -43,6 +46,7 @@ TRACES_FORMATS: Final[dict[str, int]] = {**FORMATS, "profiles.parquet": 2}
 #: Series of metrics are ordered by metric, job and labels; in format 1 by metric and labels.
 SAMPLES_FORMATS: Final[dict[str, int]] = {"samples.parquet": 2}
 _SAMPLES_FORMATS_1: Final[dict[str, int]] = {"samples.parquet": 1}
+HISTOGRAMS_FORMATS: Final[dict[str, int]] = {**SAMPLES_FORMATS, "histograms.parquet": 1}
 
 
 _Count = Annotated[int, msgspec.Meta(ge=0)]
@@ -99,12 +103,12 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
     @property
     def is_of_samples(self) -> bool:
         """Return whether the block holds metrics, and no profiles."""
-        return self.version in (SAMPLES_VERSION, RULED_SAMPLES_VERSION)
+        return self.version in _OF_SAMPLES
 
     @property
     def is_by_job(self) -> bool:
         """Return whether series of metrics are ordered by job."""
-        return self.formats == SAMPLES_FORMATS
+        return self.formats in (SAMPLES_FORMATS, HISTOGRAMS_FORMATS)
 
     @property
     def folder(self) -> str:
@@ -160,11 +164,14 @@ def _check(meta: BlockMeta, block: str) -> None:
         raise BlockDamaged(block, META_FILE, f"is of block {meta.ulid!r}")
     if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION):
         raise BlockDamaged(block, META_FILE, f"version {meta.version} with out_of_order {meta.out_of_order}")
-    if bool(meta.retention_rule) != (meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)):
+    is_ruled = meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)
+    if bool(meta.retention_rule) != is_ruled and meta.version != HISTOGRAMS_VERSION:
         raise BlockDamaged(block, META_FILE, f"version {meta.version} with retention_rule {meta.retention_rule!r}")
-    if meta.formats not in ((SAMPLES_FORMATS, _SAMPLES_FORMATS_1) if meta.is_of_samples else (FORMATS, TRACES_FORMATS)):
-        latest = SAMPLES_FORMATS if meta.is_of_samples else TRACES_FORMATS
-        raise BlockDamaged(block, META_FILE, f"formats {meta.formats}, this program reads {latest} and before")
+    known = [SAMPLES_FORMATS, _SAMPLES_FORMATS_1] if meta.is_of_samples else [TRACES_FORMATS, FORMATS]
+    if meta.version == HISTOGRAMS_VERSION:
+        known = [HISTOGRAMS_FORMATS]
+    if meta.formats not in known:
+        raise BlockDamaged(block, META_FILE, f"formats {meta.formats}, this program reads {known[0]} and before")
     if sorted(entry.path for entry in meta.files) != sorted(meta.formats):
         found = [entry.path for entry in meta.files]
         raise BlockDamaged(block, META_FILE, f"files {found}, wanted {list(meta.formats)}")

@@ -43,7 +43,9 @@ _MAX_ANSWER_BYTES: Final = 1 << 20
 class Attached(Protocol):
     """Data that a reader of another kind of block keeps in memory."""
 
-    memory_bytes: int
+    @property
+    def memory_bytes(self) -> int:
+        """Bytes that it takes."""
 
 
 class Block:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -17,11 +18,12 @@ from ingest.storage.block.writer import BlockIdentity, put_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.merge.compact import LEVELS
 from ingest.storage.merge.errors import CompactionWrong
-from ingest.storage.metrics.block import SAMPLES, Place, SampleBlock, SamplesFile, place_of
-from ingest.storage.metrics.samples import Samples, labels_of, merged, undeleted
+from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, Place, SampleBlock, SamplesFile, place_of
+from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.deletions import Deletion
 
-#: Samples of all sources that are merged at once, some 80 bytes each. A series of one source may have more.
+#: Floats of all sources that are merged at once, or their weight in histograms, some 80 bytes each. A series
+#: of one source may have more.
 AT_ONCE: Final = 1 << 20
 _MS_NS: Final = 1_000_000
 
@@ -42,7 +44,8 @@ def compact_metrics(
     What is begun is left in ``folder`` when this raises.
     """
     outputs: dict[tuple[int, str], SamplesFile] = {}
-    for samples in _side_by_side([SampleBlock(block) for block in blocks]):
+    opened = [SampleBlock(block) for block in blocks]
+    for samples in chain(_side_by_side(opened, SAMPLES), _side_by_side(opened, HISTOGRAMS)):
         for place, some in _divided(undeleted(samples, deletions), window_ns // _MS_NS, rule_for):
             if place not in outputs:
                 path = folder / f"output-{len(outputs)}" / SAMPLES
@@ -61,10 +64,11 @@ def compact_metrics(
 
 
 def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMeta:
-    """Make a block of a written file and read it again. Raises CompactionWrong."""
+    """Make a block of written files and read it again. Raises CompactionWrong."""
 
     def move(directory: Path) -> BlockMeta:
-        (written / SAMPLES).rename(directory / SAMPLES)
+        for file in meta.files:
+            (written / file.path).rename(directory / file.path)
         return meta
 
     put_block(meta.ulid, folder, files, move)
@@ -77,8 +81,8 @@ def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMet
 
 
 def _divided(
-    samples: Samples, window_ms: int, rule_for: Callable[[Labels], str]
-) -> Iterator[tuple[tuple[int, str], Samples]]:
+    samples: Samples[Any], window_ms: int, rule_for: Callable[[Labels], str]
+) -> Iterator[tuple[tuple[int, str], Samples[Any]]]:
     """Yield the samples of each window and retention rule, with the number of the one and the name of the other."""
     rules = np.array([rule_for(labels_of(one)) for one in samples.series])
     for rule in np.unique(rules).tolist():
@@ -90,21 +94,24 @@ def _divided(
                 yield (window, rule), inside
 
 
-def _side_by_side(blocks: Sequence[SampleBlock]) -> Iterator[Samples]:
-    """Yield the series of all blocks in their order, some at a time, with the samples of all blocks."""
+def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[Any]]:
+    """Yield the series in one file of all blocks in their order, some at a time, with the samples of all blocks."""
     share = AT_ONCE // len(blocks)
-    readers = [_Reader(block) for block in blocks]
+    readers = [_Reader(block.in_order(file)) for block in blocks if file in block.files]
     while readers := [reader for reader in readers if reader.has_more()]:
         last = min(reader.reach(share) for reader in readers)
-        yield merged([reader.take(last) for reader in readers])
+        places: dict[bytes, Place] = {}
+        found = merged_by_kind([reader.take(last, places) for reader in readers])[-1]
+        order = sorted(range(len(found.series)), key=[places[one] for one in found.series].__getitem__)
+        yield found if order == sorted(order) else found.of(np.array(order, np.int64))
 
 
 class _Reader:
     """The next series of one block."""
 
-    def __init__(self, block: SampleBlock) -> None:
-        self._groups = block.in_order()
-        self._next: Samples
+    def __init__(self, groups: Iterator[Samples[Any]]) -> None:
+        self._groups = groups
+        self._next: Samples[Any]
         self._places: list[Place] = []  # by which they are ordered
 
     def has_more(self) -> bool:
@@ -118,12 +125,13 @@ class _Reader:
 
     def reach(self, samples: int) -> Place:
         """Return the last of the series that have so many samples together, or the first."""
-        whole = int(np.searchsorted(self._next.offsets, samples, side="right")) - 1
+        whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]
 
-    def take(self, last: Place) -> Samples:
-        """Return the series up to this one."""
+    def take(self, last: Place, places: dict[bytes, Place]) -> Samples[Any]:
+        """Return the series up to this one, and note their places."""
         count = bisect_right(self._places, last)
         taken = self._next.between(0, count)
+        places.update(zip(taken.series, self._places, strict=False))
         self._next, self._places = self._next.between(count, len(self._places)), self._places[count:]
         return taken

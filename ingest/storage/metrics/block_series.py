@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I32, I64
 
-#: What a block keeps of its series at most; of others they are read for each question.
+#: What a file keeps of its series at most; of others they are read for each question.
 MAX_KEPT_BYTES: Final = 32 << 20
 #: About what a text takes in a dictionary, beside itself.
 _ENTRY_BYTES: Final = 100
@@ -93,6 +93,18 @@ class BlockSeries:
                 self._groups[group] = known
                 self.memory_bytes += known.memory_bytes
         return known
+
+
+class KeptSeries:
+    """What stays with a block: the series of those of its files that were read."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, BlockSeries] = {}
+
+    @property
+    def memory_bytes(self) -> int:
+        """Bytes that this takes."""
+        return sum(one.memory_bytes for one in list(self.files.values()))
 
 
 def _coded(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:

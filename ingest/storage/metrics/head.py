@@ -7,7 +7,7 @@ from array import array
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import xxhash
@@ -18,8 +18,9 @@ from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64, U32, Labels
 from ingest.storage.head.head import AppendOutcome
 from ingest.storage.head.states import HeadState, IllegalTransition, Move, step
+from ingest.storage.metrics.head_histograms import HeadHistograms
 from ingest.storage.metrics.record import SampleRecord
-from ingest.storage.metrics.samples import Samples, identity_of, in_order, labels_of, together
+from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, labels_of, together
 from ingest.storage.metrics.union import F64, Run
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
 
@@ -90,6 +91,7 @@ class SampleHead:
         self._chunks: list[_Chunk] = []
         self._recent: list[_Columns] = []
         self._recent_count = 0
+        self._histograms = HeadHistograms()
 
     @property
     def state(self) -> HeadState:
@@ -112,8 +114,12 @@ class SampleHead:
                 raise IllegalTransition(self._state, HeadState.OPEN, self._story)
             numbers = self._numbers(samples.series)
             if len(samples):
-                self._recent.append((np.repeat(numbers, samples.counts), samples.times_ms, samples.values))
-                self._recent_count += len(samples)
+                columns = np.repeat(numbers, samples.counts), samples.times_ms, samples.values
+                if samples.are_histograms:
+                    self._histograms.append(*columns)
+                else:
+                    self._recent.append(columns)
+                    self._recent_count += len(samples)
                 self._extend_range(int(samples.times_ms.min()) * _MS_NS, int(samples.times_ms.max()) * _MS_NS)
                 self.row_count += len(samples)
             if self._recent_count >= CHUNK_SAMPLES:
@@ -124,7 +130,7 @@ class SampleHead:
     @property
     def memory_bytes(self) -> int:
         """Bytes the head occupies, within a fifth."""
-        chunks = sum(chunk.memory_bytes for chunk in self._chunks)
+        chunks = sum(chunk.memory_bytes for chunk in self._chunks) + self._histograms.memory_bytes
         numbers = self._identities.memory_bytes + 8 * len(self._series)
         return self._index.memory_bytes + numbers + chunks + 24 * self._recent_count
 
@@ -138,10 +144,11 @@ class SampleHead:
         table = self.series
         return map(table.labels, table.select(matchers).tolist())
 
-    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples]:
+    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         with self._lock:
             table, chunks, recent = self._index.table(), tuple(self._chunks), tuple(self._recent)
+            histograms = self._histograms.snapshot()
         chosen = table.select(matchers)
         if not len(chosen):
             return
@@ -154,6 +161,8 @@ class SampleHead:
                 chunks = (*chunks, _Chunk.of(len(table), (rows[kept], times_ms[kept], values[kept])))
         identities = [_identity(table.labels(row)) for row in chosen.tolist()]
         yield together(identities, [chunk.run(chosen, (start_ms, end_ms)) for chunk in chunks])
+        if (found := histograms.select(chosen, start_ms, end_ms)) is not None:
+            yield histograms_in_order(identities, *found)
 
     def _joined_once(self, recent: Sequence[_Columns]) -> _Columns:
         """Return the columns of these parts as one, which takes their place: who asks next need not copy them again."""

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from ingest.storage.block.meta import META_FILE
+from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.series_list import ListedSeries
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.metrics.block import SAMPLES, SampleBlock
+from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.metrics.samples import labels_of
 
 _EVER: Final = (-(2**62), 2**62)
@@ -26,7 +26,8 @@ def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSer
     with tempfile.TemporaryDirectory(prefix="phlare-series-") as scratch:
         copy = Path(scratch) / ulid
         copy.mkdir()
-        for name in (SAMPLES, META_FILE):
+        bucket.download(block_key(prefix, ulid, META_FILE), copy / META_FILE)
+        for name in BlockMeta.from_json((copy / META_FILE).read_bytes(), ulid).formats:
             bucket.download(block_key(prefix, ulid, name), copy / name)
         block = SampleBlock(Block.open(copy))
         for found in block.read((), *_EVER):

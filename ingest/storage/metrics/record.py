@@ -5,8 +5,11 @@ apart and counted alike; the magic is ``PWRM``, and of the counts four are used:
 bytes of all identities. The body is one zstd frame when that is shorter: times (i64), bits of the values (u64), samples
 of each series (u32), bytes of each identity (u32), tenant, identities.
 
-An ingester that does not know the magic refuses the payload, and the sender tries again: nothing is lost or misread
-while a cluster is upgraded.
+A record of native histograms has version 2 and a fifth count, the bytes of the histograms, which take the place of the
+values (:meth:`ingest.profiles.histograms.Histograms.to_bytes`).
+
+An ingester that does not know magic or version refuses the payload, and the sender tries again: nothing is lost or
+misread while a cluster is upgraded.
 """
 
 from __future__ import annotations
@@ -14,12 +17,13 @@ from __future__ import annotations
 import struct
 import zlib
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.record.record import SAMPLES_MAGIC, PackedPush, decode_packed, record_tenant
+from ingest.profiles.histograms import Histograms
+from ingest.profiles.record.record import HISTOGRAMS_VERSION, SAMPLES_MAGIC, PackedPush, decode_packed, record_tenant
 from ingest.profiles.record.record_columns import RecordError
 from ingest.profiles.stacks.byte_strings import ByteStrings
 from ingest.storage.files.fs import Buffer
@@ -28,7 +32,7 @@ from ingest.storage.metrics.samples import Samples
 _VERSION: Final = 1
 _ZSTD_FLAG: Final = 1
 #: Magic, version, flags, stored bytes, CRC, (received), counts.
-_HEADER: Final = struct.Struct("<4sHHII8x4I40x")
+_HEADER: Final = struct.Struct("<4sHHII8x5I36x")
 _BEFORE_CRC: Final = 12
 _AFTER_CRC: Final = 16
 #: Most bytes of a body before compression: what a record claims is believed up to here.
@@ -41,7 +45,7 @@ class SampleRecord:
     """Samples of one tenant."""
 
     tenant: str
-    samples: Samples
+    samples: Samples[Any]
     is_cut: bool = False  #: whether some came too late and were left out
 
     def since(self, oldest_ms: int) -> SampleRecord:
@@ -50,26 +54,30 @@ class SampleRecord:
         return self if is_new.all() else replace(self, samples=self.samples.where(is_new), is_cut=True)
 
 
-def encode_samples(tenant: str, samples: Samples) -> bytes:
+def encode_samples(tenant: str, samples: Samples[Any]) -> bytes:
     """Return the record of samples."""
     owner, identities = tenant.encode(), b"".join(samples.series)
     lengths = np.fromiter(map(len, samples.series), "<u4", len(samples.series))
+    if samples.are_histograms:
+        version, values = HISTOGRAMS_VERSION, samples.values.to_bytes()
+    else:
+        version, values = _VERSION, samples.values.view(np.uint64).astype("<u8").tobytes()
     body: bytes = b"".join(
         (
             samples.times_ms.astype("<i8").tobytes(),
-            samples.values.view(np.uint64).astype("<u8").tobytes(),
+            values,
             samples.counts.astype("<u4").tobytes(),
             lengths.tobytes(),
             owner,
             identities,
         )
     )
-    counts = len(owner), len(samples.series), len(samples), len(identities)
+    counts = len(owner), len(samples.series), len(samples), len(identities), len(values) * samples.are_histograms
     packed: bytes = _ZSTD.compress(body, asbytes=True)
     is_shorter = len(packed) < len(body)
     stored = packed if is_shorter else body
     padded = stored + bytes(-len(stored) % 8)
-    head = _HEADER.pack(SAMPLES_MAGIC, _VERSION, _ZSTD_FLAG if is_shorter else 0, len(stored), 0, *counts)
+    head = _HEADER.pack(SAMPLES_MAGIC, version, _ZSTD_FLAG if is_shorter else 0, len(stored), 0, *counts)
     crc = zlib.crc32(padded, zlib.crc32(head[_AFTER_CRC:], zlib.crc32(head[:_BEFORE_CRC])))
     return head[:_BEFORE_CRC] + struct.pack("<I", crc) + head[_AFTER_CRC:] + padded
 
@@ -79,33 +87,41 @@ def decode_samples(data: Buffer) -> SampleRecord:
     view = memoryview(data).cast("B")
     if len(view) < _HEADER.size:
         raise RecordError(f"{len(view)} bytes are fewer than a header")
-    magic, version, flags, stored_bytes, crc, owner, series, samples, identities = _HEADER.unpack_from(view)
-    if magic != SAMPLES_MAGIC or version != _VERSION or flags not in (0, _ZSTD_FLAG):
+    magic, version, flags, stored_bytes, crc, owner, series, samples, identities, values = _HEADER.unpack_from(view)
+    if magic != SAMPLES_MAGIC or version not in (_VERSION, HISTOGRAMS_VERSION) or flags not in (0, _ZSTD_FLAG):
         raise RecordError(f"no record of samples: {magic!r}, version {version}, flags {flags}")
     if crc != zlib.crc32(view[_AFTER_CRC:], zlib.crc32(view[:_BEFORE_CRC])):
         raise RecordError("checksum does not match")
-    size_bytes = 16 * samples + 8 * series + owner + identities
+    values = 8 * samples if version == _VERSION else values
+    size_bytes = 8 * samples + values + 8 * series + owner + identities
     stored = view[_HEADER.size : _HEADER.size + stored_bytes]
     if size_bytes > _MAX_BODY_BYTES or (not flags and len(stored) != size_bytes):
         raise RecordError(f"a body of {len(stored)} bytes, the counts make {size_bytes}")
     try:
         body: bytes = _ZSTD.decompress(stored, size_bytes, asbytes=True) if flags else bytes(stored)
-        return SampleRecord(*_content(body, owner, series, samples))
+        return SampleRecord(*_content(body, version, owner, series, samples, values))
     except (OSError, ValueError) as error:
         raise RecordError(f"the body cannot be read: {error}") from error
 
 
-def _content(body: bytes, owner_bytes: int, series: int, samples: int) -> tuple[str, Samples]:
+def _content(
+    body: bytes, version: int, owner_bytes: int, series: int, samples: int, values_bytes: int
+) -> tuple[str, Samples[Any]]:
     """Return tenant and samples. Raises ValueError when the columns contradict each other."""
     times_ms = np.frombuffer(body, "<i8", samples).astype(np.int64)
-    values = np.frombuffer(body, "<u8", samples, 8 * samples).astype(np.uint64).view(np.float64)
-    counts = np.frombuffer(body, "<u4", series, 16 * samples)
-    lengths = np.frombuffer(body, "<u4", series, 16 * samples + 4 * series)
-    owner_end = 16 * samples + 8 * series + owner_bytes
+    values_end = 8 * samples + values_bytes
+    values: Any
+    if version == HISTOGRAMS_VERSION:
+        values = Histograms.from_bytes(body[8 * samples : values_end])
+    else:
+        values = np.frombuffer(body, "<u8", samples, 8 * samples).astype(np.uint64).view(np.float64)
+    counts = np.frombuffer(body, "<u4", series, values_end)
+    lengths = np.frombuffer(body, "<u4", series, values_end + 4 * series)
+    owner_end = values_end + 8 * series + owner_bytes
     identities = np.frombuffer(bytearray(memoryview(body)[owner_end:]), np.uint8)
     offsets = np.concatenate(([0], np.cumsum(counts, dtype=np.int64)))
     ends = np.concatenate(([0], np.cumsum(lengths, dtype=np.int64)))
-    if offsets[-1] != samples or ends[-1] != len(identities):
+    if not offsets[-1] == len(values) == samples or ends[-1] != len(identities):
         raise ValueError("the series do not add up to their columns")
     # Whole texts in each identity: then labels can be made of any of them, whenever that is needed.
     if identities.view(np.int8).min(initial=0) < -1:  # a byte that is neither ASCII nor 0xff

@@ -2,6 +2,9 @@
 
 A series is a metric with its labels. Its *identity* is these labels as bytes, one text for each label set: ``name 0xff
 value 0xff`` of each label by name, as UTF-8 never holds 0xff.
+
+Samples are floats or native histograms. The two kinds travel and are stored apart, also where a series has both, so
+that floats pay nothing for the others.
 """
 
 from __future__ import annotations
@@ -9,22 +12,27 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Final
+from typing import Any, Final, Generic
 
 import numpy as np
 from numpy.typing import NDArray
+from typing_extensions import TypeVar
 
+from ingest.profiles.histograms import HEAD_WEIGHT, Histograms, offsets_of
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.storage.metrics.union import F64, Run, union
 from ingest.storage.parts.deletions import Deletion, deleted_series
 
 Flags = NDArray[np.bool_]
+#: The values of samples.
+V = TypeVar("V", F64, Histograms, default=F64)
 
 #: Name of the series that say what metrics are, in labels: they are stored and found like others, and not shown.
 METADATA: Final = "__metadata__"
 
 #: The byte 0xff in a text, as "surrogateescape" has it: to convert an identity whole is quicker than by its texts.
 _END: Final = "\udcff"
+_PLACE_BITS: Final = 28
 
 
 def identity_of(labels: Labels) -> bytes:
@@ -39,13 +47,13 @@ def labels_of(identity: bytes) -> Labels:
 
 
 @dataclass(frozen=True, slots=True)
-class Samples:
+class Samples(Generic[V]):
     """Samples of several series: those of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
 
     series: Sequence[bytes]  #: their identities
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
-    values: F64  #: float64[n], the bits as they came
+    values: V  #: floats have the bits with which they came
 
     def __len__(self) -> int:
         return len(self.times_ms)
@@ -55,19 +63,36 @@ class Samples:
         """int64[series], samples of each."""
         return np.diff(self.offsets)
 
-    def of(self, rows: I64) -> Samples:
+    @property
+    def are_histograms(self) -> bool:
+        """Whether the values are no floats."""
+        return isinstance(self.values, Histograms)
+
+    @property
+    def weights(self) -> I64:
+        """int64[series + 1]: how many floats take the memory of the samples before each series."""
+        if isinstance(self.values, Histograms):
+            return HEAD_WEIGHT * self.offsets + self.values.offsets[self.offsets]
+        return self.offsets
+
+    @property
+    def weight(self) -> int:
+        """How many floats take the memory of all samples."""
+        return int(self.weights[-1])
+
+    def of(self, rows: I64) -> Samples[V]:
         """Return these series in this order."""
         places = ranges(self.offsets[rows], self.offsets[rows + 1])
         offsets = np.concatenate(([0], np.cumsum(self.counts[rows])))
         return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[places], self.values[places])
 
-    def between(self, first: int, end: int) -> Samples:
+    def between(self, first: int, end: int) -> Samples[V]:
         """Return the series from one number to another, as views."""
         offsets = self.offsets[first : end + 1]
         here = slice(int(offsets[0]), int(offsets[-1]))
         return Samples(self.series[first:end], offsets - offsets[0], self.times_ms[here], self.values[here])
 
-    def where(self, kept: Flags) -> Samples:
+    def where(self, kept: Flags) -> Samples[V]:
         """Return these of the samples, and the series that have any of them."""
         if kept.all():
             return self
@@ -111,6 +136,17 @@ def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I
     return np.searchsorted(place, np.arange(series + 1) * span), times_ms, values
 
 
+def histograms_in_order(series: Sequence[bytes], rows: I64, times_ms: I64, values: Histograms) -> Samples[Histograms]:
+    """Return histograms as :func:`in_order` does floats, without series that have none."""
+    # Of two values the one with the larger bits is kept: here a digest, with the place of its histogram below it.
+    ranked = values.digests() >> _PLACE_BITS << _PLACE_BITS | np.arange(len(values), dtype=np.uint64)
+    offsets, times_ms, kept = in_order(len(series), rows, times_ms, ranked.view(np.float64))
+    places = kept.view(np.int64) & ((1 << _PLACE_BITS) - 1)
+    present = np.flatnonzero(np.diff(offsets))
+    identities = [series[row] for row in present.tolist()]
+    return Samples(identities, np.append(offsets[present], offsets[-1]), times_ms, values[places])
+
+
 def together(series: Sequence[bytes], runs: Sequence[Run]) -> Samples:
     """Return the samples of these series in some runs, without series that have none."""
     offsets, times_ms, values = union(len(series), runs)
@@ -142,7 +178,31 @@ def merged(parts: Iterable[Samples]) -> Samples:
     return Samples(list(numbers), *union(len(numbers), runs))
 
 
-def undeleted(samples: Samples, deletions: Sequence[Deletion]) -> Samples:
+def merged_histograms(parts: Sequence[Samples[Histograms]]) -> Samples[Histograms]:
+    """Return the histograms of one or more parts as :func:`merged` does floats."""
+    if len(parts) == 1:
+        return parts[0]
+    numbers: dict[bytes, int] = {}
+    targets = np.array([numbers.setdefault(one, len(numbers)) for part in parts for one in part.series], np.int64)
+    counts, times_ms = (
+        np.concatenate([part.counts for part in parts]),
+        np.concatenate([part.times_ms for part in parts]),
+    )
+    values = Histograms.joined([part.values for part in parts])
+    if len(numbers) == len(targets):
+        return Samples(list(numbers), offsets_of(counts), times_ms, values)
+    return histograms_in_order(list(numbers), np.repeat(targets, counts), times_ms, values)
+
+
+def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
+    """Return the floats of all parts as one, and behind them their histograms if they have any."""
+    given = list(parts)
+    histograms = [part for part in given if part.are_histograms and len(part)]
+    floats = merged(part for part in given if not part.are_histograms)
+    return [floats, merged_histograms(histograms)] if histograms else [floats]
+
+
+def undeleted(samples: Samples[V], deletions: Sequence[Deletion]) -> Samples[V]:
     """Return the samples of metrics that are not deleted."""
     found = deleted_series(deletions, [labels_of(one) for one in samples.series]) if deletions else ()
     if not found:

@@ -10,13 +10,17 @@ import pytest
 
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceResponse
 from ingest.profiles.record.acks import AckCode
+from ingest.storage.metrics.record import decode_samples
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.support.formats.otlp.metrics import request
+from tests.support.writing.native_histograms import spelled_kinds
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 PROTOBUF, JSON = "application/x-protobuf", "application/json"
-EXPONENTIAL = request({"name": "e", "exponential_histogram": {"data_points": [{"count": 1}]}})
+EXPONENTIAL = request(
+    {"name": "e", "exponential_histogram": {"aggregation_temporality": 2, "data_points": [{"count": 1}]}}
+)
 
 
 @pytest.fixture
@@ -44,8 +48,8 @@ def test_what_is_stored_is_answered_with_nothing_and_what_is_not_with_the_reason
     response = site.post(path, sums(2, 1) + EXPONENTIAL, PROTOBUF)
     partial = ExportMetricsServiceResponse.FromString(response.content).partial_success
     assert (response.status_code, partial.rejected_data_points) == (200, 2)
-    assert "deltatocumulative" in partial.error_message
-    assert "explicit_bucket_histogram" in partial.error_message
+    assert "TEMPORALITY_PREFERENCE=cumulative" in partial.error_message
+    assert "native histogram has a count" in partial.error_message
     assert site.post(path, sums(1), PROTOBUF).status_code == 400
     assert site.post(path, b"no message", PROTOBUF).status_code == 400
 
@@ -66,6 +70,20 @@ def test_json_is_answered_in_json(site: Site, ingesters: ScriptedIngesters) -> N
     partial = exported(1, 2)["partialSuccess"]
     assert isinstance(partial, dict)
     assert partial["rejectedDataPoints"] == "1"
+
+
+@pytest.mark.parametrize("kind", ["gauge", "sum", "histogram", "exponentialHistogram"])
+def test_json_keeps_exemplars_with_their_hexadecimal_ids(site: Site, ingesters: ScriptedIngesters, kind: str) -> None:
+    now_ms, trace, span = time.time_ns() // 10**6, "5b8efff798038103d269b633813fc60c", "eee19b7ec3c1b174"
+    at = {"timeUnixNano": f"{now_ms}000000"}
+    point = {**at, "exemplars": [{**at, "asDouble": 0.5, "traceId": trace, "spanId": span}]}
+    metrics = [{"name": "m", kind: {"aggregationTemporality": 2, "dataPoints": [point]}}]
+    body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).encode()
+    assert site.post("v1/metrics", body, JSON).content == b"{}"
+    [(labels, points)] = spelled_kinds(
+        decode_samples(one).samples for one in ingesters.batches[-1].payloads.values()
+    ).items()
+    assert (f'{{"span_id":"{span}","trace_id":"{trace}"}}' in labels, points) == (True, [(now_ms, 0.5)])
 
 
 def test_a_failure_of_ours_is_worth_repeating(site: Site, ingesters: ScriptedIngesters) -> None:

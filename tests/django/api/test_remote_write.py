@@ -11,6 +11,7 @@ from django.http import HttpResponse
 from ingest.profiles.record.acks import AckCode
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
+from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import RECORDED, Request2, field, series, snappy
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
@@ -69,10 +70,15 @@ def test_a_sender_of_version_2_is_told_what_was_stored(site: Site, ingesters: Sc
     request = Request2().add({"__name__": "up"}, [(now_ms, 1.0), (now_ms + 1, 1.0)], 2, "Is it up?")
     response = site.post("api/v1/push", snappy(request.encoded()), VERSION_2)
     assert (response.status_code, written(response)) == (200, ["2", "0", "0"])
-    request.add({"__name__": "native"}, [], more=field(3, b"\x08\x01"))
+    request.add({"__name__": "native"}, [], more=field(3, message("{{count:1 buckets:[1]}}", now_ms)))
+    request.add({"__name__": "wrong"}, [], more=field(3, b"\x08\x01"))
     response = site.post("api/v1/write", snappy(request.encoded()), VERSION_2)
-    assert (response.status_code, written(response)) == (400, ["2", "0", "0"])
-    assert b"send_native_histograms" in response.content
+    assert (response.status_code, written(response)) == (400, ["2", "1", "0"])
+    assert b"native histogram has a count" in response.content
+    ingesters.answer = always(*[AckCode.TOO_OLD] * 3)
+    response = site.post("api/v1/push", snappy(request.encoded()), VERSION_2)
+    assert (response.status_code, written(response)) == (400, ["0", "0", "0"])
+    assert b"3 samples out_of_order" in response.content
     ingesters.answer = always(*[AckCode.LOG_FAILED] * 3)
     response = site.post("api/v1/push", snappy(request.encoded()), VERSION_2)
     assert (response.status_code, written(response)) == (503, ["0", "0", "0"])

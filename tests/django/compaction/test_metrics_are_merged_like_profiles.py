@@ -27,13 +27,16 @@ from ingest.reading.samples import answer_samples
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.reader import Block
+from ingest.storage.block.shipper import block_keys
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge.samples import compact_metrics
-from ingest.storage.metrics.block import SAMPLES, SampleBlock, write_samples
+from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.listed import listed_metrics
 from ingest.storage.metrics.samples import merged
 from tests.django.compaction.conftest import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
+from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
+from tests.support.writing.native_histograms import named_histograms, spelled_kinds
 from tests.support.writing.remote_write import Spelled, named, spelled
 
 MINUTE_MS = 60_000
@@ -64,14 +67,19 @@ class Metrics(Scene):
     def jobs(self) -> ClockedMetrics:
         return ClockedMetrics(lambda: self.now_ns)
 
-    def put(self, minutes: range, names: tuple[str, ...] = ("up", "go_gc")) -> None:
+    def put(self, minutes: range, names: tuple[str, ...] = ("up", "go_gc"), *, are_native: bool = False) -> None:
         """Upload the block of an ingester with a sample of each metric in these minutes."""
         self.heads += 1
         ulid = f"01J{self.heads:023d}"
         samples = {name: [(START_MS + minute * MINUTE_MS, float(minute)) for minute in minutes] for name in names}
         uploads = self.folder / "uploads"
-        meta = write_samples(named(samples), BlockIdentity(ulid, "team-a", "ingester", 1), uploads)
-        for path in (SAMPLES, "meta.json"):
+        native = {name: [(time_ms, Histogram(sum=value)) for time_ms, value in some] for name, some in samples.items()}
+        meta = write_samples(
+            named_histograms(native) if are_native else named(samples),
+            BlockIdentity(ulid, "team-a", "ingester", 1),
+            uploads,
+        )
+        for path in (*meta.formats, "meta.json"):
             self.bucket.put(f"{meta.folder}/{ulid}/{path}", uploads / ulid / path)
         OrmCatalogue().add(json.loads(meta.to_json()), meta.folder)
 
@@ -81,8 +89,8 @@ class Metrics(Scene):
         for ref in OrmMetrics().blocks("team-a", *EVER):
             folder = self.folder / "read" / ref.part_id
             folder.mkdir(parents=True, exist_ok=True)
-            for path in (SAMPLES, "meta.json"):
-                self.bucket.download(f"{ref.prefix}/{ref.part_id}/{path}", folder / path)
+            for key in block_keys(self.bucket, ref.prefix, ref.part_id):
+                self.bucket.download(key, folder / key.rpartition("/")[2])
             found.append(Block.open(folder))
         return found
 
@@ -133,6 +141,23 @@ def test_replicas_become_one_and_hours_a_day(scene: Metrics) -> None:
     MetricBlockRecord.objects.all().delete()
     rebuild_catalogue(scene.bucket, OrmCatalogue(), lambda keys: keys)
     assert [row.level for row in MetricBlockRecord.objects.all()] == [3]
+
+
+def test_native_histograms_are_merged_deleted_and_leave_the_bucket_in_the_same_way(scene: Metrics) -> None:
+    def sums() -> dict[str, list[float]]:
+        held = spelled_kinds(one for block in scene.blocks() for one in SampleBlock(block).read((), *EVER))
+        return {name: [one.sum for _, one in held[name]] for name in held.keys() & {"wait", "size"}}
+
+    for minutes in (range(40), range(20, 60)):
+        scene.put(minutes, ("wait", "size"), are_native=True)
+    assert set(scene.compact()) == {"done"}
+    assert sums() == {"wait": list(range(60)), "size": list(range(60))}
+    assert sum(block.meta.stats.samples for block in scene.blocks()) == 2 * 180 + 2 * 60
+    scene.delete("size")
+    assert scene.compact() == ["done"]
+    assert sums() == {"wait": list(range(60))}
+    scene.retain()
+    assert sum(key.endswith("histograms.parquet") for key in scene.bucket.objects) == 1
 
 
 def test_workers_that_merge_profiles_leave_the_jobs_of_metrics(scene: Metrics) -> None:

@@ -91,10 +91,15 @@ class Shop(Collector):
 
 
 @contextmanager
-def prometheus(folder: Path, targets: Mapping[str, int], remote_write: str) -> Iterator[Api]:
-    """Run a Prometheus that scrapes itself and the ports of these jobs every second, and sends it all there."""
+def prometheus(
+    folder: Path, targets: Mapping[str, int], remote_write: str, *, are_native: bool = False
+) -> Iterator[Api]:
+    """Run a Prometheus that scrapes itself and the ports of these jobs every second, and sends it all there.
+
+    With ``are_native`` it takes the native histograms of these jobs, and does not scrape itself.
+    """
     port = free_port()
-    jobs = {"prometheus": port, **targets}
+    jobs = targets if are_native else {"prometheus": port, **targets}
     # Of one shard samples arrive in the order in which they were scraped.
     queue = {
         "min_shards": 1,
@@ -108,9 +113,9 @@ def prometheus(folder: Path, targets: Mapping[str, int], remote_write: str) -> I
         "scrape_configs": [
             {"job_name": job, "static_configs": [{"targets": [f"127.0.0.1:{number}"]}]} for job, number in jobs.items()
         ],
-        "remote_write": [{"url": remote_write, "queue_config": queue}],
+        "remote_write": [{"url": remote_write, "queue_config": queue, "send_native_histograms": are_native}],
     }
-    with _running(folder, document, port) as api:
+    with _running(folder, document, port, *["--enable-feature=native-histograms"] * are_native) as api:
         yield api
 
 
@@ -122,7 +127,7 @@ def reading_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
 
 
 @contextmanager
-def _running(folder: Path, document: Mapping[str, object], port: int) -> Iterator[Api]:
+def _running(folder: Path, document: Mapping[str, object], port: int, *flags: str) -> Iterator[Api]:
     config = folder / "prometheus.yml"
     config.write_text(yaml.safe_dump(document))
     with (folder / "prometheus.log").open("wb") as log:
@@ -132,6 +137,7 @@ def _running(folder: Path, document: Mapping[str, object], port: int) -> Iterato
                 f"--config.file={config}",
                 f"--storage.tsdb.path={folder / 'data'}",
                 f"--web.listen-address=127.0.0.1:{port}",
+                *flags,
             ],
             stdout=log,
             stderr=subprocess.STDOUT,

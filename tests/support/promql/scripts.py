@@ -1,7 +1,4 @@
-"""Reads the test scripts of the Prometheus project: series to load, questions, and the answers that they have.
-
-Series with native histograms are loaded as such by name only: a case that needs one can be told apart.
-"""
+"""Reads the test scripts of the Prometheus project: series to load, questions, and the answers that they have."""
 
 from __future__ import annotations
 
@@ -9,19 +6,24 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
+from ingest.profiles.histograms import CUSTOM
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, parse_selector
 from ingest.promql.evaluate import Range
-from ingest.promql.series import F64, I64, STALE, Labels, Series
+from ingest.promql.series import STALE, Labels, Series
+from tests.support.promql.histograms import Histogram, table_of
 
 _EVAL = re.compile(r"(eval|eval_fail)\s+(?:instant at (\S+)|range from (\S+) to (\S+) step (\S+))\s+(.*)")
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w|y)")
 _MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000, "y": 31_536_000_000}
 _NUMBER = r"[+-]?(?:\d+\.?\d*(?:[eE][+-]?\d+)?|\.\d+(?:[eE][+-]?\d+)?|[iI]nf|[nN]a[nN])"
 _REPEATED = re.compile(rf"(_|stale|{_NUMBER})(?:([+-])({_NUMBER}))?(?:x(\d+))?")
-_NATIVE = re.compile(r"\{\{.*?\}\}(?:[+-]\{\{.*?\}\})?(?:x\d+)?")
+_NATIVE = re.compile(r"(\{\{.*?\}\})(?:([+-])(\{\{.*?\}\}))?(?:x(\d+))?")
+
+Point = float | Histogram
 
 
 def milliseconds(text: str) -> int:
@@ -30,10 +32,16 @@ def milliseconds(text: str) -> int:
     return round(sum(float(size) * _MS[unit] for size, unit in parts) if parts else 1000 * float(text))
 
 
-def points(text: str) -> list[float | None]:
+def points(text: str) -> list[Point | None]:
     """Return the values of a line, None where there is none."""
-    found: list[float | None] = []
-    for token in text.split():
+    found: list[Point | None] = []
+    for match in re.finditer(rf"{_NATIVE.pattern}|\S+", text):
+        token, (first, sign, change, times) = match[0], match.groups()
+        if first:
+            found.append(last := Histogram.parse(first))
+            for _ in range(int(times or 0)):
+                found.append(last := last.plus(Histogram.parse(change), float(f"{sign}1")) if change else last)
+            continue
         parts = _REPEATED.fullmatch(token)
         assert parts is not None, token
         first, sign, change, times = parts.groups()
@@ -68,26 +76,29 @@ def labelled(line: str) -> tuple[Labels, str]:
 class Loaded:
     """The series of a script, as a source for queries."""
 
-    series: dict[Labels, tuple[I64, F64]] = field(default_factory=dict)
-    native: set[Labels] = field(default_factory=set)
-    needed_native: bool = False  #: whether a query selected a series with native histograms
+    series: dict[Labels, dict[int, Point]] = field(default_factory=dict)
 
-    def load(self, step_ms: int, lines: Sequence[str], *, with_native: bool) -> None:
-        """Add series."""
+    def load(self, step_ms: int, lines: Sequence[str], *, with_native: bool = False) -> None:
+        """Add series; ``with_native``: also the histograms with custom buckets that classic ones amount to."""
+        classic: dict[tuple[Labels, int], dict[str, float]] = {}
         for line in lines:
             labels, text = labelled(line)
-            if with_native:  # which Prometheus makes of the buckets
-                name = re.sub("_(bucket|sum|count)$", "", dict(labels)[METRIC_NAME_LABEL])
-                self.native.add(
-                    tuple(sorted({**{k: v for k, v in labels if k != "le"}, METRIC_NAME_LABEL: name}.items()))
-                )
-            if "{{" in text:
-                self.native.add(labels)
-                continue
-            times, values = self.series.get(labels, ((), ()))
             added = {index * step_ms: value for index, value in enumerate(points(text)) if value is not None}
-            every = dict(sorted({**dict(zip(times, values, strict=True)), **added}.items()))
-            self.series[labels] = np.array(list(every), np.int64), np.array(list(every.values()))
+            self.series.setdefault(labels, {}).update(added)
+            others = dict(labels)
+            name, _, part = others.get(METRIC_NAME_LABEL, "").rpartition("_")
+            part = others.pop("le", "") if part == "bucket" else part
+            if with_native and (part in ("sum", "count") or is_number(part)):
+                whole = tuple(sorted({**others, METRIC_NAME_LABEL: name}.items()))
+                for time_ms, value in added.items():
+                    if isinstance(value, float):
+                        classic.setdefault((whole, time_ms), {})[part] = value
+        for (labels, time_ms), parts in classic.items():
+            total, count = parts.pop("sum", 0.0), parts.pop("count", None)
+            below = dict(sorted((float(bound), value) for bound, value in parts.items()))
+            count = below.setdefault(np.inf, max(below.values(), default=0.0) if count is None else count)
+            buckets = dict(zip(below, np.diff([0, *below.values()]).tolist(), strict=True))
+            self.series.setdefault(labels, {})[time_ms] = Histogram(CUSTOM, count=count, sum=total, buckets=buckets)
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         """Return what matches; see :class:`ingest.promql.series.SeriesSource`."""
@@ -96,16 +107,21 @@ class Loaded:
             values = dict(labels)
             return any(all(one.matches(values.get(one.name, "")) for one in group) for group in alternatives)
 
-        self.needed_native |= any(map(is_meant, self.native))
-        found = {labels: of_it for labels, of_it in sorted(self.series.items()) if is_meant(labels)}
-        kept = [(times > start_ms) & (times <= end_ms) for times, _ in found.values()]
-        chosen = list(zip(found.values(), kept, strict=True))
-        return Series(
-            list(found),
-            np.cumsum([0, *(flags.sum() for flags in kept)]),
-            np.concatenate([np.zeros(0, np.int64), *(times[flags] for (times, _), flags in chosen)]),
-            np.concatenate([np.zeros(0), *(values[flags] for (_, values), flags in chosen)]),
-        )
+        found = {
+            labels: sorted((time_ms, value) for time_ms, value in of_it.items() if start_ms < time_ms <= end_ms)
+            for labels, of_it in sorted(self.series.items())
+            if is_meant(labels)
+        }
+
+        def columns(kind: type) -> tuple[Any, Any, list[Any]]:
+            rows = [[point for point in row if isinstance(point[1], kind)] for row in found.values()]
+            times_ms = np.array([time_ms for row in rows for time_ms, _ in row], np.int64)
+            return np.cumsum([0, *map(len, rows)]), times_ms, [value for row in rows for _, value in row]
+
+        offsets, times_ms, values = columns(float)
+        floats = Series(list(found), offsets, times_ms, np.array(values, np.float64))
+        offsets, times_ms, values = columns(Histogram)
+        return floats.with_histograms(list(found), offsets, times_ms, table_of(values)) if values else floats
 
 
 @dataclass(frozen=True)

@@ -66,7 +66,7 @@ def test_the_valid_part_is_stored_and_each_reason_told_once(ingesters: ScriptedI
         (Reason.NOT_IN_INGESTION_WINDOW, 1),
         (Reason.BAD_REQUEST, 1),
     }
-    assert any("send_native_histograms" in one.message for one in refused)
+    assert any("native histogram has a count" in one.message for one in refused)
     assert sent(ingesters) == {"up;pod=a": [(NOW_MS, 1.0)]}
 
 

@@ -31,7 +31,11 @@ class Stored:
         ("rate(heat[1m]) + increase({__name__='heat'}[1m])", ['not be a counter.*: "heat"'], []),
         ("rate(nothing[1m])", [], []),
         ("quantile(2, heat)", [], ["between 0 and 1, got 2"]),
-        ("histogram_quantile(-1, heat) or quantile_over_time(NaN, heat[1m])", [], ["got -1", "got NaN"]),
+        (
+            "histogram_quantile(-1, heat) or quantile_over_time(NaN, heat[1m])",
+            [],
+            ["got -1", '"le" is missing', "got NaN"],
+        ),
     ],
 )
 def test_a_rate_of_no_counter_and_a_quantile_that_is_none_are_noted(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,12 +11,14 @@ import numpy as np
 import pytest
 from numba.core.dispatcher import Dispatcher
 
-from ingest.promql import window_kernels
+from ingest.promql import histogram_kernels, window_kernels
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.notes import Notes
 from ingest.promql.range_functions import OF_ONE_RANGE
 from ingest.promql.series import Labels, QueryError, Scalar, Series, Vector
 from ingest.promql.syntax import parse
-from tests.support.promql.scripts import Case, Loaded, cases, is_number, labelled, points
+from tests.support.promql.histograms import Histogram, values_of
+from tests.support.promql.scripts import Case, Loaded, Point, cases, is_number, labelled, points
 
 ROOT = Path(__file__).resolve().parents[3]
 CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "corpus")
@@ -23,9 +26,15 @@ SCRIPTS = sorted((CORPUS.parent / "promql").glob("*.test"))
 #: As exact as Prometheus is with itself.
 TOLERANCE = 1e-6
 #: Cases with another answer, and why.
-OTHERS = {"functions.test:523": "the parser takes the byte 0xff, which is no text, for the character with that number"}
+OTHERS = dict.fromkeys(
+    ("functions.test:523", "aggregators.test:481"),
+    "the parser takes a byte such as 0xff, which is no text, for the character with that number",
+)
 
-Row = tuple[Labels, list[float | None]]
+#: Notes that are not given. Prometheus has the first only where it happens to look for resets while it reads.
+UNSAID = re.compile("conflicting counter resets|sort is ineffective")
+
+Row = tuple[Labels, list[Point | None]]
 
 
 def rows_of(answer: Vector | Series | Scalar, case: Case) -> list[Row]:
@@ -34,12 +43,14 @@ def rows_of(answer: Vector | Series | Scalar, case: Case) -> list[Row]:
         return [((), answer.tolist())]
     if isinstance(answer, Series):
         parts = zip(answer.offsets[:-1], answer.offsets[1:], strict=True)
-        values = [dict(zip(answer.times_ms[a:b].tolist(), answer.values[a:b].tolist(), strict=True)) for a, b in parts]
+        values = [
+            dict(zip(answer.times_ms[a:b].tolist(), values_of(answer)[a:b].tolist(), strict=True)) for a, b in parts
+        ]
         found = [[one.get(time) for time in case.times] for one in values]
     else:
-        masked = np.where(answer.present, answer.values.astype(object), None)
+        masked = np.where(answer.present, values_of(answer), None)
         found = masked.tolist()
-    return [(labels, row) for labels, row in zip(answer.labels, found, strict=True) if set(row) != {None}]
+    return [(labels, row) for labels, row in zip(answer.labels, found, strict=True) if row.count(None) < len(row)]
 
 
 def expected(case: Case) -> list[Row]:
@@ -48,8 +59,10 @@ def expected(case: Case) -> list[Row]:
     return [(labels, (points(text) + [None] * length)[:length]) for labels, text in rows]
 
 
-def is_equal(one: float | None, other: float | None) -> bool:
-    if one is None or other is None:
+def is_equal(one: Point | None, other: Point | None) -> bool:
+    if isinstance(one, Histogram) and isinstance(other, Histogram):
+        return one.is_like(other, TOLERANCE)
+    if not isinstance(one, float) or not isinstance(other, float):
         return one is other
     return bool(np.isclose(one, other, rtol=TOLERANCE, atol=0, equal_nan=True))
 
@@ -58,6 +71,20 @@ def are_equal(found: list[Row], wanted: list[Row]) -> bool:
     return [labels for labels, _ in found] == [labels for labels, _ in wanted] and all(
         all(map(is_equal, row, other)) for (_, row), (_, other) in zip(found, wanted, strict=True)
     )
+
+
+def why_noted_wrong(case: Case, notes: Notes) -> str | None:
+    """Return which expectation of warnings or infos is not met. Places in the query are not compared."""
+    for kind, said in (("warn", notes.warnings), ("info", notes.infos)):
+        for line in case.lines:
+            wanted = re.fullmatch(rf"expect (no_)?{kind}(?: msg: (.*?)(?: \(\d+:\d+\))?| regex: .*)?", line)
+            if (
+                wanted
+                and not UNSAID.search(line)
+                and (wanted[2] not in said if wanted[2] else bool(said) == bool(wanted[1]))
+            ):
+                return f"{said}, not `{line}`"
+    return None
 
 
 def why_wrong(case: Case, loaded: Loaded) -> str | None:
@@ -75,38 +102,39 @@ def why_wrong(case: Case, loaded: Loaded) -> str | None:
     found, wanted = rows_of(answer, case), expected(case)
     if not case.is_ordered:
         found, wanted = (sorted(rows, key=lambda row: row[0]) for rows in (found, wanted))
-    return None if are_equal(found, wanted) else f"{found}, not {wanted}"
+    if not are_equal(found, wanted):
+        return f"{found}, not {wanted}"
+    return why_noted_wrong(case, evaluator.notes)
 
 
 def judged() -> Iterator[tuple[Case, str | None]]:
-    """Yield the cases without native histograms, each with what is wrong."""
+    """Yield the cases, each with what is wrong."""
     for path in SCRIPTS:
         for case, loaded in cases(path):
-            if any("{{" in line for line in case.lines):
-                continue
-            loaded.needed_native = False
-            verdict = why_wrong(case, loaded)
-            if not loaded.needed_native:
-                yield case, verdict
+            yield case, why_wrong(case, loaded)
 
 
 def test_answers_are_those_of_prometheus() -> None:
     if not SCRIPTS:
         pytest.skip(f"no scripts of Prometheus beside {CORPUS}; set PHLARE_CORPUS_DIR")
     verdicts = list(judged())
-    assert len(verdicts) > 850
+    assert len(verdicts) > 1350
     wrong = {case.place: f"{case.query} gives {why}"[:600] for case, why in verdicts if why is not None}
     assert wrong.keys() == OTHERS.keys(), "\n".join(f"{place}: {why}" for place, why in wrong.items())
 
 
 def test_no_query_waits_for_the_compiler() -> None:
     """Several series over several steps: an array with one row or one column passes for any order of memory."""
-    window_kernels.warm_up()
-    kernels = [one for one in vars(window_kernels).values() if isinstance(one, Dispatcher)]
+    modules = (window_kernels, histogram_kernels)
+    for module in modules:
+        module.warm_up()
+    kernels = [one for module in modules for one in vars(module).values() if isinstance(one, Dispatcher)]
     warm = {one.__name__: list(one.signatures) for one in kernels}
     loaded = Loaded()
-    loaded.load(60_000, ["up{pod='a'} 1+1x9", "up{pod='b'} 1+2x9"], with_native=False)
+    loaded.load(60_000, ["up{pod='a'} 1+1x9", "up{pod='b'} 1+2x9"])
+    loaded.load(60_000, [f"up{{pod='{pod}'}} " + "{{count:1 buckets:[1]}}+{{count:2 buckets:[1 1]}}x9" for pod in "cd"])
     asked = [f"{name}(up[3m])" for name in OF_ONE_RANGE]
+    asked += ["histogram_quantile(0.9, sum by (pod) (up - up offset 1m))", "avg(-up{pod=~'c|d'} / 2)"]
     for query in (*asked, "predict_linear(up[3m], 60)", "quantile_over_time(0.5, up[3m])", "topk(1, up)"):
         answer = Evaluator(loaded, Range(180_000, 540_000, 60_000)).evaluate(parse(query))
         assert isinstance(answer, Vector)

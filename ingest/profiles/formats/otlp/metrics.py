@@ -1,7 +1,7 @@
 """Metrics of OpenTelemetry as samples of series, as Prometheus' own OTLP receiver makes them.
 
 Fields have the numbers of ``opentelemetry/proto/metrics/v1/metrics.proto``. A key of a series is, with 0xff between
-them: the field of its attributes, its name, ``job``, ``instance``, one more label such as ``le=0.5``, and the
+them: its kind of metric, its name, ``job``, ``instance``, one more label such as ``le=0.5``, and the
 attributes as they came.
 """
 
@@ -17,8 +17,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.formats.message_fields import Damaged, Fields, ranges, walk, words
+from ingest.profiles.formats.otlp.exponential import read_exponential
 from ingest.profiles.formats.otlp.metric_names import label_name, metric_name
-from ingest.profiles.formats.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
+from ingest.profiles.formats.sent_histograms import checked
+from ingest.profiles.formats.sent_samples import MOST_EXEMPLARS, STALE, Exemplar, Metadata, SentHistograms, SentSamples
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
@@ -26,12 +28,13 @@ from ingest.profiles.stacks.columns import I64, Labels
 F64 = NDArray[np.float64]
 
 _GAUGE, _SUM, _HISTOGRAM, _EXPONENTIAL, _SUMMARY = 5, 7, 9, 10, 11  # of a Metric
-_ATTRIBUTES: Final = {_GAUGE: 7, _SUM: 7, _HISTOGRAM: 9, _SUMMARY: 7}  # of their points
-_FLAGS: Final = {_GAUGE: 8, _SUM: 8, _HISTOGRAM: 10, _SUMMARY: 8}
+_ATTRIBUTES: Final = {_GAUGE: 7, _SUM: 7, _HISTOGRAM: 9, _EXPONENTIAL: 1, _SUMMARY: 7}  # of their points
+_FLAGS: Final = {_GAUGE: 8, _SUM: 8, _HISTOGRAM: 10, _EXPONENTIAL: 10, _SUMMARY: 8}
+_TYPES: Final = {_GAUGE: "gauge", _HISTOGRAM: "histogram", _EXPONENTIAL: "histogram", _SUMMARY: "summary"}
 _ATTRIBUTES_OF_RESOURCE: Final = 1
-_CUMULATIVE: Final = 2
-#: Bits of the value with which Prometheus says that a series ended.
-_STALE: Final = 0x7FF0_0000_0000_0002
+#: In the key of ``target_info``, in the place of a kind of metric.
+_RESOURCE: Final = 0
+_DELTA, _CUMULATIVE = 1, 2
 _NS_PER_MS: Final = 1_000_000
 #: Attributes of a resource that become ``job`` and ``instance``; its others are labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
@@ -39,15 +42,10 @@ _MOST_NESTED: Final = 16
 #: Memory for all keys together, some 200 bytes each: a short request may have a million buckets with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
-_DELTA: Final = Rejection(
+_NOT_SUMMED: Final = Rejection(
     Reason.BAD_REQUEST,
-    "Only cumulative values are stored: set OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative for the SDK, "
-    "or add the processor deltatocumulative to the Collector.",
-)
-_NO_EXPONENTIAL: Final = Rejection(
-    Reason.BAD_REQUEST,
-    "Exponential histograms are not stored: set "
-    "OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION=explicit_bucket_histogram for the SDK.",
+    "Values have to be cumulative, or deltas of what only grows: set "
+    "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative for the SDK.",
 )
 
 
@@ -81,6 +79,7 @@ class _Points:
     key_bytes: I64  #: about what the key of a series of each takes in memory
     times_ms: I64
     is_stale: NDArray[np.bool_]
+    deltas: I64  #: see :class:`SentSamples`
 
     def __len__(self) -> int:
         return len(self.metrics)
@@ -95,6 +94,7 @@ class _Conversion:
         self._keys_bytes = 0
         self._times_ms: list[I64] = [np.zeros(0, np.int64)]
         self._values: list[F64] = [np.zeros(0)]
+        self._deltas: list[I64] = [np.zeros(0, np.int64)]
         self._refused: list[tuple[Rejection, int]] = []
         self._metadata: list[Metadata] = []
         self._exemplars: list[Exemplar] = []
@@ -113,29 +113,36 @@ class _Conversion:
         newest_ms = np.zeros(len(resources), np.int64)
         fields = metrics.inner()
         texts = [_by_message(fields.of(number), len(metrics)) for number in (1, 2, 3)]
+
+        def points_of(kind: int) -> _Points:
+            data = fields.of(kind)
+            points, rows = self._points(kind, data, texts, owners)
+            np.maximum.at(newest_ms, of_resource[data.message[rows]], points.times_ms)
+            return points
+
         for kind, add in (
             (_GAUGE, self._add_numbers),
             (_SUM, self._add_numbers),
             (_HISTOGRAM, self._add_histograms),
             (_SUMMARY, self._add_summaries),
         ):
-            data = fields.of(kind)
-            points, rows = self._points(kind, data, texts, owners)
-            np.maximum.at(newest_ms, of_resource[data.message[rows]], points.times_ms)
-            add(points)
-        exponential = fields.of(_EXPONENTIAL).inner().of(1)
-        self._refused.append((_NO_EXPONENTIAL, len(exponential)))
+            add(points_of(kind))
+        exponential = points_of(_EXPONENTIAL)
         self._add_targets(targets, newest_ms)
         times_ms = np.concatenate(self._times_ms)
+        histograms = self._add_exponential(exponential) if len(exponential) else None
+        deltas = np.concatenate(self._deltas)
         return SentSamples(
             self._keys,
             _labels_of,
-            np.arange(len(times_ms) + 1),
+            np.minimum(np.arange(len(self._keys) + 1), len(times_ms)),
             times_ms,
             np.concatenate(self._values),
             self._refused,
             self._metadata,
             self._exemplars,
+            histograms,
+            deltas if deltas.any() else None,
         )
 
     def _points(
@@ -149,12 +156,18 @@ class _Conversion:
             for row, counts in zip(data.message.tolist(), is_counter.tolist(), strict=True)
         ]
         points = inner.of(1)
-        if kind in (_SUM, _HISTOGRAM):
-            is_whole = (inner.of(2, VARINT).numbers(len(data)) == _CUMULATIVE)[points.message]
-            self._refused.append((_DELTA, int((~is_whole).sum())))
-            points = points.at(np.flatnonzero(is_whole))
+        is_delta = np.zeros(len(data), np.bool_)
+        if kind not in (_GAUGE, _SUMMARY):
+            temporality = inner.of(2, VARINT).numbers(len(data))
+            # The sum of a level's deltas is wrong for ever once its beginning, or one of them, is missing.
+            is_delta = (temporality == _DELTA) & (is_counter | (kind != _SUM))
+            is_taken = (is_delta | (temporality == _CUMULATIVE))[points.message]
+            self._refused.append((_NOT_SUMMED, int((~is_taken).sum())))
+            points = points.at(np.flatnonzero(is_taken))
         fields, count = points.inner(), len(points)
-        flags = fields.of(_FLAGS[kind], VARINT).numbers(count)
+        is_stale = (fields.of(_FLAGS[kind], VARINT).numbers(count) & 1).astype(np.bool_)
+        begins_ns, ends_ns = (fields.of(number, FIXED64).bits(count) for number in (2, 3))
+        periods = ((ends_ns << 1) ^ (begins_ns << 32) | 1).view(np.int64)
         used = dict.fromkeys(points.message.tolist())
         self._metadata += [metrics[row].told for row in used]
         of_points = [metrics[row] for row in points.message.tolist()]
@@ -166,27 +179,41 @@ class _Conversion:
             fields,
             attributes,
             np.array(sizes, np.int64) + _KEY_BYTES,
-            (fields.of(3, FIXED64).bits(count) // _NS_PER_MS).astype(np.int64),
-            (flags & 1).astype(np.bool_),
+            (ends_ns // _NS_PER_MS).astype(np.int64),
+            is_stale,
+            np.where(is_delta[points.message] & ~is_stale, periods, 0),
         )
         return found, points.message
 
     def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
-        """Add a series for each of these points; ``more`` is a further label of each."""
+        """Add a series with a float for each of these points; ``more`` is a further label of each."""
+        self._add_series(points, rows, ending, more)
+        self._times_ms.append(points.times_ms[rows])
+        self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
+
+    def _add_series(self, points: _Points, rows: I64, ending: str = "", more: Sequence[bytes] = ()) -> None:
         self._keys_bytes += int(points.key_bytes[rows].sum())
         if self._keys_bytes > _MAX_KEYS_BYTES:
             raise Damaged
         places = rows.tolist()
-        field, end = b"%d\xff" % _ATTRIBUTES[points.kind], ending.encode() + b"\xff"
+        field, end = b"%d\xff" % points.kind, ending.encode() + b"\xff"
         found = [points.metrics[row] for row in places]
         labels = more or [b""] * len(places)
         self._keys += [
             b"".join((field, metric.name.encode(), end, metric.owner, label, b"\xff", points.attributes[row]))
             for metric, label, row in zip(found, labels, places, strict=True)
         ]
-        self._times_ms.append(points.times_ms[rows])
-        stale = np.array([_STALE], np.uint64).view(np.float64)
-        self._values.append(np.where(points.is_stale[rows], stale, values))
+        self._deltas.append(points.deltas[rows])
+
+    def _add_exponential(self, points: _Points) -> SentHistograms:
+        """Add the last series of the request, and return their native histograms."""
+        first, every = len(self._keys), np.arange(len(points))
+        self._add_exemplars(points.fields.of(11), lambda row, value: first + row)
+        self._add_series(points, every)
+        draft = read_exponential(points.fields, first + every, points.times_ms, points.is_stale)
+        histograms, refused = checked(draft, len(self._keys))
+        self._refused += refused
+        return histograms
 
     def _add_numbers(self, points: _Points) -> None:
         values = points.fields.of(4, FIXED64).bits(len(points)).view(np.float64)
@@ -252,10 +279,11 @@ class _Conversion:
     def _add_targets(self, targets: dict[int, _Target], newest_ms: I64) -> None:
         """Add the remaining attributes of the resources, as ``target_info``."""
         rows = [row for row, target in targets.items() if newest_ms[row] and target.is_told]
-        start = b"%d\xfftarget_info\xff" % _ATTRIBUTES_OF_RESOURCE
+        start = b"%d\xfftarget_info\xff" % _RESOURCE
         self._keys += [b"".join((start, targets[row].owner, b"\xff", targets[row].attributes)) for row in rows]
         self._times_ms.append(newest_ms[rows])
         self._values.append(np.ones(len(rows)))
+        self._deltas.append(np.zeros(len(rows), np.int64))
 
 
 class _Target:
@@ -271,7 +299,7 @@ class _Target:
 
 
 def _metric(kind: int, is_counter: bool, owner: _Target, name: str, told: str, unit: str) -> _Metric:
-    word = {_SUM: "counter" if is_counter else "", _HISTOGRAM: "histogram", _SUMMARY: "summary"}.get(kind, "gauge")
+    word = _TYPES.get(kind, "counter" if is_counter else "")
     full = metric_name(name, unit, word)
     return _Metric(full, owner.owner, Metadata(full, word or "gauge", told, unit))
 
@@ -307,10 +335,11 @@ def _number(value: float) -> str:
 
 def _labels_of(key: bytes) -> Labels:
     """Return the labels that a key stands for. Attributes that have one name in Prometheus share a label."""
-    field, name, job, instance, more, attributes = key.split(b"\xff", 5)
+    kind, name, job, instance, more, attributes = key.split(b"\xff", 5)
+    field = _ATTRIBUTES.get(int(kind), _ATTRIBUTES_OF_RESOURCE)
     labels: dict[str, str] = {}
-    for attribute, value in sorted(_attributes(attributes, int(field)), key=lambda pair: pair[0]):
-        if int(field) != _ATTRIBUTES_OF_RESOURCE or attribute not in _NAMING:
+    for attribute, value in sorted(_attributes(attributes, field), key=lambda pair: pair[0]):
+        if int(kind) != _RESOURCE or attribute not in _NAMING:
             called = label_name(attribute)
             labels[called] = f"{labels[called]};{_text(value)}" if called in labels else _text(value)
     extra, _, value = more.decode().partition("=")

@@ -8,7 +8,8 @@ import pytest
 
 from ingest.api.prometheus.answers import instant, over_time
 from ingest.promql.evaluate import Range
-from ingest.promql.series import Series, Vector
+from ingest.promql.series import Placed, Series, Vector
+from tests.support.promql.histograms import table_of
 
 
 @pytest.mark.parametrize(
@@ -47,3 +48,39 @@ def test_series_of_a_moment_are_in_the_order_of_their_labels_or_in_their_own() -
 
 def points(found: dict[str, list[dict[str, object]]]) -> list[object]:
     return [msgspec.json.decode(msgspec.json.encode(line["values"])) for line in found["result"]]
+
+
+def test_histograms_are_written_beside_the_floats_of_their_series() -> None:
+    table = table_of(
+        [
+            "{{schema:1 count:4.5 sum:1e-7 z_bucket:2 z_bucket_w:1e-128 buckets:[0 1.5] n_buckets:[1]}}",
+            "{{schema:-53 count:3 sum:NaN custom_values:[1 2] buckets:[1 0 2]}}",
+            "{{}}",
+        ]
+    )
+    around = [
+        [1, "-1", "-0.7071067811865475", "1"],
+        [3, "-1e-128", "1e-128", "2"],
+        [0, "1", "1.414213562373095", "1.5"],
+    ]
+    texts = [
+        {"count": "4.5", "sum": "1e-07", "buckets": around},
+        {"count": "3", "sum": "NaN", "buckets": [[3, "-Inf", "1", "1"], [0, "2", "+Inf", "2"]]},
+        {"count": "0", "sum": "0"},
+    ]
+    cells = np.array([[True, False], [True, True]])
+    vector = Vector([(), (("a", "b"),)], np.ones((2, 2)), ~cells).with_histograms(cells, table)
+    lines = [
+        {"metric": {}, "values": [[1, "1"]], "histograms": [[0, texts[0]]]},
+        {"metric": {"a": "b"}, "histograms": [[0, texts[1]], [1, texts[2]]]},
+    ]
+    samples = Series(
+        vector.labels, np.array([0, 2, 4]), np.array([0, 1000] * 2), np.ones(4), Placed.of(cells.ravel(), table)
+    )
+    once = Vector(vector.labels, np.ones((2, 1)), ~cells[:, :1]).with_histograms(cells[:, :1], table[:2])
+    found = [over_time(vector, Range(0, 1000, 1000)), instant(samples, 1000), instant(once, 0)]
+    assert [msgspec.json.decode(msgspec.json.encode(one["result"])) for one in found] == [
+        lines,
+        lines,
+        [{"metric": {}, "histogram": [0, texts[0]]}, {"metric": {"a": "b"}, "histogram": [0, texts[1]]}],
+    ]

@@ -30,7 +30,9 @@ from tests.support.archive.stored import (
     upload,
 )
 from tests.support.profiles.stack_model import Location, build_profile, plain
+from tests.support.promql.histograms import Histogram
 from tests.support.storage.pushes import Group, Sample
+from tests.support.writing.native_histograms import named_histograms
 from tests.support.writing.remote_write import named
 
 COUNT = 120  #: profiles in every bucket: two hours
@@ -202,6 +204,26 @@ def test_samples_of_metrics_are_there_once_within_the_range(tmp_path: Path) -> N
         found = stored.sql("SELECT tenant, metric, labels['pod'], epoch(time) % 60, value FROM metrics ORDER BY ALL")
         assert found.fetchall() == [("team-a", "up", "a", second, second % 5) for second in (1.0, 2.0, 5.0, 6.0, 7.0)]
         assert stored.sql("FROM profiles").fetchall() == []
+
+
+def test_native_histograms_are_there_once_with_the_bounds_of_their_buckets(tmp_path: Path) -> None:
+    texts = (
+        "schema:-1 count:9 sum:2 z_bucket:2 z_bucket_w:0.001 buckets:[5 0 1] n_offset:1 n_buckets:[1]",
+        "schema:-53 count:3 sum:1 custom_values:[1 2] buckets:[1 0 2]",
+    )
+    points = [(MORNING_NS // 10**6 + number, Histogram.parse(text)) for number, text in enumerate(texts)]
+    for number, some in enumerate(([], [named_histograms({"wait": points})], [named_histograms({"wait": points})])):
+        identity = BlockIdentity(f"01J{number:023d}", "team-a", "ingester", 1)
+        write_samples(
+            [named({"up": [(points[0][0], 1.0)]}), *some], identity, tmp_path / "bucket" / "team-a" / "metrics"
+        )
+    with phlareweb.open(tmp_path) as stored:
+        assert stored.sql("SELECT metric, value FROM metrics").fetchall() == [("up", 1.0)]
+        rows = stored.sql("SELECT metric, count, sum, buckets FROM histograms ORDER BY time").fetchall()
+    assert [(*row[:3], [tuple(bucket.values()) for bucket in row[3]]) for row in rows] == [
+        ("wait", 9, 2, [(-4, -1, 1), (-0.001, 0.001, 2), (0.25, 1, 5), (4, 16, 1)]),
+        ("wait", 3, 1, [(-np.inf, 1, 1), (2, np.inf, 2)]),
+    ]
 
 
 def test_code_without_a_function_is_named_as_in_flame_graphs(tmp_path: Path) -> None:

@@ -12,9 +12,11 @@ import numpy as np
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceRequest
 from ingest.profiles.formats.message_fields import Damaged
 from ingest.profiles.formats.otlp.metrics import read_metrics
-from ingest.profiles.formats.sent_samples import Metadata, SentSamples
+from ingest.profiles.formats.sent_samples import STALE, Metadata, SentSamples
+from ingest.profiles.histograms import SUM
 from ingest.profiles.reasons import Rejection
 from tests.support.formats.otlp.metrics import RECORDED, attributes, request
+from tests.support.promql.histograms import Histogram, listed
 from tests.support.writing.remote_write import field
 
 SHOP = {"job": "eu/shop", "instance": "shop-1"}
@@ -57,20 +59,47 @@ def test_what_the_python_sdk_sent_is_read() -> None:
     assert Metadata("http_server_requests_total", "counter", "Requests answered.", "{request}") in message.metadata
 
 
-def test_deltas_and_exponential_histograms_are_refused_with_the_setting_that_helps() -> None:
+def test_deltas_of_a_level_are_refused_with_the_setting_that_helps_and_those_of_a_counter_are_marked() -> None:
     point: dict[str, Any] = {"time_unix_nano": 10**18, "as_int": 1}
     found = read(
         request(
             {"name": "kept", "sum": {"aggregation_temporality": 2, "data_points": [point]}},
             {"name": "lost", "sum": {"aggregation_temporality": 1, "data_points": [point, point]}},
-            {"name": "none", "exponential_histogram": {"aggregation_temporality": 2, "data_points": [{"count": 1}]}},
+            {"name": "added", "sum": {"aggregation_temporality": 1, "is_monotonic": True, "data_points": [point]}},
         )
     )
-    assert len(found.keys) == 1
-    told = {why.message: count for why, count in found.refused if count}
-    assert list(told.values()) == [2, 1]
-    assert ["TEMPORALITY_PREFERENCE=cumulative" in why for why in told] == [True, False]
-    assert ["HISTOGRAM_AGGREGATION=explicit" in why for why in told] == [False, True]
+    assert found.deltas is not None
+    assert (found.deltas != 0).tolist() == [False, True]
+    [(why, count)] = [one for one in found.refused if one[1]]
+    assert ("TEMPORALITY_PREFERENCE=cumulative" in why.message, count) == (True, 2)
+
+
+def test_exponential_histograms_become_native_ones() -> None:
+    buckets = {"positive": {"offset": -1, "bucket_counts": [1, 0, 2, 3]}, "negative": {"bucket_counts": [4]}}
+    point = {
+        "time_unix_nano": 10**18,
+        "count": 12,
+        "sum": 7,
+        "zero_count": 2,
+        "attributes": attributes({"a.b": 1}),
+        **buckets,
+    }
+    points = [{**point, "scale": 9}, {**point, "scale": -53}, {**point, "zero_threshold": 0.25}, {**point, "flags": 1}]
+    native = {
+        "name": "wait",
+        "unit": "s",
+        "exponential_histogram": {"aggregation_temporality": 2, "data_points": points},
+    }
+    found = read(request(native, {"name": "up", "gauge": {"data_points": [{"as_int": 1}]}}))
+    assert found.histograms is not None
+    assert (found.offsets.tolist(), found.histograms.offsets.tolist()) == ([0, 1, 1, 1, 1, 1], [0, 0, 1, 1, 2, 3])
+    assert found.labels_of(found.keys[1]) == (("__name__", "wait_seconds"), ("a_b", "1"))
+    assert listed(found.histograms.values)[:2] == [
+        Histogram.parse(f"count:12 sum:7 z_bucket:2 n_offset:1 n_buckets:[4] {text}")
+        for text in ("schema:8 z_bucket_w:1e-128 buckets:[1 2 3]", "z_bucket_w:0.25 buckets:[1 0 2 3]")
+    ]
+    assert found.histograms.values.heads[2, SUM].view(np.uint64) == STALE
+    assert [("schema" in why.message, count) for why, count in found.refused if count] == [(True, 1)]
 
 
 def illustrated() -> bytes:

@@ -1,0 +1,181 @@
+"""Deltas of OpenTelemetry, each what was counted in one period, are summed to counters as Prometheus' receiver does.
+
+Any web process may get the next delta of a series, so the totals lie where all find them, and one is replaced only if
+nobody else did meanwhile. A total remembers its last deltas: one that is sent again is not added again. A total that is
+lost begins at zero, which queries take for the reset of a counter.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
+import numpy as np
+import xxhash
+
+from ingest.distributor.known_metrics import NumberedSamples
+from ingest.profiles.histograms import Histograms
+from ingest.profiles.stacks.columns import I64
+from ingest.promql.histogram_math import pairwise_sums
+from ingest.storage.metrics.union import F64
+
+#: Silence after which a total is forgotten.
+KEEP_SECONDS: Final = 3600
+#: Deltas of a series that are recognised when they come again: of five minutes, as long as Collectors retry, at one
+#: in ten seconds.
+_REMEMBERED: Final = 32
+_ATTEMPTS: Final = 5
+
+
+class TotalsAway(Exception):
+    """The totals cannot be read or changed now."""
+
+
+class Totals(Protocol):
+    """The totals that all web processes share. Both methods may raise :class:`TotalsAway`."""
+
+    def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
+        """Return what was last written under each name, never anything earlier; empty where that is lost."""
+        ...
+
+    def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
+        """Under each name, replace what was read by something new. Return which were still what was read."""
+        ...
+
+
+class Summed(NamedTuple):
+    """What became of deltas."""
+
+    totals: list[NumberedSamples[Any]]  #: the samples to store
+    repeated: int  #: how many have no sample, because they are in a later total already
+    late: int  #: how many are in no total, because a later delta came first
+
+
+class _Total(msgspec.Struct, array_like=True):
+    time_ms: int = -1
+    marks: list[int] = []  #: of the last deltas in it
+    value: bytes = b""  #: a little-endian float, or a histogram
+
+
+_decoder: Final = msgspec.msgpack.Decoder(_Total)
+
+
+@dataclass(slots=True)
+class _Stream:
+    """The deltas of one series in a request."""
+
+    name: str
+    places: list[int]  #: of its samples, by time
+    read: bytes = b""
+    total: _Total = field(default_factory=_Total)
+    added: list[int] = field(default_factory=list)  #: the places of those that are new
+    again: list[int] = field(default_factory=list)  #: that of the last one in the total, if it comes again
+    late: int = 0
+
+    def sort_out(self, read: bytes, times_ms: Sequence[int], marks: Sequence[int]) -> None:
+        """Decide on each delta, given the total so far. Its value is left as it is."""
+        self.read, self.added, self.again, self.late = read, [], [], 0
+        total = self.total = _decoder.decode(read) if read else _Total()
+        known = set(total.marks)
+        for place in self.places:
+            if times_ms[place] > total.time_ms:
+                self.added.append(place)
+                total.time_ms = times_ms[place]
+                total.marks.append(marks[place])
+                known.add(marks[place])
+            elif marks[place] not in known:
+                self.late += 1
+            elif times_ms[place] == total.time_ms and not self.added:
+                self.again = [place]  # its sample may not have been stored
+        del total.marks[:-_REMEMBERED]
+
+
+def summed(totals: Totals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]) -> Summed:
+    """Add deltas to the totals of their series, which have these identities. Raises TotalsAway and TooManySamples."""
+    assert deltas.periods is not None
+    are_histograms = isinstance(deltas.values, Histograms)
+    contents = deltas.values.digests() if are_histograms else deltas.values.view(np.uint64)
+    marks = list(map(zlib.crc32, np.column_stack((deltas.periods, contents.view(np.int64)))))
+    rows, times_ms = np.repeat(np.arange(len(identities)), deltas.counts), deltas.times_ms.tolist()
+    streams: dict[bytes, _Stream] = {}
+    for place in np.argsort(deltas.times_ms, kind="stable").tolist():
+        identity = identities[rows[place]]
+        if identity not in streams:
+            streams[identity] = _Stream(xxhash.xxh128_hexdigest(identity, are_histograms), [])
+        streams[identity].places.append(place)
+    waiting, found = list(streams.values()), []
+    for _ in range(_ATTEMPTS):
+        for stream, read in zip(waiting, totals.read(tenant, [one.name for one in waiting]), strict=True):
+            stream.sort_out(read, times_ms, marks)
+        places, owners, values = _add(waiting, deltas.values)
+        changes = [(one.name, one.read, msgspec.msgpack.encode(one.total)) for one in waiting]
+        is_done = np.array(totals.swap(tenant, changes))
+        samples = NumberedSamples(
+            deltas.numbers[rows[places]], np.arange(len(places) + 1), deltas.times_ms[places], values
+        )
+        found.append(samples.where(is_done[owners] & (places >= 0)))
+        waiting = [one for one, done in zip(waiting, is_done.tolist(), strict=True) if not done]
+        if not waiting:
+            late = sum(one.late for one in streams.values())
+            return Summed(found, len(deltas) - sum(map(len, found)) - late, late)
+    raise TotalsAway("other requests keep changing the same series")
+
+
+def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
+    """Set the value of each total. Return all values that the totals went through, with the place of the delta that
+    each is the sample of, or -1, and the number of its stream.
+    """
+    old: list[bytes] = []
+    terms: list[int] = []  # rows of the deltas, and behind these of the old totals
+    places: list[int] = []
+    ends = []
+    for stream in streams:
+        if stream.total.value:
+            terms.append(len(deltas) + len(old))
+            places += stream.again or [-1]
+            old.append(stream.total.value)
+        terms += stream.added
+        places += stream.added
+        ends.append(len(terms))
+    owners = np.repeat(np.arange(len(streams)), np.diff([0, *ends]))
+    values: Any
+    if isinstance(deltas, Histograms):
+        values = _running_histograms(
+            Histograms.joined([deltas, *map(Histograms.from_bytes, old)])[np.array(terms)], owners
+        )
+        written = [values[end - 1 : end].to_bytes() for end in ends]
+    else:
+        values = _running_floats(np.append(deltas, np.frombuffer(b"".join(old), "<f8"))[terms], owners)
+        written = [one.tobytes() for one in values[np.array(ends) - 1, None].astype("<f8")]
+    for stream, value in zip(streams, written, strict=True):
+        stream.total.value = value
+    return np.array(places), owners, values
+
+
+def _rounds(owners: I64) -> list[tuple[I64, int]]:
+    """Return the rounds after which each term is the sum of its owner's up to it: in each, some terms get the one that
+    lies so far before them. The distance doubles, so that a long run takes few rounds.
+    """
+    found, distance = [], 1
+    while len(rows := np.flatnonzero(owners[distance:] == owners[:-distance]) + distance):
+        found.append((rows, distance))
+        distance *= 2
+    return found
+
+
+def _running_floats(terms: F64, owners: I64) -> F64:
+    # One after the other: sums in another order are rounded otherwise, and a counter that falls by a hair is reset.
+    runs = np.split(terms, np.flatnonzero(np.diff(owners)) + 1)
+    with np.errstate(all="ignore"):
+        return np.concatenate([run.cumsum() for run in runs])
+
+
+def _running_histograms(terms: Histograms, owners: I64) -> Histograms:
+    for rows, distance in _rounds(owners):
+        chosen = np.arange(len(terms))
+        chosen[rows] = len(terms) + np.arange(len(rows))
+        terms = Histograms.joined([terms, pairwise_sums(terms, rows - distance, rows, 1.0).histograms])[chosen]
+    return terms

@@ -1,0 +1,86 @@
+"""Samples on their way to a quorum of ingesters, and how many of them these took."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from ingest.distributor.batcher import Batcher, PushWait, Write
+from ingest.distributor.known_metrics import KnownMetrics, NumberedSamples
+from ingest.distributor.metric_places import place
+from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.storage.metrics.record import encode_samples
+from ingest.storage.metrics.samples import Samples
+from ring.core.quorum import Verdict
+
+#: Moments that are tried at once to find the oldest that ingesters take.
+_PROBES: Final = 16
+
+
+class SampleWriter:
+    """Writes samples. Thread-safe."""
+
+    def __init__(self, placement: Placement, batcher: Batcher, deadline_seconds: float) -> None:
+        self._placement = placement
+        self._batcher = batcher
+        self._deadline_seconds = deadline_seconds
+
+    def write(self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: KnownMetrics) -> list[int] | Rejection:
+        """Return how many samples of each part a quorum has; the others are too old. Or why to try again."""
+        owners: list[int] = []
+        records: list[tuple[ReplicaSet, Samples[Any]]] = []
+        for number, part in enumerate(parts):
+            if len(part):
+                samples = Samples(known.identities(part.numbers), part.offsets, part.times_ms, part.values)
+                placed = place(self._placement, tenant, samples, known.tokens(part.numbers))
+                if isinstance(placed, NoReplicaSet):
+                    return Rejection(Reason.INGESTER_UNAVAILABLE, placed.message)
+                owners += [number] * len(placed)
+                records += placed.items()
+        are_whole = self._sent(tenant, records)
+        if isinstance(are_whole, Rejection):
+            return are_whole
+        counts = [0] * len(parts)
+        for number, (target, samples), is_whole in zip(owners, records, are_whole, strict=True):
+            taken = len(samples) if is_whole else self._taken(tenant, target, samples)
+            if isinstance(taken, Rejection):
+                return taken
+            counts[number] += taken
+        return counts
+
+    def _taken(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
+        """Return how many samples a quorum has of a record with some that are too old.
+
+        Ingesters take all from some moment on, and do not say which that is. It is found by sending single samples
+        again, which changes nothing. The moment only moves on, so no sample is counted that was refused.
+        """
+        moments, places = np.unique(samples.times_ms, return_index=True)
+        low, high = 1, len(moments)  # those before the one are refused, those from the other on are taken
+        while low < high:
+            tried = np.unique(np.linspace(low, high - 1, _PROBES).astype(np.int64))
+            probes = [samples.where(np.arange(len(samples)) == one) for one in places[tried].tolist()]
+            are_taken = self._sent(tenant, [(target, probe) for probe in probes])
+            if isinstance(are_taken, Rejection):
+                return are_taken
+            low = int(tried[~np.array(are_taken)].max(initial=low - 1)) + 1
+            high = int(tried[tried >= low].min(initial=high))
+        return int((samples.times_ms >= moments[low]).sum()) if low < len(moments) else 0
+
+    def _sent(self, tenant: str, records: Sequence[tuple[ReplicaSet, Samples[Any]]]) -> list[bool] | Rejection:
+        """Send records and wait for the quorum of each; return which have no sample that is too old."""
+        if not records:
+            return []
+        wait = PushWait(len(records))
+        writes = [Write(encode_samples(tenant, samples), target, wait) for target, samples in records]
+        if not self._batcher.submit(writes):
+            return Rejection(Reason.INGESTER_UNAVAILABLE, "Too much data is waiting for ingesters; nothing was stored.")
+        self._batcher.wait(wait, self._deadline_seconds)
+        verdicts = [write.verdict for write in writes]
+        if Verdict.FAILED_SERVER in verdicts:
+            return Rejection(Reason.INGESTER_UNAVAILABLE, "A quorum of ingesters could not store the samples.")
+        if Verdict.PENDING in verdicts:
+            return Rejection(Reason.DEADLINE, "A quorum of ingesters did not confirm the samples in time.")
+        return [verdict is Verdict.OK for verdict in verdicts]

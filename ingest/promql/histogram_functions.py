@@ -1,0 +1,146 @@
+"""Numbers that native histograms amount to: ``histogram_quantile``, ``histogram_count`` and their like."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import numpy as np
+
+from ingest.profiles.histograms import COUNT, SUM, Buckets, Histograms
+from ingest.promql import classic_histograms
+from ingest.promql.histogram_kernels import find_ranks
+from ingest.promql.notes import Notes
+from ingest.promql.series import F64, Flags, Scalar, Vector, some_of, stacked
+
+_WITH_NAN: Final = "input to histogram_{} has NaN observations, {} for metric name"
+
+
+def _variance(table: Histograms) -> F64:
+    """Observations are taken to lie in the middle of their bucket; of an exponential one that is the geometric mean."""
+    rows, lower, upper, counts = table.buckets()
+    geometric = np.where((lower <= 0) & (upper >= 0), 0, np.copysign(np.sqrt(lower * upper), upper))
+    middles = np.where(table.is_custom[rows], (lower + upper) / 2, geometric)
+    distances = middles - _mean(table)[rows]
+    found: F64 = np.bincount(rows, counts * distances * distances, len(table)) / table.heads[:, COUNT]
+    return found
+
+
+def _mean(table: Histograms) -> F64:
+    return table.heads[:, SUM] / table.heads[:, COUNT]
+
+
+#: Functions whose one argument are histograms. They leave floats out.
+OF_HISTOGRAMS: Final[Mapping[str, Callable[[Histograms], F64]]] = {
+    "histogram_avg": _mean,
+    "histogram_count": lambda table: table.heads[:, COUNT],
+    "histogram_stddev": lambda table: np.sqrt(_variance(table)),
+    "histogram_stdvar": _variance,
+    "histogram_sum": lambda table: table.heads[:, SUM],
+}
+
+
+def of_histograms(name: str, vector: Vector) -> Vector:
+    """Return what a function of :data:`OF_HISTOGRAMS` does."""
+    cells = vector.is_histogram
+    with np.errstate(all="ignore"):
+        return _numbers(vector, cells, OF_HISTOGRAMS[name](vector.table_of(cells))).unnamed()
+
+
+def histogram_quantile(part: Scalar, vector: Vector, notes: Notes) -> Vector:
+    """Return a quantile of each histogram, native or classic."""
+    classic, cells = classic_histograms.apart(vector, notes)
+    found = classic_histograms.histogram_quantile(part, classic, notes)
+    if not cells.any():
+        return found.unnamed()
+    table = vector.table_of(cells)
+    buckets, parts = table.buckets(), _by_cell(part, cells)
+    values = _quantiles(table, buckets, parts)
+    has_nan = _has_nan(table, buckets) & (parts >= 0) & (parts <= 1)
+    for is_meant, result in ((np.isnan(values), "result is NaN"), (~np.isnan(values), "result is skewed higher")):
+        notes.inform_of(_WITH_NAN.format("quantile", result), vector.labels, some_of(cells, has_nan & is_meant))
+    return stacked([_numbers(vector, cells, values), found]).unnamed()
+
+
+def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) -> Vector:
+    """Return the part of the observations of each histogram, native or classic, that lie between two numbers."""
+    classic, cells = classic_histograms.apart(vector, notes)
+    found = classic_histograms.histogram_fraction(low, high, classic, notes)
+    if not cells.any():
+        return found.unnamed()
+    table = vector.table_of(cells)
+    buckets, low, high, totals = table.buckets(), _by_cell(low, cells), _by_cell(high, cells), table.heads[:, COUNT]
+    values = np.where(low >= high, 0, (_below(table, buckets, high) - _below(table, buckets, low)) / totals)
+    values[(totals == 0) | np.isnan(low) | np.isnan(high)] = np.nan
+    sentence = _WITH_NAN.format("fraction", "which are excluded from all fractions")
+    notes.inform_of(sentence, vector.labels, some_of(cells, _has_nan(table, buckets) & (low < high)))
+    return stacked([_numbers(vector, cells, values), found]).unnamed()
+
+
+def _quantiles(table: Histograms, buckets: Buckets, parts: F64) -> F64:
+    """Within a bucket, observations are spread evenly; in an exponential one their logarithms are."""
+    totals, has_no_sum = table.heads[:, COUNT].copy(), np.isnan(table.heads[:, SUM])
+    from_top = (parts >= 0.5) & ~has_no_sum  # the shorter way is the more exact one; NaN counts as above all buckets
+    offsets = np.searchsorted(buckets.rows, np.arange(len(table) + 1))
+    places, shares = np.empty(len(table), np.int64), np.empty(len(table))
+    ranks = np.where(from_top, 1 - parts, parts) * totals
+    find_ranks(offsets, buckets.counts, ranks, totals, from_top.astype(np.int64), places, shares)
+    lower, upper = (np.append(bounds, 0.0)[places] for bounds in _one_sided(table, buckets, ~table.is_custom))
+    is_custom, is_lowest = table.is_custom, np.isneginf(lower) & table.is_custom
+    lower[is_lowest] = np.minimum(0, upper[is_lowest])
+    logs = np.log2(np.abs(lower)), np.log2(np.abs(upper))
+    found = np.select(
+        [is_custom & np.isposinf(upper), np.isnan(shares), is_custom | ((lower <= 0) & (upper >= 0))],
+        [lower, np.where(has_no_sum, np.nan, upper), lower + (upper - lower) * shares],
+        np.copysign(np.exp2(logs[0] + (logs[1] - logs[0]) * shares), upper),
+    )
+    return np.select([parts < 0, parts > 1, np.isnan(parts) | (totals == 0)], [-np.inf, np.inf, np.nan], found)
+
+
+def _below(table: Histograms, buckets: Buckets, limits: F64) -> F64:
+    """Return the number of observations below a limit for each histogram. An endless bucket is not divided."""
+    rows, counts = buckets.rows, buckets.counts
+    (lower, upper), limit = _one_sided(table, buckets, np.ones(len(table), np.bool_)), limits[rows]
+    shares = ((limit > lower) & (limit >= upper)).astype(np.float64)
+    is_beyond = np.bincount(rows[shares == 0], minlength=len(table)) == 0
+    cut = np.flatnonzero((lower < limit) & (limit < upper))
+    lower, upper, limit = lower[cut], upper[cut], limit[cut]
+    shares[cut] = np.select(
+        [np.isneginf(lower), table.is_custom[rows[cut]] | ((lower <= 0) & (upper >= 0))],
+        [1.0, (limit - lower) / (upper - lower)],
+        np.log2(limit / lower) / np.log2(upper / lower),
+    )
+    found = np.bincount(rows, counts * shares, len(table))
+    totals = np.where(np.isnan(table.heads[:, SUM]), np.bincount(rows, counts, len(table)), table.heads[:, COUNT])
+    return np.where(is_beyond, totals, np.minimum(found, totals))
+
+
+def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F64, F64]:
+    """Return the bounds of all buckets. Where meant, that around zero ends there if others are on one side."""
+    rows, lower, upper, _ = buckets
+    is_negative = (table.keys < 0) & ~table.is_custom[table.rows]
+    negative = np.bincount(table.rows[is_negative], minlength=len(table))
+    has_negative, has_positive = negative > 0, table.sizes > negative
+    is_around = (lower <= 0) & (upper >= 0) & is_meant[rows]
+    return (
+        np.where(is_around & (has_positive & ~has_negative)[rows], 0, lower),
+        np.where(is_around & (has_negative & ~has_positive)[rows], 0, upper),
+    )
+
+
+def _has_nan(table: Histograms, buckets: Buckets) -> Flags:
+    """Return which histograms have observations that are in no bucket."""
+    in_buckets = np.bincount(buckets.rows, buckets.counts, len(table))
+    found: Flags = np.isnan(table.heads[:, SUM]) & (in_buckets < table.heads[:, COUNT])
+    return found
+
+
+def _by_cell(number: Scalar, cells: Flags) -> F64:
+    return np.broadcast_to(number, cells.shape)[cells]
+
+
+def _numbers(vector: Vector, cells: Flags, numbers: F64) -> Vector:
+    """Return a number in each of these cells, without the series that have none."""
+    values = np.zeros(cells.shape)
+    values[cells] = numbers
+    return Vector(vector.labels, values, cells).selected(np.flatnonzero(cells.any(axis=1)))

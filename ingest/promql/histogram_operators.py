@@ -1,0 +1,73 @@
+"""Operators with a native histogram on either side."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+
+from ingest.profiles.histograms import GAUGE, Histograms
+from ingest.promql import histogram_math as math
+from ingest.promql.notes import RECONCILED, Notes
+from ingest.promql.series import F64, Flags, Placed, Vector
+
+
+class Operand(NamedTuple):
+    """One side of an operator: values by series and step, or by step alone."""
+
+    values: F64
+    histograms: Placed | None = None
+
+    def at(self, cells: Flags) -> F64:
+        """Return the floats in these cells."""
+        return np.broadcast_to(self.values, cells.shape)[cells]
+
+
+def with_histograms(
+    floats: Vector, paired: Flags, operator: str, left: Operand, right: Operand, notes: Notes, *, as_number: bool
+) -> Vector:
+    """Return the result for all cells that are ``paired``, given that for floats. Most operators have none."""
+    lefts, rights = (Vector(floats.labels, one.values, paired, one.histograms) for one in (left, right))
+    is_left, is_right = lefts.is_histogram, rights.is_histogram
+    found = floats.where(~(is_left | is_right))
+    for kinds, cells in (
+        (("histogram", "float"), is_left & ~is_right),
+        (("float", "histogram"), ~is_left & is_right),
+        (("histogram", "histogram"), is_left & is_right),
+    ):
+        if not cells.any():
+            continue
+        match kinds[0], operator, kinds[1]:
+            case "histogram", "*", "float":
+                found = found.with_histograms(cells, math.multiplied(lefts.table_of(cells), right.at(cells)))
+            case "histogram", "/", "float":
+                found = found.with_histograms(cells, math.divided(lefts.table_of(cells), right.at(cells)))
+            case "float", "*", "histogram":
+                found = found.with_histograms(cells, math.multiplied(rights.table_of(cells), left.at(cells)))
+            case "histogram", "+" | "-", "histogram":
+                found = _added(found, cells, operator, lefts.table_of(cells), rights.table_of(cells), notes)
+            case "histogram", "==" | "!=", "histogram":
+                table = lefts.table_of(cells)
+                holds = math.are_equal(table, rights.table_of(cells)) == (operator == "==")
+                found = _as_numbers(found, cells, holds) if as_number else found.with_histograms(cells, table, holds)
+            case _:
+                types = f" {operator} ".join(kinds)
+                notes.inform(f'incompatible sample types encountered for binary operator "{operator}": {types}')
+    return found
+
+
+def _added(found: Vector, cells: Flags, operator: str, left: Histograms, right: Histograms, notes: Notes) -> Vector:
+    rows, is_sum = np.arange(len(left)), operator == "+"
+    sums = math.pairwise_sums(Histograms.joined([left, right]), rows, rows + len(left), 1.0 if is_sum else -1.0)
+    if not sums.is_compatible.all():
+        notes.warn(f"incompatible bucket layout encountered for binary operator {operator}")
+    if sums.is_reconciled.any():
+        notes.inform(f"{RECONCILED} {'addition' if is_sum else 'subtraction'}")
+    table = sums.histograms if is_sum else sums.histograms.with_hints(GAUGE)
+    return found.with_histograms(cells, table, sums.is_compatible)
+
+
+def _as_numbers(found: Vector, cells: Flags, holds: Flags) -> Vector:
+    values = found.values.copy()
+    values[cells] = holds
+    return Vector(found.labels, values, found.present | cells)
