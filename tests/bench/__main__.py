@@ -26,6 +26,7 @@ MODULES = (
     "compaction",
     "blocks",
     "storage",
+    "histograms",
     "ring",
     "ring_traffic",
     "scale",
