@@ -20,7 +20,7 @@ ON_DATA = frozenset(
     {
         "backup", "catalogue", "compaction", "deletions", "flush", "queues", "retention", "ring", "rules", "tenant",
         "tokens", "verify", "changepassword", "clearsessions", "createsuperuser", "dbshell", "dumpdata", "loaddata",
-        "shell",
+        "shell", "import_metrics",
     }
 )  # fmt: skip
 #: Options with which a command says something about itself and does nothing.

@@ -122,7 +122,15 @@ def reading_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
 
 
 @contextmanager
-def _running(folder: Path, document: Mapping[str, object], port: int) -> Iterator[Api]:
+def keeping_prometheus(folder: Path) -> Iterator[Api]:
+    """Run a Prometheus on the blocks in ``folder / "data"``, which takes remote write, deletes and makes snapshots."""
+    options = ("--web.enable-admin-api", "--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
+    with _running(folder, {}, free_port(), *options) as api:
+        yield api
+
+
+@contextmanager
+def _running(folder: Path, document: Mapping[str, object], port: int, *options: str) -> Iterator[Api]:
     config = folder / "prometheus.yml"
     config.write_text(yaml.safe_dump(document))
     with (folder / "prometheus.log").open("wb") as log:
@@ -132,6 +140,7 @@ def _running(folder: Path, document: Mapping[str, object], port: int) -> Iterato
                 f"--config.file={config}",
                 f"--storage.tsdb.path={folder / 'data'}",
                 f"--web.listen-address=127.0.0.1:{port}",
+                *options,
             ],
             stdout=log,
             stderr=subprocess.STDOUT,

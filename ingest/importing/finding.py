@@ -1,0 +1,64 @@
+"""Finds the sources that a path means: a file, a block, or a folder of blocks."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from ingest.importing.openmetrics import OpenMetricsFile
+from ingest.importing.source import Source, Unreadable
+from ingest.importing.tsdb_block import DELETION_MARK, META, TsdbBlock
+
+_ULID: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
+
+
+@dataclass(slots=True)
+class Found:
+    """Sources, and sentences about all else that was there."""
+
+    sources: list[Source] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)  #: about what is passed over on purpose
+    faults: list[str] = field(default_factory=list)
+
+    def add(self, path: Path) -> None:
+        """Look at a path."""
+        try:
+            if path.is_file():
+                self.sources.append(OpenMetricsFile(path))
+            elif (path / META).exists() or _ULID.fullmatch(path.name):
+                self._add_block(path)
+            else:
+                self._add_folder(path)
+        except Unreadable as error:
+            self.faults.append(str(error))
+        except OSError as error:
+            self.faults.append(f"{error.filename or path}: {error.strerror}")
+
+    def _add_block(self, folder: Path) -> None:
+        marks = (folder / DELETION_MARK, folder.parent / "markers" / f"{folder.name}-{DELETION_MARK}")
+        if any(mark.exists() for mark in marks) or (block := TsdbBlock(folder)).is_deletable:
+            self.notes.append(f"{folder}: passed over, it is marked for deletion")
+        elif block.is_downsampled:
+            self.notes.append(f"{folder}: passed over, it is downsampled and has no samples")
+        else:
+            self.sources.append(block)
+
+    def _add_folder(self, folder: Path) -> None:
+        blocks = _blocks_in(folder)
+        for block in blocks:
+            self.add(block)
+        if (folder / "wal").is_dir():
+            self.notes.append(
+                f"{folder / 'wal'}: not imported. It has the last two or three hours; a snapshot has them as a block"
+            )
+        if not blocks:
+            below = [one for one in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(one)]
+            # The tenants of a bucket must not end up in one.
+            hint = f"; name one of the folders that have some, such as {below[0]}" if below else ""
+            raise Unreadable(f"{folder} has no TSDB blocks{hint}")
+
+
+def _blocks_in(folder: Path) -> list[Path]:
+    return sorted(one for one in folder.iterdir() if _ULID.fullmatch(one.name) and one.is_dir())

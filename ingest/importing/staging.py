@@ -1,0 +1,90 @@
+"""Sorts any number of samples into blocks with bounded memory: sorted runs on the disk, merged as compaction does."""
+
+from __future__ import annotations
+
+import shutil
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from ingest.promql.series import Labels
+from ingest.storage.block.meta import BlockMeta
+from ingest.storage.block.reader import Block
+from ingest.storage.block.writer import BlockIdentity
+from ingest.storage.merge.samples import compact_metrics
+from ingest.storage.metrics.block import write_samples
+from ingest.storage.metrics.samples import Samples, merged
+
+_HOUR_NS: Final = 3600 * 10**9
+_DAY_NS: Final = 24 * _HOUR_NS
+_DAY_MS: Final = _DAY_NS // 1_000_000
+#: Largest block of a day, as in compaction: a question about one of its hours reads all of them.
+_DAY_BYTES: Final = 128 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """Bounds of memory."""
+
+    samples: int = 1 << 21  #: that wait for a run, some 80 bytes each while it is sorted
+    series: int = 100_000
+    runs: int = 32  #: that are merged at once
+
+
+class Staging:
+    """The samples of one source on their way into blocks, in a folder of its own."""
+
+    def __init__(self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], room: Room) -> None:
+        """``identity`` is that of all runs, but for the ULID."""
+        self._folder = folder
+        self._identity = identity
+        self._new_ulid = new_ulid
+        self._room = room
+        self._waiting: list[Samples] = []
+        self._runs: dict[int, list[BlockMeta]] = defaultdict(list)  # by day
+
+    def add(self, samples: Samples) -> None:
+        """Take samples, which are in order."""
+        self._waiting.append(samples)
+        series = sum(len(one.series) for one in self._waiting)
+        if sum(map(len, self._waiting)) >= self._room.samples or series >= self._room.series:
+            self._write()
+
+    def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
+        """Yield the blocks of each day with its share of the work. They are removed when the next day is asked for."""
+        self._write()
+        all_samples = sum(run.stats.samples for runs in self._runs.values() for run in runs)
+        for _, runs in sorted(self._runs.items()):
+            share = sum(run.stats.samples for run in runs) / all_samples
+            most = self._room.runs
+            while len(runs) > most:
+                runs[:] = [*runs[most:], *self._merged(runs[:most], _DAY_NS, lambda _: "")]
+            # Compaction puts hours together, but never days: a small part of a day is left to it.
+            span_ns = max(run.max_time_ns for run in runs) - min(run.min_time_ns for run in runs)
+            is_day = span_ns >= _DAY_NS // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
+            blocks = self._merged(runs, _DAY_NS if is_day else _HOUR_NS, rule_for)
+            yield blocks, share
+            self._remove(blocks)
+
+    def _write(self) -> None:
+        samples, self._waiting = merged(self._waiting), []
+        days = samples.times_ms // _DAY_MS
+        for day in np.flatnonzero(np.bincount(days)).tolist():
+            identity = replace(self._identity, ulid=self._new_ulid())
+            self._runs[day].append(write_samples(samples.where(days == day), identity, self._folder))
+
+    def _merged(
+        self, runs: Sequence[BlockMeta], window_ns: int, rule_for: Callable[[Labels], str]
+    ) -> Sequence[BlockMeta]:
+        blocks = [Block.open(self._folder / run.ulid) for run in runs]
+        made = compact_metrics(blocks, window_ns, self._folder, self._new_ulid, rule_for=rule_for)
+        self._remove(runs)
+        return made
+
+    def _remove(self, blocks: Sequence[BlockMeta]) -> None:
+        for block in blocks:
+            shutil.rmtree(self._folder / block.ulid)

@@ -1,0 +1,211 @@
+"""The files of a TSDB block as Prometheus, Mimir and Thanos write them: index, chunks and tombstones.
+
+Every byte that is used has passed its checksum. Files are mapped for one step at a time, so that memory does not grow
+with their size.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.importing.source import Unreadable
+from ingest.profiles.formats import tsdb_kernels as kernels
+from ingest.promql.series import F64, I64, Labels
+
+Bytes = NDArray[np.uint8]
+
+#: Magic number and version with which each kind of file begins.
+_INDEX: Final = 0xBAAAD700, (2, 3)
+_CHUNKS: Final = 0x85BD40DD, (1,)
+_TOMBSTONES: Final = 0x0130BA30, (1,)
+_HEADER: Final = struct.Struct(">IB")
+#: The end of an index: where its six sections begin, and a checksum.
+_CONTENTS: Final = struct.Struct(">6QI")
+#: Entries of series lie at multiples of this, and are referred to by the factor.
+_ALIGNMENT: Final = 16
+_XOR: Final = 1
+_HISTOGRAMS: Final = (2, 3)
+#: Encoding and number of samples, with which every chunk begins.
+_CHUNK_HEAD: Final = 3
+#: Series of one step, and bytes of their entries: a chunk of 120 samples takes about eight.
+_SERIES_AT_ONCE: Final = 10_000
+_ENTRY_BYTES_AT_ONCE: Final = 64 << 10
+_CAUSES: Final = {
+    kernels.CUT_OFF: "lies beyond the end of the file, which is cut off",
+    kernels.CHECKSUM: "has a wrong checksum",
+    kernels.MALFORMED: "is malformed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Entries:
+    """Series of an index. The chunks of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
+
+    references: I64
+    labels: Sequence[Labels]
+    offsets: I64
+    chunks: I64  #: number of the file from 0 in the upper half, place in it in the lower
+
+
+class Index:
+    """The series of a block. Everything raises Unreadable and OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        data = _mapped(path, *_INDEX)
+        contents = len(data) - _CONTENTS.size
+        if contents < _HEADER.size or not kernels.has_checksum(data, contents, len(data) - 4):
+            raise Unreadable(f"{path}: the table of contents has a wrong checksum; the file may be cut off")
+        symbols, *_, postings, _ = _CONTENTS.unpack(data[contents:].tobytes())
+        count, start, end = self._section(data, symbols, "symbol table")
+        self._starts, self._ends = _room(min(count, end - start)), _room(min(count, end - start))
+        if not kernels.find_symbols(data, start, end, self._starts, self._ends):
+            raise Unreadable(f"{path}: the symbol table is malformed")
+        self._references = self._all_series(data, postings)
+
+    def __len__(self) -> int:
+        return len(self._references)
+
+    def entries(self) -> Iterator[Entries]:
+        """Yield all series, as many at a time as have about a million samples."""
+        for first in range(0, len(self), _SERIES_AT_ONCE):
+            data = _mapped(self._path, *_INDEX)
+            references = self._references[first : first + _SERIES_AT_ONCE]
+            places = references * _ALIGNMENT
+            starts, ends = _room(len(places)), _room(len(places))
+            _check(kernels.find_entries(data, places, 0, starts, ends), self._path, "series", places)
+            steps = np.flatnonzero(np.diff(np.cumsum(ends - starts) // _ENTRY_BYTES_AT_ONCE)) + 1
+            for low, high in pairwise([0, *steps.tolist(), len(places)]):
+                yield self._read(data, references[low:high], starts[low:high], ends[low:high])
+
+    def _read(self, data: Bytes, references: I64, starts: I64, ends: I64) -> Entries:
+        size = int((ends - starts).sum())
+        symbols, chunks = _room(size), _room(size)
+        symbol_offsets, offsets = _room(len(starts) + 1), _room(len(starts) + 1)
+        found = kernels.read_series(data, starts, ends, symbols, symbol_offsets[1:], chunks, offsets[1:])
+        _check(found, self._path, "series", references * _ALIGNMENT)
+        symbols = symbols[: symbol_offsets[-1]]
+        if ((symbols < 0) | (symbols >= len(self._starts))).any():
+            raise Unreadable(f"{self._path}: a series has a label that the symbol table lacks")
+
+        @lru_cache(None)
+        def text(symbol: int) -> str:
+            return data[self._starts[symbol] : self._ends[symbol]].tobytes().decode(errors="surrogateescape")
+
+        texts = list(map(text, symbols.tolist()))
+        labels = [
+            tuple(zip(texts[low:high:2], texts[low + 1 : high : 2], strict=True))
+            for low, high in pairwise(symbol_offsets.tolist())
+        ]
+        return Entries(references, labels, offsets, chunks[: offsets[-1]])
+
+    def _all_series(self, data: Bytes, table: int) -> I64:
+        """Return the references of all series: the postings of the label without a name, the first of the table."""
+        count, start, end = self._section(data, table, "table of postings")
+        if not count:
+            return _room(0)
+        numbers = _room(13)
+        kernels.read_numbers(data, start, min(end, start + len(numbers)), numbers)
+        if numbers[:3].tolist() != [2, 0, 0]:  # two texts, both empty
+            raise Unreadable(f"{self._path}: the list of all series is missing")
+        count, start, end = self._section(data, int(numbers[3]), "list of all series")
+        if end - start != 4 * count:
+            raise Unreadable(f"{self._path}: the list of all series has an unknown encoding")
+        return data[start:end].view(">u4").astype(np.int64)
+
+    def _section(self, data: Bytes, at: int, name: str) -> tuple[int, int, int]:
+        """Return the number of entries of a section, and where they begin and end."""
+        length, count = (int.from_bytes(data[place : place + 4].tobytes()) for place in (at, at + 4))
+        end = at + 4 + length
+        if at < 0 or length < 4 or end + 4 > len(data) or not kernels.has_checksum(data, at + 4, end):
+            raise Unreadable(f"{self._path}: the {name} has a wrong checksum")
+        return count, at + 8, end
+
+
+@dataclass(frozen=True, slots=True)
+class Chunks:
+    """The samples of some chunks, in their order."""
+
+    counts: I64  #: of each chunk; 0 for one of native histograms
+    times_ms: I64
+    values: F64
+    histograms: int  #: samples in chunks of native histograms
+
+
+def read_chunks(folder: Path, references: I64) -> Chunks:
+    """Return the samples of chunks in the files of a folder. Raises Unreadable and OSError."""
+    counts, starts, ends = (_room(len(references)) for _ in range(3))
+    histograms = 0
+    files = []
+    for number in np.unique(references >> 32).tolist():
+        path, chosen = folder / f"{number + 1:06d}", np.flatnonzero(references >> 32 == number)
+        data, places = _mapped(path, *_CHUNKS), references[chosen] & 0xFFFF_FFFF
+        low, high = _room(len(chosen)), _room(len(chosen))
+        _check(kernels.find_entries(data, places, 1, low, high), path, "chunk", places)
+        encodings = data[low]
+        if len(unknown := np.setdiff1d(encodings, (_XOR, *_HISTOGRAMS))):
+            raise Unreadable(f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read")
+        told = data[low + 1].astype(np.int64) << 8 | data[low + 2]
+        histograms += int(told[encodings != _XOR].sum())
+        counts[chosen], starts[chosen], ends[chosen] = told * (encodings == _XOR), low + _CHUNK_HEAD, high
+        files.append((path, data, chosen, places))
+    firsts = np.cumsum(counts) - counts
+    times_ms, bits = _room(int(counts.sum())), _room(int(counts.sum()))
+    for path, data, chosen, places in files:
+        found = kernels.read_chunks(data, starts[chosen], ends[chosen], firsts[chosen], counts[chosen], times_ms, bits)
+        _check(found, path, "chunk", places)
+    return Chunks(counts, times_ms, bits.view(np.float64), histograms)
+
+
+def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
+    """Return the deleted ranges, ends included, by the reference of their series. Raises Unreadable and OSError."""
+    if not path.exists():  # Mimir uploads none
+        return {}
+    data = _mapped(path, *_TOMBSTONES)
+    end = len(data) - 4
+    if end < _HEADER.size or not kernels.has_checksum(data, _HEADER.size, end):
+        raise Unreadable(f"{path}: the checksum is wrong")
+    numbers = _room(end)
+    count = kernels.read_numbers(data, _HEADER.size, end, numbers)
+    if count < 0 or count % 3:
+        raise Unreadable(f"{path}: the entries are malformed")
+    found = defaultdict(list)
+    for reference, *zigzag in numbers[:count].view(np.uint64).reshape(-1, 3).tolist():
+        first, last = (one >> 1 ^ -(one & 1) for one in zigzag)
+        found[reference].append((first, last))
+    return dict(found)
+
+
+def _mapped(path: Path, magic: int, versions: Sequence[int]) -> Bytes:
+    """Return the bytes of a file that begins as it should."""
+    if not path.is_file():
+        raise Unreadable(f"{path} is missing")
+    if path.stat().st_size < _HEADER.size:
+        raise Unreadable(f"{path}: the file is cut off")
+    data = np.asarray(np.memmap(path, np.uint8, "r"))
+    found, version = _HEADER.unpack(data[: _HEADER.size].tobytes())
+    if found != magic:
+        raise Unreadable(f"{path}: the file does not begin as those of Prometheus do")
+    if version not in versions:
+        raise Unreadable(f"{path}: the file has version {version}, which this program cannot read")
+    return data
+
+
+def _room(count: int) -> I64:
+    return np.zeros(count, np.int64)
+
+
+def _check(found: tuple[int, int], path: Path, what: str, places: I64) -> None:
+    status, number = found
+    if status != kernels.OK:
+        raise Unreadable(f"{path}: the {what} at byte {places[number]} {_CAUSES[status]}")

@@ -1,0 +1,115 @@
+"""``manage.py import_metrics``: store the history of a Prometheus or Mimir, or samples of any age from a file."""
+
+from __future__ import annotations
+
+import re
+from argparse import ArgumentParser, ArgumentTypeError
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+from django.conf import settings
+from django.core.management.base import CommandError
+from django.db import DatabaseError
+from tqdm import tqdm
+
+from ingest.cli.output import printable
+from ingest.importing.finding import Found
+from ingest.importing.service import Importer, Receipt
+from ingest.importing.source import Unreadable
+from ingest.management.examples import CommandWithExamples
+from ingest.management.tenant_question import add_yes, ask_if_new
+from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.profiles.units import counted, format_duration, shown_ns
+from ingest.storage.files.errors import StorageError
+from ingest.wiring.importing import importer
+
+_EXAMPLES = """
+The server may run meanwhile. If the command was cut off, run it again: no sample counts twice.
+
+examples:
+  manage.py import_metrics /var/lib/prometheus/metrics2 --label cluster=eu   # data folder or snapshot
+  manage.py import_metrics mimir-blocks/team-a --tenant team-a               # a tenant of Mimir's bucket
+  manage.py import_metrics history.txt                                       # OpenMetrics with timestamps
+"""
+
+
+def _label(text: str) -> tuple[str, str]:
+    found = re.fullmatch(r"(?!__)([a-zA-Z_][a-zA-Z0-9_]*)=(.*)", text)
+    if found is None:
+        raise ArgumentTypeError(f"{text!r} is no label; write it like cluster=eu")
+    return found[1], found[2]
+
+
+class Command(CommandWithExamples):
+    """Imports blocks and files, one after the other."""
+
+    help = "Import TSDB blocks of Prometheus, Mimir or Thanos, and files of OpenMetrics text, whatever their age."
+    requires_system_checks = ("phlare",)  # all others load the whole web side
+    examples = _EXAMPLES
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        """Declare the options."""
+        parser.add_argument("paths", nargs="+", type=Path, metavar="PATH", help="a block, a folder of blocks or a file")
+        parser.add_argument("--tenant", default=DEFAULT_TENANT, help="default: %(default)s")
+        parser.add_argument(
+            "--label",
+            action="append",
+            default=[],
+            type=_label,
+            metavar="NAME=VALUE",
+            help="add a label to series that lack it; give the external_labels that remote write adds",
+        )
+        parser.add_argument("--again", action="store_true", help="do not pass over what was imported before")
+        add_yes(parser)
+
+    def handle(self, *_args: Any, **options: Any) -> None:
+        """Import all that can be read, and fail at the end if something could not."""
+        tenant, found = options["tenant"], Found()
+        if tenant != DEFAULT_TENANT and not settings.INGEST.multitenancy_enabled:
+            raise CommandError(f"Multi-tenancy is off, so queries read the tenant {DEFAULT_TENANT} alone.")
+        for path in options["paths"]:
+            found.add(path)
+        try:
+            if tenant != DEFAULT_TENANT:
+                ask_if_new(tenant, options)
+            if found.sources:
+                with importer(tenant, tuple(dict(options["label"]).items())) as importing:
+                    self._import(importing, found, options["again"])
+        except (StorageError, DatabaseError, OSError) as error:
+            raise CommandError(printable(f"The import stopped: {error}. Run it again to go on.")) from error
+        for note in found.notes:
+            self.stdout.write(printable(note))
+        if found.faults:
+            raise CommandError("\n".join(["Nothing was imported from these:", *map(printable, found.faults)]))
+
+    def _import(self, importing: Importer, found: Found, again: bool) -> None:
+        samples, left_out = 0, Counter[str]()
+        total = sum(source.size_bytes for source in found.sources)
+        with tqdm(total=total, unit="B", unit_scale=True, disable=None, leave=False) as bar:
+            for number, source in enumerate(found.sources, 1):
+                done = bar.n + source.size_bytes
+                try:
+                    earlier = None if again else importing.receipt(source)
+                    receipt = earlier or importing.run(source, bar.update)
+                except (Unreadable, PermissionError) as error:
+                    found.faults.append(str(error))
+                    result = "cannot be read"
+                else:
+                    samples += 0 if earlier else receipt.samples
+                    left_out.update(receipt.left_out)
+                    result = f"{'imported before, ' if earlier else ''}{_told(receipt)}"
+                bar.update(done - bar.n)
+                bar.clear()
+                self.stdout.write(printable(f"[{number}/{len(found.sources)}] {source.name}: {result}"))
+        self.stdout.write(f"Imported {counted(samples, 'sample')} into the tenant {importing.tenant}.")
+        for reason, count in left_out.most_common():
+            self.stdout.write(printable(f"Left out {counted(count, 'sample')}: {reason}."))
+        if period_ns := importing.policy.periods.otherwise_ns:
+            self.stdout.write(f"Retention deletes samples when they are {format_duration(period_ns / 1e9)} old.")
+
+
+def _told(receipt: Receipt) -> str:
+    times = f" from {shown_ns(receipt.first_ns)} to {shown_ns(receipt.last_ns)} UTC" if receipt.samples else ""
+    left_out = f", {sum(receipt.left_out.values())} left out" if receipt.left_out else ""
+    return f"{counted(receipt.samples, 'sample')}{times}{left_out}"

@@ -1,0 +1,40 @@
+"""The composition root of imports of metrics."""
+
+from __future__ import annotations
+
+import fcntl
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from django.conf import settings
+from ulid import ULID
+
+from ingest.adapters.orm_catalogue import OrmCatalogue
+from ingest.adapters.retention_preview import limits_in_force, limits_of_metrics
+from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.importing.admission import Policy
+from ingest.importing.service import Importer
+from ingest.profiles.retention_rules import periods_of
+from ingest.promql.series import Labels
+
+
+@contextmanager
+def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
+    """Yield the importer of a tenant. Several may run at once; one that is alone removes what killed ones left."""
+    limits = limits_in_force(tenant)
+    policy = Policy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())
+    scratch = settings.INGEST.data_dir / "import"
+    scratch.mkdir(parents=True, exist_ok=True)
+    with (scratch / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            left = []
+        else:
+            left = [one for one in scratch.iterdir() if one.is_dir()]
+        for folder in left:
+            shutil.rmtree(folder)
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        yield Importer(tenant, policy, blocks_bucket(), OrmCatalogue().add, scratch, lambda: str(ULID()))
