@@ -17,7 +17,8 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
 #: The parser calls itself for each level of an expression and ends the process where the stack ends, after some 500.
 _MAX_NESTING: Final = 250
-_MAX_CHARS: Final = 65_536
+#: A query may have the longest regular expression several times.
+_MAX_CHARS: Final = 262_144
 _NESTING: Final = re.compile(r"[-+*/%^(]|[=!<>]+|\b(?:and|or|unless|atan2)\b", re.IGNORECASE)
 #: Texts, and escaped characters elsewhere, which no expression has: a text without its end would begin anew at each.
 _QUOTED: Final = re.compile(r""" "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | `[^`]*` | \\. """, re.VERBOSE)

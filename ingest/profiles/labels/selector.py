@@ -26,9 +26,10 @@ import re2
 from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.reasons import Reason, Rejection
 
-MAX_SELECTOR_CHARS = 32_768
+MAX_SELECTOR_CHARS = 131_072
 MAX_MATCHERS = 64
-MAX_REGEX_CHARS = 16_384
+#: A variable of Grafana with some two thousand pods.
+MAX_REGEX_CHARS = 65_536
 MAX_REGEX_MEMORY_BYTES = 8 << 20
 
 METRIC_NAME_LABEL = "__name__"
