@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -28,6 +29,8 @@ from ingest.wiring.metrics import get_metrics
 
 _NS_PER_MS = 1_000_000
 DAY_MS = 86_400_000
+#: Times of the first minutes of 1970, which elsewhere are taken for a slip: Grafana tests a data source with `4`.
+_FEW_SECONDS = re.compile(r"[0-9]{1,3}")
 
 TIME = "Unix seconds, or written as the times of `/api/v1`."
 RANGE = [OpenApiParameter("start", description=TIME), OpenApiParameter("end", description=TIME)]
@@ -76,6 +79,8 @@ class PrometheusView(ApiView):
         text = self.given(request).get(name)
         if not text:
             return default_ms
+        if _FEW_SECONDS.fullmatch(text):
+            return int(text) * 1000
         moment_ns = parse_time_ns(text, time.time_ns())
         if moment_ns is None:
             raise BadParameter(f"invalid parameter {name!r}: {no_time(text)}")
