@@ -1,5 +1,5 @@
 """The worker step that makes a Celery worker an ingester: replay and join before the first message, leave at the end.
-And one that looks after messages of older processes.
+And those that look after messages of older processes, and after alerts that fire.
 
 They are *worker* steps, because a consumer step starts anew whenever the broker connection drops. They need the pool,
 so that they start before the consumer takes its first message and stop after the consumer took its last.
@@ -21,7 +21,7 @@ from ingest.adapters.push_queue import PushQueue
 from ingest.adapters.storages_bucket import warn_of_blocks
 from ingest.adapters.task_queue import TaskQueue
 from ingest.profiles.warm_up import warm_up_core_once
-from ingest.wiring import administration, processes, queues
+from ingest.wiring import administration, processes, queues, rules
 
 log = structlog.get_logger(__name__)
 
@@ -114,3 +114,14 @@ class EarlierQueuesStep(bootsteps.StartStopStep):
             self._earlier = None
 
     terminate = stop
+
+
+class RepeatAlertsStep(bootsteps.StartStopStep):
+    """Tells Alertmanagers of alerts that fire before the first tick: after a restart they are about to expire."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def start(self, parent: Any) -> None:
+        """Begin to repeat alerts, if this worker is one of those that evaluate rules."""
+        if any(GENERAL_QUEUE.endswith(name) for name in parent.app.amqp.queues.consume_from):
+            rules.repeat_alerts()

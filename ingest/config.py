@@ -117,6 +117,9 @@ class IngestConfig:
     alertmanager_urls: tuple[str, ...] = field(default=(), repr=False)
     """Alertmanagers that are told of alerts, each of all."""
 
+    alertmanager_program: str = ""
+    """Name or path of the Alertmanager that is run for each tenant with a configuration; empty = none is."""
+
     site_url: str = ""
     """Address of the pages, for links in messages; empty = they have none."""
 

@@ -42,3 +42,5 @@ if settings.ROLE == "ingester":
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")
 if settings.ROLE in ("ingester", "worker"):
     app.steps["worker"].add("ingest.bootsteps:EarlierQueuesStep")
+if settings.ROLE == "worker":
+    app.steps["worker"].add("ingest.bootsteps:RepeatAlertsStep")

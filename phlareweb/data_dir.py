@@ -7,6 +7,8 @@
 | ``phlareweb.sqlite3`` | catalogue, tenants and keys, unless a database URL is set |
 | ``bucket/`` | uploaded blocks, unless an S3 bucket is set |
 | ``compaction/`` | blocks that a general worker merges, removed afterwards |
+| ``import/`` | samples that `import_metrics` sorts, removed afterwards |
+| ``alertmanager/`` | configurations and silences of tenants' Alertmanagers |
 | ``redis/`` | socket and working directory of the embedded Redis |
 | ``ring/`` | tokens of the ingesters of this machine |
 | ``metrics/`` | Prometheus files of the running processes, wiped by each ``up`` |

@@ -134,6 +134,7 @@ INGEST = IngestConfig(
     release_webhook=service_urls.server(env, "PHLARE_RELEASE_WEBHOOK", is_secret=True),
     alert_webhook=service_urls.server(env, "PHLARE_ALERT_WEBHOOK", is_secret=True),
     alertmanager_urls=service_urls.servers(env, "PHLARE_ALERTMANAGER_URL"),
+    alertmanager_program=env.env_text("PHLARE_ALERTMANAGER_PROGRAM"),
     own_metrics_tenant=env.env_text("PHLARE_OWN_METRICS_TENANT"),
     site_url=service_urls.site(env, "PHLARE_SITE_URL"),
     debuginfod_url=service_urls.server(env, "PHLARE_DEBUGINFOD_URL"),

@@ -67,8 +67,12 @@ class Sender:
         path: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Answer:
-        """Send a message, and say aloud when that begins or ceases to fail."""
-        answer, named = post(endpoint.address, path, message, headers), endpoint.named
+        """Send a message, and write down what became of it."""
+        return self.note(endpoint, subject, post(endpoint.address, path, message, headers))
+
+    def note(self, endpoint: Endpoint, subject: Subject, answer: Answer) -> Answer:
+        """Write down the fate of a message, and say aloud when a receiver begins or ceases to fail."""
+        named = endpoint.named
         if not answer.problem:
             event, outcome = "receiver_recovered", "taken"
         elif answer.is_refusal:

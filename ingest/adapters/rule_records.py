@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Iterable, Sequence
+from functools import lru_cache
 
 import msgspec
 from django.core.exceptions import ValidationError
-from django.db import transaction
-from django.db.models import F
+from django.db import connection, transaction
 
 from ingest.access.types import AccessAction
-from ingest.adapters.database import database
+from ingest.adapters.database import database, rows_of
 from ingest.adapters.orm_audit import record_access
 from ingest.adapters.retention_preview import database_now_ns
 from ingest.administration.types import Actor
@@ -28,6 +29,12 @@ _LEASE_MS = 300_000
 _MS_NS = 1_000_000
 #: Part of every state with an alert that fires: most groups have none and need not be decoded.
 _FIRING = AlertState.FIRING.encode()
+#: Written out, because each group runs them in each round: see :func:`ingest.adapters.database.rows_of`.
+_TABLE = RuleGroup._meta.db_table
+_COLUMNS = ("id", "token", "tenant", "namespace", "name", "definition", "state")
+_DUE = f"SELECT {', '.join(_COLUMNS)} FROM {_TABLE} WHERE due_ms <= %s"
+_TAKE = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND token = %s AND due_ms <= %s"
+_KEEP = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
 
 
 def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[Kept]:
@@ -74,16 +81,36 @@ def take(busy: Collection[str]) -> Kept | None:
     """
     with database(NotNow):
         while True:
-            now_ms = database_now_ns() // _MS_NS
-            waiting = RuleGroup.objects.filter(due_ms__lte=now_ms)
-            turns = waiting.order_by("due_ms", "id")
-            row = (turns.exclude(tenant__in=busy).first() if busy else None) or turns.first()
+            now_ms = _now_ms()
+            row = (_first_due(now_ms, busy) if busy else None) or _first_due(now_ms, ())
             if row is None:
                 return None
-            mine = waiting.filter(id=row.id, token=row.token)
-            if mine.update(token=F("token") + 1, due_ms=now_ms + _LEASE_MS):
+            if _changes(_TAKE, now_ms + _LEASE_MS, row.id, row.token, now_ms):
                 row.token += 1
                 return _kept(row, now_ms)
+
+
+def _first_due(now_ms: int, but: Collection[str]) -> RuleGroup | None:
+    others = " AND tenant <> %s" * len(but)
+    rows = rows_of(f"{_DUE}{others} ORDER BY due_ms, id LIMIT 1", now_ms, *but)
+    return RuleGroup(**dict(zip(_COLUMNS, rows[0], strict=True))) if rows else None
+
+
+def _changes(sql: str, *values: int | bytes) -> bool:
+    """Return whether a statement changed a row."""
+    with connection.cursor() as cursor:
+        cursor.execute(sql, values)
+        return bool(cursor.rowcount)
+
+
+def _now_ms() -> int:
+    """Return the time of the database, which is asked once a second."""
+    return (_database_ahead_ns(int(time.monotonic())) + time.monotonic_ns()) // _MS_NS
+
+
+@lru_cache(1)
+def _database_ahead_ns(_second: int) -> int:
+    return database_now_ns() - time.monotonic_ns()
 
 
 def hold(kept: Kept, after_ms: int) -> bool:
@@ -98,7 +125,7 @@ def hold(kept: Kept, after_ms: int) -> bool:
 def keep(kept: Kept, state: bytes, due_ms: int) -> bool:
     """Store the state of a group; returns whether this worker still had it. Raises NotNow."""
     with database(NotNow):
-        return bool(RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state, due_ms=due_ms))
+        return _changes(_KEEP, state, due_ms, kept.id, kept.token)
 
 
 def is_latest(kept: Kept) -> bool:

@@ -11,7 +11,7 @@ from ingest.api.datadog import view as datadog
 from ingest.api.ingest import view as ingest
 from ingest.api.mcp import view as mcp
 from ingest.api.otlp import view as otlp
-from ingest.api.prometheus import cardinality, expressions, names, remote_read, remote_write, rules
+from ingest.api.prometheus import alertmanager, cardinality, expressions, names, remote_read, remote_write, rules
 from ingest.api.rest import (
     access,
     configuration,
@@ -65,6 +65,20 @@ _PROMETHEUS = [
     }.items()
 ]
 _RULES = "prometheus/config/v1/rules"
+_ALERTMANAGER = [
+    path("api/v1/alerts", alertmanager.ConfigView.as_view()),
+    path(f"{alertmanager.PREFIX}/status", alertmanager.StatusView.as_view()),
+    path(f"{alertmanager.PREFIX}/silence/<uuid:silence>", alertmanager.SilenceView.as_view()),
+    *(
+        path(f"{alertmanager.PREFIX}/{address}", view.as_view(), {"path": address})
+        for address, view in {
+            "receivers": alertmanager.ListView,
+            "alerts/groups": alertmanager.ListView,
+            "alerts": alertmanager.ListAndAddView,
+            "silences": alertmanager.ListAndAddView,
+        }.items()
+    ),
+]
 _INSTANCE = "api/v1/ring/instances/<str:instance>"
 _RING = [
     path("api/v1/ring", ring.RingView.as_view(), name="ring-document"),
@@ -149,6 +163,7 @@ urlpatterns = [
     path("api/v1/openapi.json", documentation.openapi, name="openapi"),
     path("api/docs", documentation.page, name="api-docs"),
     *_PROMETHEUS,
+    *_ALERTMANAGER,
     path(_RULES, rules.NamespacesView.as_view(), name="rules"),
     path(f"{_RULES}/<str:namespace>", rules.NamespaceView.as_view(), name="rule-namespace"),
     path(f"{_RULES}/<str:namespace>/<path:name>", rules.GroupView.as_view(), name="rule-group"),

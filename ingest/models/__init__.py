@@ -1,6 +1,7 @@
 """Tables."""
 
 from ingest.models.access import MAX_TOKENS, ApiToken, AuditEntry, Membership
+from ingest.models.alertmanager import AlertmanagerRecord
 from ingest.models.attention import AttentionRecord, PutAsideRecord
 from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, RollupRecord
 from ingest.models.debuginfo import DebugFileRecord
@@ -12,6 +13,7 @@ from ingest.models.tenants import Tenant, TenantChange, column_value, is_shard_s
 __all__ = [
     "MAX_TOKENS",
     "AdHocProfile",
+    "AlertmanagerRecord",
     "ApiToken",
     "AttentionRecord",
     "AuditEntry",

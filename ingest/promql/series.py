@@ -42,6 +42,13 @@ class Series:
     times_ms: I64
     values: F64
 
+    def selected(self, rows: I64) -> Series:
+        """Return these series in this order."""
+        starts, counts = self.offsets[rows], np.diff(self.offsets)[rows]
+        offsets = np.concatenate(([0], np.cumsum(counts)))
+        places = np.arange(offsets[-1]) + np.repeat(starts - offsets[:-1], counts)
+        return Series([self.labels[row] for row in rows.tolist()], offsets, self.times_ms[places], self.values[places])
+
     def without_stale(self) -> Series:
         """Return the series without the samples that say that there are none."""
         kept = self.values.view(np.uint64) != STALE

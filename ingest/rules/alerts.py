@@ -46,16 +46,8 @@ class Alert(msgspec.Struct, frozen=True, omit_defaults=True):
     summary: tuple[Piece, ...] = ()  #: the annotation that people are told, in pieces
 
 
-class Found(msgspec.Struct, frozen=True):
-    """A result of an expression."""
-
-    value: float
-    annotations: Texts
-    summary: tuple[Piece, ...] = ()
-
-
-def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, Found], moment_ms: int) -> dict[Texts, Alert]:
-    """Return the alerts of a rule, by their labels, after a moment at which its expression had these results."""
+def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float], moment_ms: int) -> dict[Texts, Alert]:
+    """Return the alerts of a rule, by their labels, after a moment at which its expression had these values."""
     alerts = {labels: _present(rule, known.get(labels), labels, one, moment_ms) for labels, one in found.items()}
     for labels, alert in known.items():
         if labels not in found:
@@ -71,13 +63,11 @@ def ended(alerts: Iterable[Alert], moment_ms: int) -> list[Alert]:
     return [left for alert in alerts if (left := _absent(none, alert, moment_ms)) is not None]
 
 
-def _present(rule: Rule, alert: Alert | None, labels: Texts, found: Found, moment_ms: int) -> Alert:
+def _present(rule: Rule, alert: Alert | None, labels: Texts, value: float, moment_ms: int) -> Alert:
     if alert is None or alert.state is AlertState.RESOLVED:
         told = {} if alert is None else alert.told
-        alert = Alert(labels, found.annotations, found.value, active_ms=moment_ms, told=told)
-    alert = msgspec.structs.replace(
-        alert, value=found.value, annotations=found.annotations, summary=found.summary, absent_ms=0
-    )
+        alert = Alert(labels, (), value, active_ms=moment_ms, told=told)
+    alert = msgspec.structs.replace(alert, value=value, absent_ms=0)
     if alert.state is AlertState.PENDING and moment_ms - alert.active_ms >= rule.for_ms:
         return msgspec.structs.replace(alert, state=AlertState.FIRING, fired_ms=moment_ms)
     return alert

@@ -14,7 +14,8 @@ from ingest.profiles.plain_yaml import NotPlain, compose
 from ingest.profiles.units import no_count, no_duration, parse_count, parse_duration
 from ingest.promql.series import QuerySyntaxError
 from ingest.promql.syntax import parse
-from ingest.rules.templates import TemplateFault, compiled
+from ingest.rules.template_syntax import TemplateFault
+from ingest.rules.templates import compiled
 
 #: Names with their texts, sorted.
 Texts = tuple[tuple[str, str], ...]
@@ -32,10 +33,9 @@ _MOST_SECONDS: Final = 366 * 86_400
 _MOST_RESULTS: Final = 10**9 - 1
 
 _FILE: Final = frozenset({"groups"})
-#: ``align_evaluation_time_on_interval`` is of Mimir; every group here is aligned.
-_GROUP: Final = frozenset(
-    {"name", "interval", "query_offset", "limit", "labels", "rules", "align_evaluation_time_on_interval"}
-)
+#: Every group here is aligned, and the delay is the older name of the offset.
+_OF_MIMIR: Final = frozenset({"align_evaluation_time_on_interval", "evaluation_delay", "source_tenants"})
+_GROUP: Final = frozenset({"name", "interval", "query_offset", "limit", "labels", "rules"}) | _OF_MIMIR
 _OF_ALERTS: Final = frozenset({"for", "keep_firing_for", "annotations"})
 _RULE: Final = frozenset({"alert", "record", "expr", "labels"}) | _OF_ALERTS
 _NULL: Final = "tag:yaml.org,2002:null"
@@ -130,6 +130,8 @@ def _group(node: yaml.Node) -> Group:
     rules = _items(fields.get("rules"), "rules")
     if len(rules) > MAX_RULES:
         raise _fault(fields["rules"], f"the group has {len(rules)} rules, at most {MAX_RULES} are allowed")
+    if _items(fields.get("source_tenants"), "source_tenants"):
+        raise _fault(fields["source_tenants"], "source_tenants is not supported: a rule reads its own tenant")
     limit = _count(fields.get("limit"))
     interval_ms = _duration(fields.get("interval")) or 0
     if 0 < interval_ms < _LEAST_INTERVAL_MS:
@@ -138,7 +140,7 @@ def _group(node: yaml.Node) -> Group:
         _name(fields, "name", node),
         tuple(_rule(one) for one in rules),
         interval_ms,
-        _duration(fields.get("query_offset")),
+        _duration(fields.get("query_offset", fields.get("evaluation_delay"))),
         limit,
         _texts(fields.get("labels")),
     )
@@ -153,11 +155,11 @@ def _rule(node: yaml.Node) -> Rule:
     if not is_alert:
         if not _METRIC.fullmatch(name):
             raise _fault(fields["record"], f"{name!r} is no name of a metric")
-        if others := sorted(_OF_ALERTS & fields.keys()):
+        if others := sorted(one for one in _OF_ALERTS & fields.keys() if fields[one].value not in ("0s", [])):
             raise _fault(fields[others[0]], f"{others[0]} is for alerts")
     if "expr" not in fields:
         raise _fault(node, f"{name} has no expr")
-    expr = _text(fields["expr"]).strip()
+    expr = _text(fields["expr"])  # with its last line end, or tools that compare would send it again and again
     try:
         parse(expr)
     except QuerySyntaxError as error:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 import structlog
+from msgspec.structs import replace
 
 from ingest.rules.evaluation import NotNow, States
 from ingest.rules.telling import About, Messenger, News
@@ -31,19 +32,32 @@ class FiringRecords(Protocol):
         """Return whether the states of a group's rules are as they were."""
 
 
-def repeat(records: FiringRecords, messengers: Sequence[Messenger], about: Callable[[str, int], About]) -> None:
-    """Have those receivers that forget alerts told of what fires and of which they have not heard lately."""
+def repeat(
+    records: FiringRecords, messengers: Sequence[Messenger], about: Callable[[str, int], About], is_start: bool = False
+) -> None:
+    """Have those receivers that forget alerts told of what fires and of which they have not heard lately.
+
+    At a start they are told of all that fires: they may have been started anew as well.
+    """
     wanting = [one for one in messengers if one.receiver.again_ms is not None]
     if not wanting:
         return
     try:
         for kept in records.firing():
-            news = News(about(kept.tenant, kept.group.every_ms), kept.states(), kept.now_ms, _Again(records, kept))
+            states = _untold(kept.states()) if is_start else kept.states()
+            news = News(about(kept.tenant, kept.group.every_ms), states, kept.now_ms, _Again(records, kept))
             for messenger in wanting:
                 # A number of its own: what an evaluation says is not replaced by what was said before.
                 messenger.take(-kept.id, news)
     except NotNow as error:
         log.warning("alerts_not_repeated", problem=str(error))
+
+
+def _untold(states: States) -> States:
+    return {
+        key: replace(state, alerts=tuple(replace(alert, told={}) for alert in state.alerts))
+        for key, state in states.items()
+    }
 
 
 @dataclass(frozen=True, slots=True)

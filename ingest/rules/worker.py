@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -15,7 +16,8 @@ import structlog
 
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
-from ingest.rules.evaluation import NotNow, RuleState, States, evaluate, last_moment_ms
+from ingest.rules.alerts import AlertState
+from ingest.rules.evaluation import NotNow, RuleState, States, evaluate, lag_ms, last_moment_ms
 from ingest.rules.groups import Group
 from ingest.rules.telling import About, Messenger, News, is_known
 
@@ -29,6 +31,8 @@ _PAUSE_MS: Final = 10_000
 _AGAIN_MS: Final = 60_000
 #: After so long a worker says that it still evaluates a group.
 _LONG_MS: Final = 60_000
+#: How long after a start senders may take for the samples that they kept meanwhile, unless a group's offset is shorter.
+_BACKLOG_MS: Final = 30_000
 
 _states = msgspec.msgpack.Decoder(dict[str, RuleState])
 
@@ -86,12 +90,13 @@ class RuleWorker:
 
     records: Records
     ask: Callable[[str, str, Range], Value]
-    write: Callable[[str, Series], None]
+    write: Callable[[str, Sequence[Series]], None]
     messengers: Sequence[Messenger]
     about: Callable[[str, int], About]  #: given the tenant and the time between two moments
     lanes: Executor  #: threads for groups beside the first one
     show_delay: Callable[[float], None]  #: given how many seconds after its moment a group was done
     seconds: Callable[[], float] = time.monotonic
+    started_seconds: float = -math.inf  #: when the process began, by ``seconds``
     _busy: list[str] = field(default_factory=list)  #: the tenant of each group that is being evaluated
     _turn: threading.Lock = field(default_factory=threading.Lock)
 
@@ -130,7 +135,11 @@ class RuleWorker:
 
     def _evaluate(self, kept: Kept) -> None:
         group, now_ms = kept.group, kept.now_ms
-        started = self.seconds()
+        started, before = self.seconds(), kept.states()
+        early_ms = min(_BACKLOG_MS, group.behind_ms) - 1000 * (started - self.started_seconds)
+        if early_ms > 0 and _might_resolve_wrongly(group, before, now_ms):
+            self.records.keep(kept, kept.state, now_ms + round(early_ms))
+            return
 
         def ask(expr: str, when: Range) -> Value:
             after_ms = round(1000 * (self.seconds() - started))
@@ -138,7 +147,8 @@ class RuleWorker:
                 raise NotNow("Another worker has taken the group.")
             return self.ask(kept.tenant, expr, when)
 
-        states = evaluate(group, kept.states(), now_ms, ask, partial(self.write, kept.tenant), self.seconds)
+        about = self.about(kept.tenant, group.every_ms)
+        states = evaluate(group, before, now_ms, ask, partial(self.write, kept.tenant), self.seconds, about.site)
         last_ms = last_moment_ms(group, now_ms)
         is_done = all(states[key].until_ms >= last_ms for key in group.rule_keys())
         due_ms = max(last_ms + group.every_ms + group.behind_ms if is_done else 0, now_ms + _PAUSE_MS)
@@ -147,7 +157,7 @@ class RuleWorker:
             return
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.forget_if_known(kept, states)
-        news = News(self.about(kept.tenant, group.every_ms), states, now_ms, _Keeper(self, kept))
+        news = News(about, states, now_ms, _Keeper(self, kept))
         for messenger in self.messengers:
             messenger.take(kept.id, news)
 
@@ -155,6 +165,12 @@ class RuleWorker:
         """Remove a deleted group once all receivers know how its alerts ended."""
         if kept.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
             self.records.forget(kept)
+
+
+def _might_resolve_wrongly(group: Group, states: States, now_ms: int) -> bool:
+    """Return whether alerts fire, and a whole round was missed: if the server was away, its samples are not there."""
+    fires = any(alert.state is AlertState.FIRING for state in states.values() for alert in state.alerts)
+    return fires and (lag_ms(group, states, now_ms) or 0) >= group.every_ms
 
 
 @dataclass(frozen=True, slots=True)

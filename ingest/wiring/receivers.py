@@ -6,6 +6,7 @@ import hashlib
 import threading
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 
 import msgspec
 import structlog
@@ -15,12 +16,17 @@ from ingest.adapters.receiver_records import Kind, Named, Order, ReceiverRecords
 from ingest.adapters.receivers import Endpoint, Sender
 from ingest.adapters.redis_orders import send_answer
 from ingest.adapters.webhook import Answer
-from ingest.addresses import parse_address
+from ingest.addresses import Address, parse_address
+from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import Unavailable
+from ingest.wiring import alertmanager
 from ingest.wiring.once import once
 from ingest.wiring.processes import get_redis
 
 log = structlog.get_logger(__name__)
+
+#: Stands for the Alertmanagers of all tenants: see :func:`endpoint_for`.
+OF_TENANT = Endpoint(Named("own-alertmanager", Kind.ALERTMANAGER, "one for each tenant", "own"), Address("", "", ""))
 
 
 def endpoints(*kinds: Kind) -> Sequence[Endpoint]:
@@ -31,12 +37,21 @@ def endpoints(*kinds: Kind) -> Sequence[Endpoint]:
         Kind.WEBHOOK: (config.alert_webhook,),
         Kind.RELEASE_WEBHOOK: (config.release_webhook,),
     }
-    return [
+    named = [
         _endpoint(kind, f"{kind}-{number}" if number > 1 else kind.value, url)
         for kind in kinds
         for number, url in enumerate(urls[kind], 1)
         if url
     ]
+    return [*named, OF_TENANT] if config.alertmanager_program and Kind.ALERTMANAGER in kinds else named
+
+
+def endpoint_for(endpoint: Endpoint, tenant: str) -> Endpoint | None:
+    """Return a receiver with the address that it has for a tenant; None if it has none. Raises Unavailable."""
+    if endpoint is not OF_TENANT:
+        return endpoint
+    address = alertmanager.address_of(tenant or DEFAULT_TENANT)
+    return None if address is None else replace(endpoint, address=parse_address(address))
 
 
 def _endpoint(kind: Kind, name: str, url: str) -> Endpoint:
@@ -65,6 +80,11 @@ def listed() -> Sequence[tuple[Named, Record]] | None:
     return _records().listed()
 
 
+def is_for(receiver: Named, tenants: Sequence[str]) -> bool:
+    """Return whether a receiver gets the alerts of any of some tenants. Raises Unavailable."""
+    return receiver != OF_TENANT.named or any(map(alertmanager.config_of, tenants))
+
+
 def send_test(receiver: Named, tenant: str, by: str) -> Answer:
     """Have a worker test a receiver. Raises Unavailable."""
     return _records().test(receiver, tenant, by)
@@ -77,14 +97,23 @@ def carry_out_test(order_name: str, reply_to: str) -> None:
         threading.Thread(target=_test, args=(order, reply_to), name=f"test-{order.receiver}", daemon=True).start()
 
 
-def _test(order: Order, reply_to: str) -> None:
-    endpoint = next((one for one in endpoints(*Kind) if one.named.name == order.receiver), None)
+def _tested(order: Order) -> Answer:
+    known = next((one for one in endpoints(*Kind) if one.named.name == order.receiver), None)
+    if known is None:
+        return Answer(problem="The worker does not know this receiver.", advice="Give all processes the same settings.")
+    try:
+        endpoint = endpoint_for(known, order.tenant)
+    except Unavailable as error:
+        return Answer(problem=str(error))
     if endpoint is None:
-        answer = Answer(
-            problem="The worker does not know this receiver.", advice="Give all processes the same settings."
+        return Answer(
+            problem="The tenant has no Alertmanager.", advice="Load a configuration with mimirtool or Grafana."
         )
-    else:
-        answer = get_sender().send_test(endpoint, order, settings.INGEST.site_url, time.time_ns() // 1_000_000)
+    return get_sender().send_test(endpoint, order, settings.INGEST.site_url, time.time_ns() // 1_000_000)
+
+
+def _test(order: Order, reply_to: str) -> None:
+    answer = _tested(order)
     log.info("receiver_tested", receiver=order.receiver, by=order.by, problem=answer.problem)
     send_answer(get_redis(), reply_to, msgspec.json.encode(answer))
 

@@ -63,7 +63,7 @@ def watch_releases() -> None:
 def evaluate_rules() -> None:
     """Evaluate the rules that are due, and tell of alerts."""
     rules.repeat_alerts()
-    once("rule_rounds", lambda: Rounds(settings.INGEST.tick_seconds, time.monotonic)).run(rules.evaluate_due)
+    once("rule_rounds", lambda: OwnThread("rules", rules.evaluate_due)).start_round()
 
 
 def judge_attention() -> None:

@@ -2,25 +2,34 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import lru_cache
 
+import promql_parser as ast
 from django.conf import settings
 
 from ingest.adapters import rule_records
 from ingest.adapters.metrics import show_rule_delay
-from ingest.adapters.receiver_records import Kind
+from ingest.adapters.receiver_records import Kind, Subject
 from ingest.adapters.receivers import Endpoint
+from ingest.adapters.webhook import Answer
+from ingest.profiles.labels.labels import label_value
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Evaluator, Range, Value
-from ingest.promql.series import QueryError, Series
+from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
+from ingest.querier.profile_metrics import METRICS
+from ingest.querier.samples import joined
 from ingest.querier.types import QueryRefused, Unavailable
 from ingest.rules import notices
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import NotNow
 from ingest.rules.repeating import LOOK_SECONDS, repeat
+from ingest.rules.shared_reads import Families, SharedReads
 from ingest.rules.telling import About, Messenger, Receiver, ReceiverAway
 from ingest.rules.worker import LANES, RuleWorker
 from ingest.wiring import processes, receivers
@@ -30,6 +39,10 @@ from ring.errors import NotReady
 
 #: How long an expression may wait for the ring.
 _RING_SECONDS = 10
+#: How long it is remembered what rules read: rules and metrics change.
+_LEARNT_SECONDS = 3600
+#: The same expressions come each round.
+_parsed = lru_cache(10_000)(parse)
 
 # What is used as it is, for the API, which knows no adapters.
 groups_of = rule_records.groups_of
@@ -40,16 +53,39 @@ delete_groups = rule_records.delete_groups
 def evaluate_due() -> None:
     """Evaluate the groups that are due, and tell of alerts. What is in the way is logged."""
     receivers.announce()
+    reads = SharedReads(
+        lambda tenant: get_metrics((tenant,)), METRICS, _families(int(time.monotonic()) // _LEARNT_SECONDS)
+    )
+
+    def ask(tenant: str, expr: str, when: Range) -> Value:
+        return _evaluated(reads.of(tenant), _parsed(expr), when)
+
+    def write(tenant: str, parts: Sequence[Series]) -> None:
+        samples = joined(parts)
+        try:
+            _write(tenant, samples)
+        finally:
+            reads.forget(tenant, {label_value(labels, METRIC_NAME_LABEL) for labels in samples.labels})
+
     lanes = once("rule_lanes", lambda: ThreadPoolExecutor(LANES - 1, "rules"))
-    RuleWorker(rule_records, evaluated, _write, _messengers(), _about, lanes, show_rule_delay).evaluate_due()
+    started = once("rules_started", time.monotonic)
+    worker = RuleWorker(
+        rule_records, ask, write, _messengers(), _about, lanes, show_rule_delay, time.monotonic, started
+    )
+    worker.evaluate_due()
+
+
+@lru_cache(1)
+def _families(_period: int) -> Families:
+    return {}
 
 
 def repeat_alerts() -> None:
-    """Have this process tell Alertmanagers of alerts that fire for as long as it lives."""
+    """Have this process tell Alertmanagers of alerts that fire, at once and for as long as it lives."""
 
     def run() -> None:
-        while True:
-            repeat(rule_records, _messengers(), _about)
+        for look in itertools.count():
+            repeat(rule_records, _messengers(), _about, is_start=not look)
             time.sleep(LOOK_SECONDS)
 
     def start() -> threading.Thread:
@@ -73,8 +109,15 @@ def _messengers() -> Sequence[Messenger]:
 
 def _receiver(endpoint: Endpoint) -> Receiver:
     def send(about: About, alerts: Sequence[Alert], now_ms: int) -> bool:
-        answer = receivers.get_sender().tell_of_alerts(endpoint, about, alerts, now_ms)
-        if answer.problem and not answer.is_refusal:
+        try:
+            own = receivers.endpoint_for(endpoint, about.tenant)
+        except Unavailable as error:
+            receivers.get_sender().note(endpoint, Subject(about.tenant, ""), Answer(problem=str(error)))
+            return False
+        if own is None:
+            return True
+        answer = receivers.get_sender().tell_of_alerts(own, about, alerts, now_ms)
+        if answer.problem and not answer.is_refusal and own is endpoint:  # those of other tenants may be there
             raise ReceiverAway
         return not answer.problem
 
@@ -89,9 +132,13 @@ def shown_tenant(tenant: str) -> str:
 
 def evaluated(tenant: str, expr: str, when: Range) -> Value:
     """Return the result of an expression. Raises QueryError and NotNow."""
+    return _evaluated(get_metrics((tenant,)), parse(expr), when)
+
+
+def _evaluated(source: SeriesSource, expression: ast.Expr, when: Range) -> Value:
     try:
         processes.get_ring().wait_until_ready(_RING_SECONDS)
-        return Evaluator(get_metrics((tenant,)), when).evaluate(parse(expr))
+        return Evaluator(source, when).evaluate(expression)
     except QueryRefused as error:
         raise QueryError(error.rejection.message) from error
     except (NotReady, Unavailable) as error:

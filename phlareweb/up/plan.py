@@ -59,6 +59,8 @@ class Options:
     can_fork: bool = False
     #: Whether every process is profiled by ``phlareweb.agent`` and pushes what it does to this web server.
     profiles_itself: bool = False
+    #: Whether tenants may have Alertmanagers.
+    runs_alertmanagers: bool = False
 
     @property
     def is_zone_aware(self) -> bool:
@@ -115,6 +117,7 @@ def plan(options: Options) -> list[Process]:
         *(_ingester(number, options) for number in range(options.ingesters)),
         _worker(),
         _beat(),
+        *([_alertmanagers()] if options.runs_alertmanagers else []),
         *([_formats()] if options.must_compile_formats else []),
     ]
     if options.profiles_itself:
@@ -211,6 +214,11 @@ def _worker() -> Process:
     rules = Rules("worker", _STAGE_PERIODIC, _STOP_WORKER, is_reloaded=True, stop_timeout_seconds=WORKER_STOP_SECONDS)
     command = _celery_worker("worker", "phlare.general,phlare.blocks", "-P", "threads", "-c", "2")
     return Process(rules, command, environment={"PHLARE_ROLE": "worker"})
+
+
+def _alertmanagers() -> Process:
+    rules = Rules("alertmanagers", _STAGE_SERVE, _STOP_INGESTERS, is_needed=False)
+    return Process(rules, (sys.executable, "manage.py", "alertmanagers"))
 
 
 def _beat() -> Process:

@@ -1,5 +1,5 @@
 // The alerts page: what is pending or fires, who is told of it, and how each rule fares.
-import { quantity } from './format.js';
+import { age, quantity } from './format.js';
 import { $, act, address, cell, element, getJson, refill } from './page.js';
 import { Poller } from './poller.js';
 import { since } from './server_clock.js';
@@ -12,6 +12,14 @@ function fill(name, rows) {
 }
 
 const ago = (time) => since(Date.parse(time));
+
+/** Say whether a group has missed a whole round; less is the wait for a worker's next look. */
+function lagText(groups) {
+  const evaluated = groups.filter((group) => group.lag !== null);
+  const late = evaluated.filter((group) => group.lag > Math.max(group.interval, 30)).sort((a, b) => b.lag - a.lag);
+  if (!late.length) return evaluated.length ? 'are on time' : '';
+  return `are late in ${late.length} of ${groups.length} groups: ${late[0].file}/${late[0].name} by ${age(late[0].lag)}`;
+}
 
 function show([{ data: { groups } }, { receivers, is_known: isKnown, may_test: mayTest }]) {
   fill('receivers', receivers.map(({ state, name, address: where, told_at: toldAt, message }) => [
@@ -28,6 +36,7 @@ function show([{ data: { groups } }, { receivers, is_known: isKnown, may_test: m
     annotations.summary ?? annotations.description ?? Object.entries(labels).map((pair) => pair.join('=')).join(' '), quantity(+value), ago(activeAt),
   ]));
   fill('rules', rules.map((rule) => [rule.lastError ? 'error' : rule.state ?? 'recording', rule.name, rule.lastError || element('code', {}, rule.query), ago(rule.lastEvaluation)]));
+  $('lag').textContent = lagText(groups);
   $('quiet').hidden = alerts.length || !rules.length;
   $('none').hidden = rules.length;
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -24,10 +25,10 @@ from ingest.api.prometheus.view import BadParameter, PrometheusView, both
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.evaluation import RuleState
+from ingest.rules.evaluation import RuleState, lag_ms
 from ingest.rules.groups import MAX_CHARS, BadRules, Group, Rule, group_document, parse_group, yaml_text
 from ingest.rules.notices import explore_path, timestamp
-from ingest.rules.templates import shown
+from ingest.rules.template_functions import shown
 from ingest.wiring.rules import (
     delete_groups,
     groups_of,
@@ -51,7 +52,9 @@ class RulesView(PrometheusView):
         responses=PrometheusAnswer,
     )
     def get(self, request: Request) -> HttpResponse:
-        """List rules with their state and their alerts. Alerts have the path of the page with their profiles."""
+        """List rules with their state and their alerts. Alerts have the path of the page with their profiles, groups
+        their `lag`: the seconds for which an evaluation has been due.
+        """
         given = self.given(request)
         kind = given.get("type", "")
         if kind not in ("", "alert", "record"):
@@ -59,7 +62,7 @@ class RulesView(PrometheusView):
         chosen = _chosen(given.getlist("rule_name[]"))
         in_group, in_file = _chosen(given.getlist("rule_group[]")), _chosen(given.getlist("file[]"))
         with_alerts = given.get("exclude_alerts", "") not in ("true", "1")
-        groups = []
+        groups, now_ms = [], time.time_ns() // 1_000_000
         for kept in groups_of(self.tenants()):
             if not (in_group(kept.group.name) and in_file(kept.namespace)):
                 continue
@@ -71,7 +74,7 @@ class RulesView(PrometheusView):
                 if chosen(rule.name) and kind in ("", "alert" if rule.is_alert else "record")
             ]
             if rules:
-                groups.append(_group(kept.group, kept.namespace, rules))
+                groups.append(_group(kept.group, kept.namespace, rules, lag_ms(kept.group, states, now_ms)))
         return answers.success({"groups": groups})
 
     post = both(get)
@@ -117,11 +120,11 @@ class _ConfigView(PrometheusView):
         found: dict[str, list[Any]] = {}
         for kept in groups_of((self.tenant(),), namespace):
             found.setdefault(kept.namespace, []).append(group_document(kept.group))
-        return _yaml(found)
+        return yaml_answer(found)
 
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
         """Delete a group, or all of a namespace."""
-        if not delete_groups(self.tenant(), namespace, name, _actor(request)):
+        if not delete_groups(self.tenant(), namespace, name, actor_in(request)):
             return answers.failure(404, "not_found", "group does not exist")
         return _accepted()
 
@@ -134,7 +137,7 @@ class _ConfigView(PrometheusView):
         if isinstance(text, Rejection):
             raise BadRules(text.message)
         group = parse_group(text)
-        save_groups(self.tenant(), namespace, [group], _actor(request))
+        save_groups(self.tenant(), namespace, [group], actor_in(request))
         return _accepted()
 
 
@@ -181,7 +184,7 @@ class GroupView(_ConfigView):
             return self.listed(namespace)
         for kept in groups_of((self.tenant(),), namespace):
             if kept.group.name == group:
-                return _yaml(group_document(kept.group))
+                return yaml_answer(group_document(kept.group))
         return answers.failure(404, "not_found", "group does not exist")
 
     @extend_schema(exclude=True)
@@ -209,7 +212,8 @@ class GroupView(_ConfigView):
         return next(iter(found), (first, rest))
 
 
-def _actor(request: Request) -> Any:
+def actor_in(request: Request) -> Any:
+    """Return who sent a request, for the audit log."""
     principal = principal_of(request._request)
     return actor_of(request._request, principal.name if isinstance(principal, Principal) else UNKNOWN)
 
@@ -220,7 +224,8 @@ def _accepted() -> HttpResponse:
     return response
 
 
-def _yaml(document: Any) -> HttpResponse:
+def yaml_answer(document: Any) -> HttpResponse:
+    """Return a document as YAML."""
     return HttpResponse(yaml_text(document), content_type="application/yaml")
 
 
@@ -228,7 +233,7 @@ def _chosen(names: Sequence[str]) -> Callable[[str], bool]:
     return lambda name: not names or name in names
 
 
-def _group(group: Group, namespace: str, rules: list[dict[str, Any]]) -> dict[str, Any]:
+def _group(group: Group, namespace: str, rules: list[dict[str, Any]], behind_ms: int | None) -> dict[str, Any]:
     return {
         "name": group.name,
         "file": namespace,
@@ -237,6 +242,7 @@ def _group(group: Group, namespace: str, rules: list[dict[str, Any]]) -> dict[st
         "rules": rules,
         "evaluationTime": sum(rule["evaluationTime"] for rule in rules),
         "lastEvaluation": max(rule["lastEvaluation"] for rule in rules),
+        "lag": None if behind_ms is None else behind_ms / 1000,
     }
 
 

@@ -161,6 +161,8 @@ def _options(arguments: dict[str, Any]) -> Options:
         raise CommandError("--replication-factor must be at least 1.")
     if workers < 1:
         raise CommandError("--web-workers must be at least 1.")
+    if (program := settings.INGEST.alertmanager_program) and shutil.which(program) is None:
+        raise CommandError(f"PHLARE_ALERTMANAGER_PROGRAM: there is no program {program}.")
     return Options(
         data_dir=settings.DATA_DIR,
         bind=arguments["bind"],
@@ -175,6 +177,7 @@ def _options(arguments: dict[str, Any]) -> Options:
         # What is forked has the code that was loaded once, not that of a changed source.
         can_fork=sys.platform == "linux" and not arguments["reload"],
         profiles_itself=arguments["profile_self"],
+        runs_alertmanagers=bool(program),
         must_migrate=_must_migrate(),
         must_compile=_kernels_are_missing(kernel_cache.core_kernel_modules()),
         must_compile_formats=_kernels_are_missing(kernel_cache.kernel_modules()),

@@ -98,6 +98,7 @@ class Row:
             ("<str:build_id>", "abcdef01"),
             ("<str:prefix>", "phl_x"),
             ("<uuid:query>", "00000000-0000-4000-8000-000000000000"),
+            ("<uuid:silence>", "00000000-0000-4000-8000-000000000000"),
             ("^(?:api|prometheus)/.*$", "api/v1/none"),
             (UNWANTED, "v0.4/traces"),
         ):
@@ -217,6 +218,19 @@ ROWS = [
     Row(f"{RULES}/<str:namespace>", "DELETE", Kind.ADMIN),
     Row(f"{RULES}/<str:namespace>/<path:name>", "GET", Kind.QUERY),
     Row(f"{RULES}/<str:namespace>/<path:name>", "DELETE", Kind.ADMIN),
+    *(Row("api/v1/alerts", method, Kind.ADMIN) for method in ("GET", "POST", "DELETE")),
+    *(
+        Row(f"alertmanager/api/v2/{address}", method, Kind.QUERY if method == "GET" else Kind.ADMIN)
+        for address, methods in (
+            ("status", ("GET",)),
+            ("receivers", ("GET",)),
+            ("alerts", ("GET", "POST")),
+            ("alerts/groups", ("GET",)),
+            ("silences", ("GET", "POST")),
+            ("silence/<uuid:silence>", ("GET", "DELETE")),
+        )
+        for method in methods
+    ),
     Row("api/v1/receivers", "GET", Kind.QUERY),
     Row("api/v1/receivers/<str:name>/test", "POST", Kind.ADMIN),
     Row("api/v1/top", "GET", Kind.QUERY),

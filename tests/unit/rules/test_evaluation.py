@@ -13,7 +13,7 @@ from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import STALE, QueryError, Series
 from ingest.promql.syntax import parse
 from ingest.rules.alerts import Alert
-from ingest.rules.evaluation import CATCH_UP_MS, NotNow, RuleState, States, evaluate
+from ingest.rules.evaluation import CATCH_UP_MS, NotNow, RuleState, States, Write, evaluate, lag_ms
 from ingest.rules.groups import parse_group
 from ingest.rules.notices import for_alertmanager, for_webhook
 from ingest.rules.telling import About
@@ -55,7 +55,7 @@ class Scene:
         """Evaluate at a minute; what is remembered goes through the bytes that are stored."""
         group = parse_group(self.rules)
         now_ms = START_MS + round(minute * MINUTE_MS)
-        found = evaluate(group, self.states, now_ms, self.ask, self.written.append, lambda: 0.0)
+        found = evaluate(group, self.states, now_ms, self.ask, self.written.extend, lambda: 0.0)
         self.states = msgspec.msgpack.decode(msgspec.msgpack.encode(found), type=dict[str, RuleState])
         return [alert for state in self.states.values() for alert in state.alerts]
 
@@ -186,3 +186,62 @@ def test_a_chat_is_shown_what_the_rule_says_and_values_as_text() -> None:
     assert message["text"] == "Firing: `&lt;\u2060!here&gt;`: <https://wiki|wiki> _3_ of `&lt;\u2060!channel&gt;`"
     assert message["alerts"][0]["labels"] == {"alertname": "<!here>", "job": "<!channel>"}
     assert message["commonAnnotations"]["summary"] == "<https://wiki|wiki> _3_ of <!channel>"
+
+
+CHAIN = """
+name: g
+query_offset: 0s
+rules:
+  - {record: a, expr: load}
+  - {record: b, expr: load}
+  - {alert: Busy, expr: load}
+  - {record: c, expr: a + 1}
+"""
+
+
+def evaluate_chain(write: Write) -> list[tuple[bool, str]]:
+    """Return of each rule whether it is done, and its error."""
+    states = evaluate(parse_group(CHAIN), {}, START_MS, Scene("", [1]).ask, write, lambda: 0.0)
+    return [(state.until_ms == START_MS, state.error) for state in states.values()]
+
+
+def names(parts: Sequence[Series]) -> list[str]:
+    return [dict(one.labels[0])["__name__"] for one in parts]
+
+
+def test_samples_are_written_together_until_a_rule_reads_them() -> None:
+    writes: list[list[str]] = []
+    assert evaluate_chain(lambda parts: writes.append(names(parts))) == [(True, "")] * 4
+    assert writes == [["a", "b", "ALERTS"], ["c"]]
+
+
+def test_refused_samples_are_the_error_of_their_rule_alone() -> None:
+    def write(parts: Sequence[Series]) -> None:
+        if "b" in names(parts):
+            raise QueryError("too many series")
+
+    assert evaluate_chain(write) == [(True, ""), (True, "too many series"), (True, ""), (True, "")]
+
+
+def test_rules_stay_due_while_their_samples_cannot_be_written_but_alerts_do_not_wait() -> None:
+    def write(_parts: Sequence[Series]) -> None:
+        raise NotNow("away")
+
+    assert evaluate_chain(write) == [(False, "away"), (False, "away"), (True, ""), (False, "")]
+
+
+def test_missed_moments_take_one_question_and_texts_are_made_for_the_last_alone() -> None:
+    scene, asked = Scene(ALERT.replace("{{$value}}", "{{query `load` | first | value}}") % "", range(3, 30)), []
+    scene.at(0)
+    answer = scene.ask
+    scene.ask = lambda expr, when: asked.append(expr) or answer(expr, when)
+    (alert,) = scene.at(20)
+    assert (asked, alert.annotations) == (["load > 2", "load"], (("summary", "shop: 23"),))
+
+
+def test_the_lag_is_how_long_a_moment_has_been_due() -> None:
+    scene = Scene(ALERT % "", [1])
+    group = parse_group(scene.rules)
+    assert lag_ms(group, scene.states, START_MS) is None
+    scene.at(0)
+    assert [lag_ms(group, scene.states, START_MS + 1000 * seconds) for seconds in (59, 61, 300)] == [0, 1000, 240_000]

@@ -33,7 +33,7 @@ def test_a_file_is_read_and_written_without_a_loss() -> None:
     groups = parse_file(FILE)
     alert = groups[0].rules[1]
     assert (groups[0].every_ms, groups[1].every_ms, groups[1].rules) == (90_000, 60_000, ())
-    assert (alert.for_ms, alert.keep_firing_ms, alert.expr) == (300_000, 3_600_000, "load > 2\n  and up == 1")
+    assert (alert.for_ms, alert.keep_firing_ms, alert.expr) == (300_000, 3_600_000, "load > 2\n  and up == 1\n")
     assert groups[0].labels_of(alert) == (("severity", "1"), ("team", "shop"))
     text = yaml_text({"groups": [group_document(group) for group in groups]})
     assert parse_file(text) == groups

@@ -68,3 +68,9 @@ def test_an_alert_is_repeated_to_whoever_forgets_it(told_ms: int, changes: dict[
     receivers = replace(Receivers([firing(told_ms)]), **changes)
     repeat(receivers, [receivers], lambda tenant, every_ms: About("", tenant, every_ms))
     assert receivers.heard == heard
+
+
+def test_at_a_start_all_that_fires_is_told_at_once() -> None:
+    receivers = Receivers([firing(NOW_MS - 1)])
+    repeat(receivers, [receivers], lambda tenant, every_ms: About("", tenant, every_ms), is_start=True)
+    assert receivers.heard == [NOW_MS]

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
-import pytest
+import subprocess
+from pathlib import Path
 
-from ingest.rules.templates import Subject, TemplateFault, compiled, expand
+import pytest
+import yaml
+
+from ingest.rules.template_syntax import TemplateFault
+from ingest.rules.templates import Subject, compiled, expand
+from tests.support.promql.tsdb import PROMTOOL
 
 LABELS = {"instance": "db:9100", "job": "node"}
 
@@ -57,7 +63,10 @@ def test_values_are_put_into_texts(template: str, value: float, text: str) -> No
         ("{{ $value", "no }}"),
         ("{{ if gt $value 1 }}", "'if' has no end"),
         ("{{ end }}", "'end' is out of place"),
-        ("{{ range $labels }}{{ end }}", "'range' is no function"),
+        ("{{ range $labels }}", "'range' has no end"),
+        ("{{ if 1 }}{{ $a := 1 }}{{ end }}{{ $a }}", r"'\$a' is not known"),
+        ("{{ break }}", "'break' is no function"),
+        ('{{ "\\d" }}', "for a backslash"),
         ("{{ " + "(" * 2000, "no }}"),
         ("{{ " + "(" * 2000 + "}}", "nested too deeply"),
         ("{{if 1}}" * 500 + "{{end}}" * 500, "nested too deeply"),
@@ -73,3 +82,79 @@ def test_values_are_put_into_texts(template: str, value: float, text: str) -> No
 def test_what_is_not_understood_is_refused(template: str, words: str) -> None:
     with pytest.raises(TemplateFault, match=words):
         compiled(template)
+
+
+#: Each is given to Prometheus as well.
+OF_GO = r"""
+{{ range $name, $text := $labels }}{{ if ne $name "__name__" }}{{ $name }}={{ $text }},{{ end }}{{ end }}
+{{ range query "up" | sortByLabel "job" }}{{ .Labels.job }}:{{ .Value }} {{ else }}none{{ end }}
+{{ range query "nothing" }}x{{ else }}none{{ end }} {{ len (query "up") }} {{ (query "up == 0" | first).Labels.job }}
+{{ range $n, $s := query "sort(up)" }}{{ if eq $n 0 }}{{ continue }}{{ end }}{{ label "job" $s }}{{ break }}{{ end }}
+{{ $all := "" }}{{ range query "sort(up)" }}{{ $all = print $all .Labels.job $.Value }}{{ end }}{{ $all }}
+{{ $a := 1 }}{{ with $a := 2 }}{{ $a }}{{ . }}{{ end }}{{ $a }}
+{{ if lt $value 1.0 }}few{{ else if lt $value 100.0 }}some{{ else }}many{{ end }}
+{{ define "pair" }}{{ .arg0 }}/{{ .arg1 }}{{ end }}{{ template "pair" (args $labels.job 2) }}
+{{ block "b" $labels }}{{ .job }}{{ end }} {{/* a }} comment */}} {{- /* another */ -}} !
+{{ or $labels.none $labels.job }} {{ and 1 0 }} {{ not 1 }} {{ eq $labels.job "a" "node" }}
+{{ and 0 (first (query "no")) }}
+{{ $labels.instance | stripPort }} {{ $labels.instance | stripDomain }} {{ stripPort "[::1]:80" }} {{ stripPort "::1" }}
+{{ stripDomain "10.0.0.1:80" }} {{ stripDomain "a.b" }} {{ stripPort "a" }}
+{{ reReplaceAll "(.*):(?P<port>.*)" "$port on ${1}x $1x $$ $9" $labels.instance }} {{ reReplaceAll "b*" "-" "abbc" }}
+{{ reReplaceAll `\.` "_" $labels.instance }} {{ match "^db" $labels.instance }} {{ match "^b" $labels.instance }}
+{{ graphLink "a + b{c=\"é\"}" }} {{ tableLink "up" }} {{ urlquery "a b&" 1 }} {{ html "<a href='\"'>" }}
+{{ js "a'<\n" }}
+{{ safeHtml "<b>" }} {{ title "a b-c" }} {{ parseDuration "1h30m" }} {{ "12345" | humanize }} {{ slice "abcd" 1 3 }}
+{{ print 1 2 "a" 3.5 true }} {{ println "a" 1 }}!
+{{ printf "%5.1f|%-4s|%03d|%x|%v|%t|%.f" $value "a" 7 255 $value true 2.6 }}
+{{ toTime 1700000000.5 }} {{ (toTime 1000000.25).Format "Mon Jan _2 2006-01-02T15:04:05.000Z07:00 3:4PM" }}
+{{ (toTime 86400).UTC.Unix }} {{ (toTime 9000.5).Sub (toTime 0).UTC }} {{ index (query "sort(up)") 1 | value }}
+{{ $externalLabels.cluster }}|{{ .ExternalLabels }}|{{ query "up" | first | strvalue }}|{{ "a\tb\u00e9}}" }}
+""".strip().splitlines()
+
+
+@pytest.mark.skipif(PROMTOOL is None, reason="no promtool on this machine")
+def test_prometheus_makes_the_same_texts(tmp_path: Path) -> None:
+    labels = {"instance": "db.example:9100", "job": "node"}
+    up = [Subject({"job": "b"}, 0.0), Subject({"job": "a"}, 1.0)]
+    results = {"up": up, "sort(up)": up, "up == 0": up[:1]}
+    subject = Subject(labels, 12.5, lambda expr: results.get(expr, ()))
+    templates = {f"t{number}": text for number, text in enumerate(OF_GO)}
+    ours = {name: expand(text, subject) for name, text in templates.items()}
+    assert [text for text in ours.values() if "<error" in text] == []
+    rule = {"alert": "A", "expr": "load + 0", "annotations": templates}
+    series = {'load{instance="db.example:9100",job="node"}': "12.5", 'up{job="a"}': "1", 'up{job="b"}': "0"}
+    alerts = [{"exp_labels": labels, "exp_annotations": ours}]
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": value} for name, value in series.items()],
+        "alert_rule_test": [{"eval_time": "0s", "alertname": "A", "exp_alerts": alerts}],
+    }
+    (tmp_path / "rules.yml").write_text(yaml.safe_dump({"groups": [{"name": "g", "rules": [rule]}]}))
+    (tmp_path / "test.yml").write_text(yaml.safe_dump({"rule_files": ["rules.yml"], "tests": [test]}))
+    done = subprocess.run([str(PROMTOOL), "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_what_later_versions_of_prometheus_have_is_known_too() -> None:
+    text = (
+        "{{ now }} {{ toDuration 3725.5 }} {{ urlQueryEscape `a b` }} {{ externalURL }} {{ pathPrefix }} "
+        "{{ range 2 }}{{ . }}{{ end }} {{ with $labels.none }}{{ else with $labels.job }}{{ . }}{{ end }}"
+    )
+    subject = Subject(LABELS, 0.0, moment_ms=1500, site="https://shop.example/p")
+    assert expand(text, subject) == "1.5 1h2m5.5s a+b https://shop.example/p /p 01 node"
+
+
+@pytest.mark.parametrize(
+    ("template", "words"),
+    [
+        ("{{ range 1000000000 }}{{ end }}", "steps"),
+        ('{{ $a := "x" }}{{ range 99 }}{{ $a = print $a $a }}{{ end }}', "characters"),
+        ("{{ range 5000 }}" + "x" * 20 + "{{ end }}", "characters"),
+        ('{{ range 99 }}{{ query "up" }}{{ end }}', "queries"),
+        ('{{ define "a" }}{{ template "a" }}{{ end }}{{ template "a" }}', "recursion"),
+    ],
+)
+def test_a_template_that_runs_away_is_ended(template: str, words: str) -> None:
+    text = expand(template, Subject(LABELS, 0.0))
+    assert text.startswith("<error expanding template: ")
+    assert words in text

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -99,13 +101,21 @@ class Scene:
             raise ZeroDivisionError
         return np.ones(len(when.steps))
 
-    def run(self) -> None:
+    def run(self, started_seconds: float = -math.inf) -> None:
         def about(tenant: str, every_ms: int) -> About:
             return About("", tenant, every_ms)
 
         with ThreadPoolExecutor(3) as lanes:
             RuleWorker(
-                self.records, self.ask, lambda *_: None, [self], about, lanes, self.delays.append, lambda: self.seconds
+                self.records,
+                self.ask,
+                lambda *_: None,
+                [self],
+                about,
+                lanes,
+                self.delays.append,
+                lambda: self.seconds,
+                started_seconds,
             ).evaluate_due()
 
 
@@ -178,3 +188,16 @@ def test_a_deleted_group_is_forgotten_once_its_receivers_know(is_deleted: bool) 
     scene.run()
     assert scene.heard == ["shop: firing", *["shop: resolved"] * is_deleted]
     assert scene.records.forgotten == ["a"] * is_deleted
+
+
+@pytest.mark.parametrize(("away_minutes", "up_seconds", "waits_ms"), [(3, 10, 20_000), (3, 31, 0), (1, 10, 0)])
+def test_after_a_start_alerts_are_not_judged_before_senders_have_sent_what_they_kept(
+    away_minutes: int, up_seconds: int, waits_ms: int
+) -> None:
+    fresh = group("a")
+    first = Scene(Records([replace(fresh, group=msgspec.structs.replace(fresh.group, offset_ms=None))]))
+    first.run()
+    now_ms = NOW_MS + away_minutes * MINUTE_MS
+    later = Scene(Records([replace(first.records.kept["a"], now_ms=now_ms)]))
+    later.run(started_seconds=-up_seconds)
+    assert (bool(later.asked), later.records.due_ms["a"] - now_ms) == (not waits_ms, waits_ms or MINUTE_MS)

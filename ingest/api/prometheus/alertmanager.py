@@ -1,0 +1,157 @@
+"""The addresses of Mimir's Alertmanager: a tenant's configuration, and the API of the process that runs with it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import urlencode
+from uuid import UUID
+
+import msgspec
+from django.conf import settings
+from django.http import HttpResponse
+from drf_spectacular.types import OpenApiTypes
+from drf_spectacular.utils import extend_schema
+from rest_framework.request import Request
+
+from ingest.access.types import Principal
+from ingest.alertmanager.config import BLANK, MAX_BYTES, BadConfig, parse_config
+from ingest.api.access.credentials import principal_of
+from ingest.api.access.tenancy import Scope
+from ingest.api.http.body import read_body
+from ingest.api.http.json_answers import json_response
+from ingest.api.http.refusals import Refused
+from ingest.api.prometheus import answers
+from ingest.api.prometheus.rules import actor_in, yaml_answer
+from ingest.api.prometheus.view import PrometheusView
+from ingest.profiles.formats.text import settings_text
+from ingest.profiles.reasons import Rejection
+from ingest.wiring.alertmanager import ask, config_of, delete_config, load_config
+
+PREFIX: Final = "alertmanager/api/v2"
+_FILTERS: Final = ("filter", "receiver", "active", "silenced", "inhibited", "unprocessed", "muted")
+_WITHHELD: Final = BLANK.alertmanager_config.replace("No configuration is loaded", "Only admins see the configuration")
+#: Grafana tests its data source by the status, before anybody can load a configuration with it.
+_BLANK_STATUS: Final = {
+    "cluster": {"status": "disabled", "peers": []},
+    "config": {"original": BLANK.alertmanager_config},
+    "uptime": "0001-01-01T00:00:00.000Z",
+    "versionInfo": dict.fromkeys(("branch", "buildDate", "buildUser", "goVersion", "revision", "version"), ""),
+}
+
+
+class _SwitchedOff(Exception):
+    """The server runs no Alertmanagers."""
+
+
+class _AlertmanagerView(PrometheusView):
+    """The base of views that need the right to query for reading, and that of an administrator for all else."""
+
+    reading_scope = Scope.QUERY
+
+    def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
+        """Check the rights, then whether there is anything to ask."""
+        self.scope = self.reading_scope if request.method in ("GET", "HEAD") else Scope.ADMIN
+        super().initial(request, *args, **kwargs)
+        if not settings.INGEST.alertmanager_program:
+            raise _SwitchedOff
+
+    def handle_exception(self, exc: Exception) -> HttpResponse:
+        """Return the error answer for whatever the view raised."""
+        if isinstance(exc, _SwitchedOff):  # no 404: of that mimirtool does not show the text
+            return answers.failure(412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM.")
+        if isinstance(exc, BadConfig):
+            return answers.failure(400, "bad_data", str(exc))
+        return super().handle_exception(exc)
+
+    def body(self, request: Request) -> bytes:
+        """Return the body of the request."""
+        body = read_body(request.META, MAX_BYTES)
+        if isinstance(body, Rejection):
+            raise Refused(body)
+        return body
+
+    def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
+        """Return the answer of the tenant's Alertmanager, or ``blank`` if there is none."""
+        query = urlencode({name: request.query_params.getlist(name) for name in _FILTERS}, doseq=True)
+        method = "GET" if request.method == "HEAD" else request.method
+        reply = ask(self.tenant(), method, f"/api/v2/{path}?{query}", self.body(request))
+        if reply is not None:
+            return HttpResponse(reply.body, status=reply.status, content_type=reply.content_type)
+        if blank is None:
+            return answers.failure(412, "bad_data", "the Alertmanager is not configured: load a configuration first")
+        return json_response(blank)
+
+
+class ConfigView(_AlertmanagerView):
+    """The configuration of a tenant's Alertmanager."""
+
+    reading_scope = Scope.ADMIN  # it has passwords
+
+    @extend_schema(operation_id="alertmanagerConfig", responses={(200, "application/yaml"): OpenApiTypes.OBJECT})
+    def get(self, _request: Request) -> HttpResponse:
+        """Return `alertmanager_config` and `template_files` as YAML; without any, a configuration that tells nobody."""
+        return yaml_answer(msgspec.structs.asdict(config_of(self.tenant()) or BLANK))
+
+    @extend_schema(
+        operation_id="setAlertmanagerConfig",
+        request={"application/yaml": OpenApiTypes.OBJECT, "application/octet-stream": OpenApiTypes.BINARY},
+        responses={201: None},
+    )
+    def post(self, request: Request) -> HttpResponse:
+        """Replace the configuration by `alertmanager_config` and `template_files`; answers once it is in force."""
+        text = settings_text(self.body(request))
+        if isinstance(text, Rejection):
+            raise BadConfig(text.message)
+        load_config(self.tenant(), parse_config(text), actor_in(request))
+        return HttpResponse(status=201)
+
+    @extend_schema(operation_id="deleteAlertmanagerConfig", responses={200: None})
+    def delete(self, request: Request) -> HttpResponse:
+        """Delete the configuration, and with it the tenant's Alertmanager and its silences."""
+        delete_config(self.tenant(), actor_in(request))
+        return HttpResponse()
+
+
+@extend_schema(exclude=True)
+class StatusView(_AlertmanagerView):
+    """The state of a tenant's Alertmanager."""
+
+    def get(self, request: Request) -> HttpResponse:
+        """Return the status. Its configuration has the addresses of webhooks, which are as good as passwords."""
+        response = self.passed_on(request, "status", _BLANK_STATUS)
+        principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
+        is_admin = principal is None or (isinstance(principal, Principal) and principal.may(self.tenant(), Scope.ADMIN))
+        if is_admin or response.status_code != 200:
+            return response
+        return json_response({**msgspec.json.decode(response.content), "config": {"original": _WITHHELD}})
+
+
+@extend_schema(exclude=True)
+class ListView(_AlertmanagerView):
+    """Receivers, or groups of alerts."""
+
+    def get(self, request: Request, path: str) -> HttpResponse:
+        """List them."""
+        return self.passed_on(request, path, [])
+
+
+@extend_schema(exclude=True)
+class ListAndAddView(ListView):
+    """Silences or alerts."""
+
+    def post(self, request: Request, path: str) -> HttpResponse:
+        """Add some."""
+        return self.passed_on(request, path)
+
+
+@extend_schema(exclude=True)
+class SilenceView(_AlertmanagerView):
+    """One silence."""
+
+    def get(self, request: Request, silence: UUID) -> HttpResponse:
+        """Return it."""
+        return self.passed_on(request, f"silence/{silence}")
+
+    def delete(self, request: Request, silence: UUID) -> HttpResponse:
+        """End it."""
+        return self.passed_on(request, f"silence/{silence}")

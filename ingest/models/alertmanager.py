@@ -1,0 +1,20 @@
+"""The Alertmanagers of tenants."""
+
+from __future__ import annotations
+
+from django.db import models
+
+from ingest.profiles.tenant import MAX_TENANT_BYTES
+
+
+class AlertmanagerRecord(models.Model):
+    """The Alertmanager of one tenant. Change rows through :mod:`ingest.adapters.alertmanager_records`."""
+
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
+    config = models.TextField(help_text="Configuration and templates as JSON, with the passwords of receivers.")
+    digest = models.CharField(max_length=32, help_text="Of the configuration.")
+    running = models.CharField(max_length=32, default="", help_text="Digest of the one that Alertmanager runs with.")
+    address = models.CharField(max_length=400, default="", help_text="Where it listens; empty while it does not.")
+
+    def __str__(self) -> str:
+        return f"Alertmanager of {self.tenant}"

@@ -1,0 +1,62 @@
+"""``manage.py alertmanagers``: run an Alertmanager for each tenant that has loaded a configuration."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+import threading
+from argparse import ArgumentParser
+from typing import Any
+
+import structlog
+from django.conf import settings
+from django.core.management.base import BaseCommand, CommandError
+
+from ingest.adapters.alertmanager_processes import Alertmanagers
+from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
+from ingest.querier.types import Unavailable
+from phlareweb.up.launch import launcher
+
+log = structlog.get_logger(__name__)
+
+_LOOK_SECONDS = 0.5
+_AWAY_SECONDS = 5.0
+
+
+class Command(BaseCommand):
+    """Follows the database until it is told to end."""
+
+    help = "Run the Alertmanagers of tenants, on one host of an installation. `up` does this by itself."
+    requires_system_checks = ("phlare",)  # all others load the whole web side
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        """Declare the options."""
+        parser.add_argument(
+            "--host",
+            default="127.0.0.1",
+            help="address of this host that web processes and workers reach, and nobody else; default: %(default)s",
+        )
+
+    def handle(self, *_args: Any, **options: Any) -> None:
+        """Keep the processes as the database says, and end them at the end."""
+        program = shutil.which(settings.INGEST.alertmanager_program)
+        if program is None:
+            raise CommandError("Set PHLARE_ALERTMANAGER_PROGRAM to a program, such as prometheus-alertmanager.")
+        folder = settings.DATA_DIR / "alertmanager"
+        try:
+            DirectoryLock(folder).acquire()
+        except DirectoryInUse as error:
+            raise CommandError(f"Another process runs the Alertmanagers in {folder}.") from error
+        ending = threading.Event()
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, lambda *_: ending.set())
+        running = Alertmanagers([*launcher(), program], folder, options["host"], settings.INGEST.site_url)
+        try:
+            while not ending.wait(_LOOK_SECONDS):
+                try:
+                    running.adjust()
+                except Unavailable as error:
+                    log.warning("alertmanagers_not_adjusted", problem=str(error))
+                    ending.wait(_AWAY_SECONDS)
+        finally:
+            running.stop()

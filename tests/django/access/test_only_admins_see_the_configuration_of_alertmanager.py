@@ -1,0 +1,28 @@
+"""The status of a tenant's Alertmanager is for all its members, the addresses of receivers in it are not."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ingest.models import AlertmanagerRecord
+from tests.django.access.conftest import Site
+from tests.support.clients.scripted_server import Answer, serving
+from tests.support.site.routes import Persona
+
+STATUS = "/alertmanager/api/v2/status"
+
+
+def test_members_get_the_status_without_the_configuration(site: Site, settings) -> None:
+    settings.INGEST = replace(settings.INGEST, alertmanager_program="alertmanager")
+    status = {"uptime": "long", "config": {"original": "url: secret"}}
+    with serving(Answer(200, status, (("Content-Type", "application/json"),))) as alertmanager:
+        AlertmanagerRecord.objects.create(tenant="ours", address=alertmanager.url)
+        assert site.call(Persona.ADMIN, "GET", STATUS).json()["config"] == {"original": "url: secret"}
+        for persona in (Persona.MEMBER, Persona.QUERY_TOKEN):
+            answer = site.call(persona, "GET", STATUS)
+            assert (answer.json()["uptime"], b"secret" in answer.content) == ("long", False)
+
+
+def test_without_the_setting_the_answer_names_it(site: Site) -> None:
+    answer = site.call(Persona.ADMIN, "POST", "/api/v1/alerts", "alertmanager_config: x")
+    assert (answer.status_code, "PHLARE_ALERTMANAGER_PROGRAM" in answer.json()["error"]) == (412, True)

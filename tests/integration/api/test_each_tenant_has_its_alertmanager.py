@@ -1,0 +1,185 @@
+"""The calls of mimirtool and Grafana reach real Alertmanagers, and no alert ends while its rule fires."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+import yaml
+
+from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.writing.remote_write import series, snappy
+
+PROGRAM = shutil.which("prometheus-alertmanager")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(PROGRAM is None, reason="no prometheus-alertmanager on this machine"),
+]
+
+CONFIG, API = "/api/v1/alerts", "/alertmanager/api/v2"
+GROUP = b"{name: g, interval: 1s, query_offset: 0s, rules: [{alert: Hot, expr: heat > 1}]}"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    settings = {
+        "PHLARE_ALERTMANAGER_PROGRAM": str(PROGRAM),
+        "PHLARE_MULTITENANCY_ENABLED": "1",
+        "PHLARE_TICK_SECONDS": "1",
+    }
+    made = Cluster(tmp_path_factory.mktemp("alertmanagers") / "data", environment=settings)
+    made.start()
+    try:
+        made.wait_until_whole(3)
+        yield made
+    finally:
+        made.kill_everything()
+
+
+class Tenant:
+    """Calls in the name of one tenant."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self.cluster, self.name = cluster, name
+
+    def call(self, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:
+        return self.cluster.request(method, path, body, {"X-Scope-OrgID": self.name})[:2]
+
+    def get(self, path: str) -> Any:
+        """Return what there is; nothing while Alertmanager starts."""
+        status, answer = self.call("GET", path)
+        assert status in (200, 503), answer
+        return json.loads(answer) if status == 200 else []
+
+    def load(self, config: str, **templates: str) -> tuple[int, bytes]:
+        body = yaml.safe_dump({"template_files": templates, "alertmanager_config": config})
+        return self.call("POST", CONFIG, body.encode())
+
+    def heat(self, value: float) -> None:
+        """Have a rule, and a sample for it that stands for five minutes."""
+        sample = series({"__name__": "heat", "of": self.name}, [(int(time.time() * 1000), value)])
+        assert self.call("POST", "/api/v1/push", snappy(sample))[0] == 200
+        assert self.call("POST", "/prometheus/config/v1/rules/n", GROUP)[0] == 202
+
+    def evaluated(self) -> datetime:
+        [group] = self.get("/prometheus/api/v1/rules")["data"]["groups"]
+        return datetime.fromisoformat(group["lastEvaluation"])
+
+    def silence(self, name: str) -> tuple[int, bytes]:
+        now = datetime.now(UTC)
+        times = {"startsAt": now.isoformat(), "endsAt": (now + timedelta(hours=1)).isoformat()}
+        matchers = [{"name": "alertname", "value": name, "isRegex": False, "isEqual": True}]
+        body = {**times, "matchers": matchers, "createdBy": "ops", "comment": "known"}
+        return self.call("POST", f"{API}/silences", json.dumps(body).encode())
+
+
+def config(kind: str, **fields: object) -> str:
+    route = {"receiver": "chat", "group_wait": "0s", "group_interval": "1s"}
+    return yaml.safe_dump({"route": route, "receivers": [{"name": "chat", f"{kind}_configs": [fields]}]})
+
+
+def messages(chat: Script, path: str) -> list[Any]:
+    return [json.loads(body) for at, _, body in chat.requests if at == path]
+
+
+def test_grafana_gets_along_with_a_tenant_that_has_no_configuration(cluster: Cluster) -> None:
+    new = Tenant(cluster, "new")
+    assert new.call("GET", "/api/v2/status")[0] == 404  # or it would take the server for Prometheus' own
+    blank = yaml.safe_load(new.call("GET", CONFIG)[1])["alertmanager_config"]
+    assert new.get(f"{API}/status")["config"]["original"] == blank
+    assert new.get(f"{API}/silences") == new.get(f"{API}/alerts/groups") == []
+    assert new.get("/api/v1/receivers")["receivers"] == []
+    status, answer = new.silence("Hot")
+    assert (status, b"the Alertmanager is not configured" in answer) == (412, True)
+    assert new.load(blank)[0] == 201
+    assert new.silence("Hot")[0] == 200
+    assert new.call("DELETE", CONFIG)[0] == 200
+    assert new.get(f"{API}/silences") == []
+    wait_for(lambda: not (cluster.data_dir / "alertmanager" / "tenants" / "new").exists(), 60, "its files are gone")
+
+
+def test_a_wrong_configuration_is_refused_with_the_cause_and_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:
+    careless, good = Tenant(cluster, "careless"), "route: {receiver: a}\nreceivers: [{name: a}]\n"
+    assert careless.load(good)[0] == 201
+    for (status, answer), words in (
+        (careless.load(good.replace("name: a", "name: b")), 'undefined receiver "a"'),
+        (careless.load(good, own="{{ define }}"), "define clause"),
+        (careless.load(config("slack", api_url_file=str(tmp_path / "url"))), "reads a file of the server"),
+    ):
+        assert (status, words in json.loads(answer)["error"]) == (400, True), answer
+    assert yaml.safe_load(careless.call("GET", CONFIG)[1]) == {"alertmanager_config": good, "template_files": {}}
+    assert careless.get(f"{API}/receivers") == [{"name": "a"}]
+
+
+def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluster) -> None:
+    tenants = [Tenant(cluster, name) for name in ("red", "blue")]
+    red, blue = tenants
+    with serving(Answer(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
+        for tenant in tenants:
+            text = f'{{{{ define "slack.default.text" }}}}{tenant.name}: {{{{ .CommonLabels.of }}}}{{{{ end }}}}'
+            assert tenant.load(config("slack", api_url=f"{chat.url}/{tenant.name}"), own=text)[0] == 201
+            tenant.heat(2)
+        wait_for(lambda: messages(chat, "/red") and messages(chat, "/blue"), 120, "both chats are told")
+        for name in ("red", "blue"):
+            assert {one["attachments"][0]["text"] for one in messages(chat, f"/{name}")} == {f"{name}: {name}"}
+        assert [one["name"] for one in red.get("/api/v1/receivers")["receivers"]] == ["own-alertmanager"]
+        assert json.loads(red.call("POST", "/api/v1/receivers/own-alertmanager/test")[1])["problem"] == ""
+
+        silence = f"{API}/silence/{json.loads(red.silence('Hot')[1])['silenceID']}"
+        hot = f"{API}/alerts?filter=alertname%3DHot"
+        assert [[one["status"]["state"] for one in tenant.get(hot)] for tenant in tenants] == [
+            ["suppressed"],
+            ["active"],
+        ]
+        assert (blue.get(f"{API}/silences"), blue.call("GET", silence)[0]) == ([], 404)
+        assert red.call("DELETE", silence)[0] == 200
+        assert red.get(silence)["status"]["state"] == "expired"
+        for tenant in tenants:
+            tenant.call("DELETE", CONFIG)
+
+
+def alertmanagers(cluster: Cluster) -> list[psutil.Process]:
+    below = psutil.Process(cluster.supervisor_pid).children(recursive=True)
+    return [one for one in below if one.is_running() and one.name().startswith("prometheus-aler")]
+
+
+def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: Cluster) -> None:
+    steady = Tenant(cluster, "steady")
+
+    def goes_on(what: str) -> None:
+        since = datetime.now(UTC)
+        wait_for(lambda: steady.evaluated() > since and steady.get(f"{API}/alerts"), 120, f"it fires after {what}")
+
+    with serving(Answer(200)) as chat:
+        assert steady.load(config("webhook", url=f"{chat.url}/hook", send_resolved=True))[0] == 201
+        assert steady.silence("Other")[0] == 200
+        steady.heat(2)
+        wait_for(lambda: messages(chat, "/hook"), 120, "the webhook is told")
+        [before] = steady.get(f"{API}/alerts")
+        cluster.kill("ingester-1")
+        goes_on("an ingester was killed")
+        running = alertmanagers(cluster)
+        assert cluster.stop() == 0
+        assert (bool(running), [one for one in running if one.is_running()]) == (True, [])
+        cluster.start()
+        goes_on("a restart")
+        assert [one["startsAt"] for one in steady.get(f"{API}/alerts")] == [before["startsAt"]]
+        assert [one["comment"] for one in steady.get(f"{API}/silences")] == ["known"]
+        assert {one["status"] for one in messages(chat, "/hook")} == {"firing"}
+
+        steady.heat(0)
+        wait_for(lambda: messages(chat, "/hook")[-1]["status"] == "resolved", 120, "the real end is told")
+        killed = alertmanagers(cluster)
+        for one in killed:
+            one.kill()
+        psutil.wait_procs(killed, 60)
+        wait_for(lambda: steady.get(f"{API}/silences"), 120, "Alertmanager is back")

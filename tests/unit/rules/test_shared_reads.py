@@ -1,0 +1,99 @@
+"""Rules of a round get what they would have read alone, from fewer reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import numpy as np
+import pytest
+
+from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels, selector_text
+from ingest.promql.series import Series, TooManySamples
+from ingest.rules.shared_reads import SharedReads
+
+LABELS = [
+    (("__name__", name), ("job", f"j{number % 4}"), *((("pod", f"p{number}"),) if number else ()))
+    for name in ("a", "computed")
+    for number in range(8)
+]
+
+
+@dataclass
+class Source:
+    """Series with as many samples as their number."""
+
+    most_series: int = 99
+    asked: list[str] = field(default_factory=list)
+
+    def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
+        self.asked.append(selector_text(alternatives[0]))
+        rows = [row for row, labels in enumerate(LABELS) if any(select_labels(one, labels) for one in alternatives)]
+        if len(rows) > self.most_series:
+            raise TooManySamples("too many")
+        values = np.repeat(rows, rows).astype(np.float64) if rows else np.zeros(0)
+        times_ms = np.full(len(values), end_ms)
+        return Series([LABELS[row] for row in rows], np.cumsum([0, *rows]), times_ms, values)
+
+
+def check(reads: SharedReads, *selectors: str, tenant: str = "shop", end_ms: int = 9) -> None:
+    for text in selectors:
+        found, alone = (one.select([parse_selector(text)], 0, end_ms) for one in (reads.of(tenant), Source()))
+        assert found.labels == alone.labels
+        for column in ("offsets", "times_ms", "values"):
+            assert getattr(found, column).tolist() == getattr(alone, column).tolist()
+
+
+def test_a_family_of_selectors_is_learnt_and_then_takes_one_read() -> None:
+    families = {}
+    for reads_taken in (['{__name__="a", job="j0"}', '{__name__="a"}'], ['{__name__="a"}']):
+        source = Source()
+        reads = SharedReads(lambda _, source=source: source, (), families)
+        check(reads, 'a{job="j0"}', 'a{job="j0"}', 'a{job="j0",pod=""}', 'a{job="j1"}', 'a{job="j2"}', 'a{job="none"}')
+        check(reads, 'a{job!="j3",pod=~"p[0-5]|"}', 'a{pod!~"p1"}', 'a{zone=""}', "a")
+        assert source.asked == reads_taken
+
+
+def test_a_family_whose_selectors_take_little_of_much_is_read_by_selector(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ingest.rules.shared_reads._READ_SAMPLES", 50)
+    source, families = Source(), {}
+    for _ in range(2):
+        check(SharedReads(lambda _: source, (), families), 'a{pod="p1"}', 'a{pod="p2"}')
+    assert source.asked[2:] == ['{__name__="a", pod="p1"}', '{__name__="a", pod="p2"}']
+
+
+def test_other_tenants_ranges_and_what_was_written_meanwhile_are_read_anew() -> None:
+    source = Source()
+    reads = SharedReads(lambda _: source, (), {})
+    check(reads, "a")
+    check(reads, "a", tenant="other")
+    check(reads, "a", end_ms=8)
+    reads.forget("shop", {"a"})
+    check(reads, "a")
+    check(reads, "a", tenant="other")
+    assert len(source.asked) == 4
+
+
+def test_a_computed_metric_is_asked_for_as_each_rule_asks() -> None:
+    source = Source()
+    selectors = ["computed", *(f'computed{{job="j{number}"}}' for number in range(4))]
+    check(SharedReads(lambda _: source, {"computed"}, {}), *selectors, *selectors)
+    assert source.asked == [selector_text(parse_selector(text)) for text in selectors]
+
+
+def test_a_metric_that_is_too_large_to_share_fails_no_rule_and_is_not_tried_again() -> None:
+    source, families = Source(most_series=2), {}
+    for _ in range(2):
+        check(SharedReads(lambda _: source, (), families), *(f'a{{job="j{number}"}}' for number in range(4)))
+    assert source.asked.count('{__name__="a"}') == 1
+    with pytest.raises(TooManySamples):
+        check(SharedReads(lambda _: source, (), families), "a")
+
+
+def test_what_does_not_fit_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ingest.rules.shared_reads.MAX_KEPT_SAMPLES", 300)
+    source = Source()
+    reads = SharedReads(lambda _: source, (), {})
+    for end_ms in (1, 2, 2, 1):
+        check(reads, "a", end_ms=end_ms)
+    assert len(source.asked) == 3
