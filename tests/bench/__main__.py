@@ -29,6 +29,7 @@ MODULES = (
     "ring_traffic",
     "scale",
     "shared_reads",
+    "rules",
     "tenants",
     "large_tenant",
     "end_to_end",

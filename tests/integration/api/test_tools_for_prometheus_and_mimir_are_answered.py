@@ -6,9 +6,10 @@ import gzip
 import json
 import time
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import pytest
+import yaml
 
 from tests.support.cluster.cluster import Cluster
 from tests.support.writing.remote_write import series, snappy
@@ -111,3 +112,84 @@ def test_long_answers_are_packed(stocked: Cluster) -> None:
 def test_an_address_that_does_not_exist_is_refused_in_json(stocked: Cluster, path: str) -> None:
     status, answer, headers = stocked.request("GET", path)
     assert (status, headers["content-type"], json.loads(answer)["code"]) == (404, "application/json", "not_found")
+
+
+#: As Grafana fills in a variable with all its values, more than 20 000 characters.
+PODS = "(" + "|".join([*(f"checkout-7d9f8b6c5d-{number:05d}\\\\.shop" for number in range(630)), "p1"]) + ")"
+FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+
+
+def test_a_variable_with_hundreds_of_pods_is_answered_by_get_and_post(stocked: Cluster) -> None:
+    selector = f'tool_calls_total{{pod=~"{PODS}"}}'
+    assert [one["pod"] for one in ask(stocked, "series", **{"match[]": selector})["data"]] == ["p1"]
+    assert ask(stocked, "query", query=f"count({selector})")["data"]["result"][0]["value"][1] == "1"
+    body = urlencode({"query": f"sum({' + '.join([selector] * 4)})"}).encode()
+    status, answer, _ = stocked.request("POST", "/prometheus/api/v1/query", body, FORM)
+    assert (status, json.loads(answer)["data"]["result"][0]["value"][1]) == (200, "4")
+
+
+def test_profiles_are_chosen_by_such_a_variable_too(stocked: Cluster) -> None:
+    now = int(time.time())
+    for pod in ("p1", "p2"):
+        pushed = urlencode({"name": f"{JOB}.cpu{{pod={pod}}}", "from": now - 10, "until": now, "format": "folded"})
+        assert stocked.request("POST", f"/ingest?{pushed}", f"main;in_{pod} 5\n".encode())[0] == 200
+    selector, cpu = f'{{service_name="{JOB}",pod=~"{PODS}"}}', "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+    call = {"profileTypeID": cpu, "labelSelector": selector, "start": (now - 60) * 1000, "end": (now + 60) * 1000}
+    method = "/querier.v1.QuerierService/SelectMergeStacktraces"
+    for status, answer, _ in (
+        stocked.request(
+            "GET", f"/api/v1/flamegraph?{urlencode({'query': selector, 'profile_type': cpu, 'from': 'now-5m'})}"
+        ),
+        stocked.request("POST", method, json.dumps(call).encode(), {"Content-Type": "application/json"}),
+    ):
+        assert (status, b"in_p1" in answer, b"in_p2" in answer) == (200, True, False)
+
+
+RULES = "/prometheus/config/v1/rules"
+#: As the YAML library of mimirtool and Alloy writes a group of a mixin.
+GROUP = """name: tools/node.rules
+interval: 30s
+query_offset: 2m
+rules:
+    - record: tool:calls:sum
+      expr: |
+        sum(
+          tool_calls_total
+        )
+    - alert: ToolIsHot
+      expr: tool_heat > 100
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: '{{ range query "tool_heat" }}{{ .Labels.job | reReplaceAll "-.*" "" }}{{ end }}'
+"""
+
+
+@pytest.mark.parametrize("namespace", ["tools", "alloy/default/tools/7f3a"])
+def test_mimirtool_and_alloy_find_what_they_sent_and_so_send_it_once(stocked: Cluster, namespace: str) -> None:
+    path, sent = f"{RULES}/{quote(namespace, safe='')}", yaml.safe_load(GROUP)
+    of_group = f"{path}/{quote(sent['name'], safe='')}"
+    assert stocked.request("GET", of_group)[0] == 404
+    assert stocked.request("POST", path, GROUP.encode())[0] == 202  # neither names a type of content
+    assert yaml.safe_load(stocked.request("GET", of_group)[1]) == sent
+    assert yaml.safe_load(stocked.request("GET", RULES)[1])[namespace] == [sent]
+    assert yaml.safe_load(stocked.request("GET", f"{RULES}/{namespace}")[1]) == {namespace: [sent]}
+    assert stocked.request("DELETE", of_group)[0] == 202
+    assert stocked.request("DELETE", path)[0] == 404
+
+
+def test_grafana_finds_that_it_may_change_rules_and_does(stocked: Cluster) -> None:
+    assert ask(stocked, "query", query="1+1", time=4)["data"] == {"resultType": "scalar", "result": [4, "2"]}
+    assert ask(stocked, "status/buildinfo")["data"]["features"]["ruler_config_api"] == "true"
+    status, answer, _ = stocked.request("GET", f"{RULES}/test/test?subtype=mimir")
+    assert (status, b"group does not exist" in answer) == (404, True)  # by these words it knows a ruler
+    group = "name: g\nevaluation_delay: 2m\nsource_tenants: []\n"
+    group += "rules:\n  - {record: r, expr: tool_heat, for: 0s, annotations: {}}"
+    status, _, headers = stocked.request("POST", f"{RULES}/grafana?subtype=mimir", group.encode())
+    assert (status, headers["content-type"]) == (202, "application/json")
+    _, answer, headers = stocked.request("GET", f"{RULES}/grafana/g?subtype=mimir")
+    assert (headers["content-type"], yaml.safe_load(answer)["query_offset"]) == ("application/yaml", "2m")
+    listed = ask(stocked, "rules", **{"file[]": "grafana", "group_limit": 40, "exclude_alerts": "true"})["data"]
+    assert ([one["name"] for one in listed["groups"]], listed.get("groupNextToken")) == (["g"], None)
+    assert stocked.request("DELETE", f"{RULES}/grafana?subtype=mimir")[0] == 202
