@@ -92,6 +92,12 @@ class IngestConfig:
     """Blocks of the bucket one query may read; one that would read more is refused. A month of hourly
     blocks of three ingesters is 2 160 before they are merged."""
 
+    core_hour_price: float = 0.0
+    """Price of one core for an hour; 0 shows no money."""
+
+    currency: str = ""
+    """What is written behind amounts of money."""
+
     query_hedge_seconds: float = 1.0
     """A query asks only as many ingesters as its answer needs, and one more zone, or ingester, after this delay while
     the answer is not complete; 0 asks all at once."""

@@ -9,10 +9,12 @@ from ingest.profiles.units import (
     format_duration,
     no_count,
     no_duration,
+    no_price,
     no_size,
     parse_bytes,
     parse_count,
     parse_duration,
+    parse_price,
 )
 from ingest.token_text import clean_token, header_problem
 from phlareweb.variables import Declared, InForce, Problem, ProblemId, Variables
@@ -55,6 +57,16 @@ class Environment(Variables):
             return self._in_range(name, value, minimum, maximum, "seconds")
 
         return self._read(name, default, parse)
+
+    def env_price(self, name: str) -> float:
+        """Return an amount of money without its currency; 0 if it is not set."""
+        self._declare(name, "0", "price")
+
+        def parse(text: str) -> float | Problem:
+            value = parse_price(text)
+            return Problem(ProblemId.NOT_A_NUMBER, name, no_price(text)) if value is None else value
+
+        return self._read(name, 0.0, parse)
 
     def _whole_number(self, text: str) -> int | str:
         """Return the number, or what is wrong with the text: the one grammar of all that people write."""

@@ -129,6 +129,8 @@ INGEST = IngestConfig(
         "PHLARE_QUERY_DEADLINE_SECONDS", _ingest.query_deadline_seconds, minimum=0.1
     ),
     query_max_blocks=env.env_int("PHLARE_QUERY_MAX_BLOCKS", _ingest.query_max_blocks, unit="blocks", minimum=1),
+    core_hour_price=env.env_price("PHLARE_CORE_HOUR_PRICE"),
+    currency=env.env_text("PHLARE_CURRENCY"),
     query_hedge_seconds=_hedge_seconds if _asks_few_ingesters else 0,
     shard_lookback_seconds=env.env_duration("PHLARE_SHARD_LOOKBACK_SECONDS", _ingest.shard_lookback_seconds),
     release_webhook=service_urls.server(env, "PHLARE_RELEASE_WEBHOOK", is_secret=True),

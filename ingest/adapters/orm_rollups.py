@@ -22,7 +22,7 @@ from ingest.querier.types import Unavailable
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
-from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 _MS_NS = 1_000_000
 
@@ -75,6 +75,8 @@ class OrmRollups:
                 block_key(row.prefix, row.ulid, FLAMEGRAPHS_1H),
                 row.flamegraphs_bytes,
                 row.has_block,
+                block_key(row.prefix, row.ulid, COSTS),
+                (row.min_time_ns, row.max_time_ns),
                 tuple(
                     one
                     for since_ms, one in deletions

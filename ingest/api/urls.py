@@ -27,6 +27,7 @@ from ingest.api.rest import (
 from ingest.api.rest.attention import AttentionView
 from ingest.api.rest.binaries import BinariesView
 from ingest.api.rest.compare import CompareView
+from ingest.api.rest.costs import CostsView
 from ingest.api.rest.function import FunctionsView, FunctionView
 from ingest.api.rest.history import HistoryView
 from ingest.api.rest.inbox import FindingsView, InboxHoursView, InboxView
@@ -119,6 +120,7 @@ urlpatterns = [
     path("api/v1/history", HistoryView.as_view(), name="history"),
     path("api/v1/occurrences", OccurrencesView.as_view(), name="occurrences"),
     path("api/v1/attention", AttentionView.as_view()),
+    path("api/v1/costs", CostsView.as_view(), name="costs"),
     path("api/v1/overview", OverviewView.as_view(), name="services-overview"),
     path("api/v1/function", FunctionView.as_view(), name="function"),
     path("api/v1/functions", FunctionsView.as_view(), name="functions"),

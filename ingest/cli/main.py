@@ -7,6 +7,7 @@ import click
 from ingest.cli import reading, watching
 from ingest.cli.attach.command import attach
 from ingest.cli.compare import compare
+from ingest.cli.costs import costs
 from ingest.cli.debuginfo import debuginfo
 from ingest.cli.doctor import doctor
 from ingest.cli.history import history, where
@@ -36,6 +37,7 @@ for command in (
     compare,
     history,
     where,
+    costs,
     reading.export,
     sql,
     debuginfo,

@@ -16,11 +16,12 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component
+from ingest.storage.rollups.costs import write_costs
 from ingest.storage.rollups.flamegraphs import write_flamegraphs
 from ingest.storage.rollups.functions import write_functions
-from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 
-_WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegraphs}
+_WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegraphs, COSTS: write_costs}
 
 
 def rollups_folder(tenant: str) -> str:

@@ -89,6 +89,12 @@ def parse_percentage(text: str) -> float | None:
     return next((points for points in found if points < 1000), None)
 
 
+def parse_price(text: str) -> float | None:
+    """Return an amount of money without its currency, or None when ``text`` is not one."""
+    plain = _only_reading(text)
+    return float(plain) if plain is not None and _NUMBER.fullmatch(plain) else None
+
+
 def parse_bytes(text: str) -> int | None:
     """Return the size in bytes, or None when ``text`` is not one."""
     match = _SIZE.fullmatch(_only_reading(text) or "")
@@ -163,6 +169,11 @@ def no_count(text: str) -> str:
 def no_percentage(text: str) -> str:
     """Return the refusal of what :func:`parse_percentage` does not know."""
     return _refusal(text, "percentage", "a number such as 0.5", parse_percentage)
+
+
+def no_price(text: str) -> str:
+    """Return the refusal of what :func:`parse_price` does not know."""
+    return _refusal(text, "price", "a number without a currency, such as 0.04", parse_price, readings)
 
 
 def no_size(text: str) -> str:

@@ -22,6 +22,9 @@ _PART_OF_ALL: Final = 0.02
 #: Steps of a range, to tell for how much of it a service has CPU time. Sums by hour have one in each step of a day.
 _STEPS: Final = 24
 
+#: A value for each step of a range; None for one without profiles.
+Steps = tuple[float | None, ...]
+
 
 @dataclass(frozen=True, slots=True)
 class Amount:
@@ -52,6 +55,8 @@ class ServiceUsage:
     memory_type: str = ""
     release: str = ""  #: the newest value of the release label; empty = it has none
     previous_release: str = ""  #: the one before, if the newest began in the range; empty = it did not
+    cores_by_step: Steps = ()
+    memory_by_step: Steps = ()
 
     def reasons(self, cores_of_all: float) -> tuple[str, ...]:
         """Return why to look at it, in words that follow its name."""
@@ -77,10 +82,18 @@ def overview(
     answers: list[Answer[Any]] = []
     for one in types.value:
         if one.is_level and one.sample_unit == "bytes":
+            steps = Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms)
+            answers.append(querier.select_series(steps, step_ms, (LABEL_SERVICE_NAME,), None, average=False))
+            held = _by_service(answers[-1].value, "")
             for name, memory in _memory(querier, Selection(tenants, (), one, start_ms, end_ms), answers).items():
                 usage = services.get(name, ServiceUsage(name))
                 if (memory.now or 0) >= (usage.memory.now or 0):
-                    services[name] = replace(usage, memory=memory, memory_type=one.id)
+                    services[name] = replace(
+                        usage,
+                        memory=memory,
+                        memory_type=one.id,
+                        memory_by_step=held.get(name, _Points()).by_step(end_ms, step_ms, 1),
+                    )
         if not one.is_cpu_time:
             continue
         for until_ms in (start_ms, end_ms):
@@ -93,8 +106,14 @@ def overview(
             cores = lines.cores(start_ms, _STEPS * step_ms * _NS_PER_MS)
             if (cores.now or 0) >= (usage.cores.now or 0):  # of two profilers that saw the same, the one that saw more
                 release, previous = lines.releases(start_ms)
+                by_step = lines.by_step(end_ms, step_ms, step_ms * _NS_PER_MS)
                 services[name] = replace(
-                    usage, cores=cores, cpu_type=one.id, release=release, previous_release=previous
+                    usage,
+                    cores=cores,
+                    cpu_type=one.id,
+                    release=release,
+                    previous_release=previous,
+                    cores_by_step=by_step,
                 )
     used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
     used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
@@ -133,6 +152,11 @@ class _Points:
         # Profiles that come less often than steps may be in one step fewer.
         is_enough = before and len(before) >= min(len(now) - 1, _ENOUGH * len(now))
         return Amount(sum(now) / range_ns, len(now) * fmean(before) / range_ns if is_enough else None)
+
+    def by_step(self, end_ms: int, step_ms: int, unit: int) -> Steps:
+        """Return the values of all releases together in each step of the range, in this unit."""
+        found = (self.steps.get(end_ms - back * step_ms) for back in reversed(range(_STEPS)))
+        return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
     def releases(self, start_ms: int) -> tuple[str, str]:
         """Return the release that began last, and the one before it if that was in the range."""

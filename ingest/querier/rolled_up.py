@@ -1,4 +1,4 @@
-"""Flame graphs over long ranges, from the roll-ups of merged blocks, which also tell of blocks that are deleted.
+"""Flame graphs of long ranges, and costs, from the roll-ups of merged blocks, which also tell of deleted blocks.
 
 A roll-up stands in for the rows of a block where it is of exactly as many as are to be read: then none of these is
 deleted, in another place as well, or out of the range. All others are read, as everywhere.
@@ -24,12 +24,14 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighed import merge_weighed
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.querier.ports import BUCKET
+from ingest.querier.rolled_up_costs import CostsFile, weekly_costs
 from ingest.querier.types import MissingSource, SourceReport, Unavailable
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
 from ingest.storage.block.kept_answers import KeptAnswers
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
+from ingest.storage.parts.costs import CostChoice
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups.flamegraph_reader import Cell, FlameGraphFile
@@ -57,6 +59,8 @@ class StoredFlameGraphs:
     key: str  #: in the bucket
     size_bytes: int
     has_block: bool  #: whether queries see the block
+    costs_key: str  #: of the file of costs beside it, which earlier versions did not write
+    times_ns: tuple[int, int]  #: of the oldest and the newest profile
     deletions: tuple[Deletion, ...] = ()  #: in the range, of a block that is gone, which the file may not know
 
 
@@ -126,6 +130,8 @@ class Rollups:
         """
         found = RolledUp()
         matchers = matchers_from_json(request.matchers)
+        if request.costs is not None:
+            return self._costs(request, request.costs, rows, blocks)
         if not self._labels.issuperset(matcher.name for matcher in matchers):
             return found
         is_long = request.end_ns - request.start_ns > SHORT_NS
@@ -141,6 +147,33 @@ class Rollups:
                 there = Spans.together(present).to_bytes()
                 profile = encode_stack_profile(merged)
                 found.replies = (ReadReply(rows=found.rows, profile=profile, stands_ns=stands_ns, present=there),)
+        return found
+
+    def _costs(
+        self, request: ReadRequest, choice: CostChoice, rows: Mapping[str, int], blocks: Collection[str]
+    ) -> RolledUp:
+        """Answer a request for costs. Their files leave nothing out, so they are good for short ranges too."""
+        found = RolledUp()
+        matchers = matchers_from_json(request.matchers)
+        if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
+            return found
+        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        files, left_out = [], {}
+        for one in stored:
+            if one.block not in rows and (one.has_block or one.block in blocks):
+                continue
+            if not request.start_ns <= one.times_ns[0] <= one.times_ns[1] < request.end_ns:
+                left_out[one.block] = "has its costs as one sum, which reaches beyond the range"
+            elif one.block not in rows and one.deletions:
+                left_out[one.block] = "has costs of profiles that were deleted since"
+            else:
+                files.append(CostsFile(one.block, one.costs_key, one.times_ns[0], rows.get(one.block)))
+        for week in weekly_costs(self._bucket, self._kept, files, matchers, choice):
+            found.blocks.update(week.blocks)
+            left_out |= week.left_out
+            if week.costs is not None:
+                found.replies += (ReadReply(week.costs.rows, costs=[week.costs]),)
+        found.missing = [MissingSource(f"{ROLLUPS}/{one}", why) for one, why in left_out.items() if one not in rows]
         return found
 
     def _trees(

@@ -42,9 +42,11 @@ from ingest.querier.types import (
     QueryRefused,
     Selection,
     TimeSeries,
+    Unavailable,
 )
-from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, distinct_labels
+from ingest.reading.messages import CostsReply, ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.slices import merged_profiles
+from ingest.storage.parts.costs import CostChoice
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 
 _NS_PER_MS = 1_000_000
@@ -204,6 +206,17 @@ class Querier:
             period=_default_period(sel.profile_type),
         )
         return Answer(data, gathered.sources, gathered.rows)
+
+    def costs(self, sel: Selection, choice: CostChoice) -> Answer[tuple[CostsReply, ...]]:
+        """Return the costs in the matching rows of one type of CPU time, see :mod:`ingest.querier.costs`."""
+        start_ms, end_ms = self._bounds(sel, required=True)
+        range_ns = start_ms * _NS_PER_MS, (end_ms + 1) * _NS_PER_MS
+        request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
+        found = self._rows(sel, request, from_rollups=True)
+        costs = tuple(one for reply in found.replies for one in reply.costs)
+        if sum(one.rows for one in costs) < found.rows:
+            raise Unavailable("An ingester or a worker runs an earlier version, which does not know libraries.")
+        return Answer(costs, found.sources, found.rows)
 
     def select_series(
         self,

@@ -23,6 +23,7 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighed import merge_weighed
 from ingest.reading.levels import LevelTimeline, standing_rows
 from ingest.reading.messages import (
+    CostsReply,
     FunctionSumsReply,
     PartDigestReply,
     PartHeldReply,
@@ -39,6 +40,7 @@ from ingest.reading.messages import (
 )
 from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, values_of
 from ingest.storage.files.errors import StorageError
+from ingest.storage.parts.costs import CostChoice, costs_of_rows, encode_costs
 from ingest.storage.parts.deletions import Visible
 from ingest.storage.parts.interruption import check_wanted
 from ingest.storage.parts.levels import Spans
@@ -92,6 +94,8 @@ class _Reader:
                 identities = list(self._over(self._selected(), self._identities))
                 return ReadReply(damaged=self._damaged, gone=sorted(self._gone), identities=identities)
             case ReadOp.MERGE:
+                if self._request.costs is not None:
+                    return self._costs(self._request.costs)
                 return self._merge() if self._request.present is None else self._merge_level()
             case ReadOp.POINTS:
                 return self._timeline(add_points)
@@ -221,6 +225,16 @@ class _Reader:
         profile = encode_stack_profile(merged) if counted else b""
         gone = sorted(self._gone)
         return ReadReply(rows=counted, damaged=self._damaged, gone=gone, profile=profile, functions=functions)
+
+    def _costs(self, choice: CostChoice) -> ReadReply:
+        def read(part: Part) -> list[CostsReply]:
+            rows = self._rows_to_read(part)
+            if not len(rows):
+                return []
+            return [CostsReply(len(rows), int(rows.time_ns.min()), encode_costs(costs_of_rows(part, rows, choice)))]
+
+        costs = list(chain.from_iterable(self._over(self._selected(), read)))
+        return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
 
     def _merge_level(self) -> ReadReply:
         counted = 0

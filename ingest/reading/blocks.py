@@ -79,5 +79,6 @@ def _question(block: Block, request: ReadRequest) -> bytes:
         choice=request.choice,
         deleted=deleted,
         present=present,
+        costs=request.costs,
     )
     return hashlib.blake2b(encode_request(asked), digest_size=16).digest()

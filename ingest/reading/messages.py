@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
 from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.storage.parts.costs import CostChoice
 from ingest.storage.parts.deletions import Deletion
 
 T = TypeVar("T")
@@ -92,6 +93,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     #: MERGE, POINTS: of a level, when there are profiles (:meth:`~ingest.storage.parts.levels.Spans.to_bytes`). Empty
     #: as long as nobody knows, None where values are summed. Older versions sum all.
     present: bytes | None = None
+    costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
@@ -187,6 +189,14 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
     is_packed: bool = False
 
 
+class CostsReply(msgspec.Struct, array_like=True, frozen=True):
+    """Costs in some rows, one at least."""
+
+    rows: int
+    first_ns: int  #: time of the oldest
+    table: bytes  #: :func:`ingest.storage.parts.costs.encode_costs`
+
+
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     """The answer of one source. Exactly the field of the asked operation is filled; with digests also that of what was
     asked ahead, if it was done.
@@ -209,6 +219,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     stands_ns: float = 0.0  #: MERGE of a level: how long each value of ``profile`` stands; 0 from older versions
     present: bytes = b""  #: the same: when there are profiles, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
     levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
+    costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

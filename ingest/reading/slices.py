@@ -71,6 +71,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         stands_ns=stands_ns,
         present=_together(replies),
         levels=_all(reply.levels for reply in replies),
+        costs=_all(reply.costs for reply in replies),
     )
 
 

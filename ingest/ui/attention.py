@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from datetime import UTC, datetime
 from typing import Any, Final
-from urllib.parse import urlencode
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -14,12 +13,14 @@ from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
 from ingest.api.access.credentials import caller_of
-from ingest.api.access.tenancy import Scope, only_one, tenants_of
+from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.refusals import handle, refusal
-from ingest.attention.findings import Chart, Finding, Kind, Values
+from ingest.attention.findings import Chart, Finding, Kind
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import counted, quantity
 from ingest.querier.types import Unavailable
+from ingest.ui import sparklines
+from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
 from ingest.wiring.attention import get_attention, put_aside, take_back
 
@@ -33,8 +34,6 @@ _NAMES: Final = {
     Kind.REFUSED: "refused",
     Kind.SILENT: "silent",
 }
-#: Size of a chart, in units of its own.
-_WIDTH, _HEIGHT = 120, 32
 _MINUTE_MS: Final = 60_000
 _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
@@ -59,7 +58,7 @@ def home(request: HttpRequest) -> HttpResponse:
         "judged": _age(now_ms - found.judged_ms) if found.judged_ms else "",
         "person": person.name,
         "may_for_all": person.may(tenant, Scope.ADMIN),
-        "own_address": _with_tenant(reverse("put-aside"), tenant),
+        "own_address": with_tenant(reverse("put-aside"), tenant),
     }
     return render(request, "ingest/attention.html", context)
 
@@ -79,27 +78,17 @@ def aside(request: HttpRequest) -> HttpResponse:
             take_back(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
     except Unavailable as error:
         return handle(error, request)
-    return redirect(_with_tenant(reverse("home"), tenant))
+    return redirect(with_tenant(reverse("home"), tenant))
 
 
 def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:
-    """Return the tenant that the address names, as scripts do with a header, or that of the session."""
-    if settings.INGEST.multitenancy_enabled and request.GET.get("tenant"):
-        request.META["HTTP_X_SCOPE_ORGID"] = request.GET["tenant"]
-    tenants = tenants_of(request, scope)
+    tenants = tenants_of_page(request, scope)
     return tenants if isinstance(tenants, Rejection) else only_one(tenants)
-
-
-def _with_tenant(path: str, tenant: str) -> str:
-    """Return a path of this site for the tenant of the page."""
-    if not settings.INGEST.multitenancy_enabled:
-        return path
-    return f"{path}{'&' if '?' in path else '?'}{urlencode({'tenant': tenant})}"
 
 
 def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
     def address(path: str) -> str:
-        return settings.BASE_PATH + (path if "tenant=" in path else _with_tenant(path, tenant))
+        return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
     since = datetime.fromtimestamp(one.since_ms / 1000, UTC)
     return {
@@ -123,21 +112,9 @@ def _age(age_ms: int) -> str:
 
 def _drawn(chart: Chart) -> dict[str, Any]:
     most = max((one for one in (*chart.values, *chart.usual) if one is not None), default=0.0)
-    lines = {"line": _path(chart.values, most), "usual": _path(chart.usual, most)}
+    lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
     top = f"{most:.0%}" if chart.unit == "share" else quantity(round(most), chart.unit) if chart.unit else f"{most:.3g}"
-    return {"label": chart.label, "top": top, "width": _WIDTH, "height": _HEIGHT, **lines}
-
-
-def _path(values: Values, most: float) -> str:
-    """Return a line as SVG has it, with a gap where there are no values."""
-    step = _WIDTH / max(1, len(values) - 1)
-    commands, is_drawing = [], False
-    for at, value in enumerate(values):
-        if value is not None:
-            height = _HEIGHT - 1 - (_HEIGHT - 2) * value / (most or 1)
-            commands.append(f"{'L' if is_drawing else 'M'}{at * step:.1f} {height:.1f}")
-        is_drawing = value is not None
-    return "".join(commands)
+    return {"label": chart.label, "top": top, "width": sparklines.WIDTH, "height": sparklines.HEIGHT, **lines}
 
 
 def _now_ms() -> int:

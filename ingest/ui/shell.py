@@ -13,6 +13,7 @@ NAVIGATION = (
     ("home", "Today", "home"),
     ("explore", "Explore", "explore"),
     ("overview", "Services", "overview"),
+    ("libraries", "Libraries", "libraries"),
     ("alerts", "Alerts", "alerts"),
     ("diff", "Diff", "diff-page"),
     ("upload", "Upload", "upload-page"),
@@ -27,7 +28,7 @@ NAVIGATION = (
 #: The pages that the bar itself has; the others are in the menu behind it, in these groups.
 MAIN_PAGES = ("home", "explore", "diff", "upload")
 MENU_GROUPS = (
-    ("Fleet", ("overview", "alerts")),
+    ("Fleet", ("overview", "libraries", "alerts")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )

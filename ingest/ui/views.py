@@ -34,12 +34,6 @@ def explore(request: HttpRequest) -> HttpResponse:
 
 
 @require_safe
-def overview(request: HttpRequest) -> HttpResponse:
-    """Show the resource usage of each service."""
-    return render(request, "ingest/overview.html", {"nav": "overview"})
-
-
-@require_safe
 def alerts(request: HttpRequest) -> HttpResponse:
     """Show firing alerts, and the state of each rule."""
     return render(request, "ingest/alerts.html", {"nav": "alerts"})

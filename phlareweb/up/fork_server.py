@@ -52,7 +52,7 @@ PRELOADED = (
     "ingest.distributor.push", "ingest.distributor.reroute", "ingest.inbox.documents", "ingest.ingester.service",
     "ingest.ingester.store", "ingest.profiles.exports.formats", "ingest.profiles.formats.import_file",
     "ingest.profiles.formats.otlp.metrics", "ingest.profiles.tenant_limits.limit_report", "ingest.promql.evaluate",
-    "ingest.querier.history", "ingest.querier.occurrences", "ingest.querier.overview",
+    "ingest.querier.costs", "ingest.querier.history", "ingest.querier.occurrences", "ingest.querier.overview",
     "ingest.querier.profile_metrics", "ingest.querier.release_watch", "ingest.querier.releases",
     "ingest.querier.service", "ingest.retention.preview", "ingest.retention.service", "ingest.rules.evaluation",
     "ingest.rules.notices", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.checks", "phlareweb.logs",

@@ -1,65 +1,35 @@
-// All services: what each uses, beside the time before.
-import { withLabel } from './diff_sides.js';
-import { queryOf } from './explore_data.js';
-import { percent, quantity, signed } from './format.js';
-import { longestRange } from './longest_range.js';
-import { $, address, badge, cell, element, getJson, getPartial, headCell, numberCell, refill, tenant, withParameters } from './page.js';
-import { Poller } from './poller.js';
-import { serverNow } from './server_clock.js';
+// The pages about all services. The server fills them; this filters their rows while one types.
+import { $, getJson } from './page.js';
 import { PageState } from './state.js';
-import { resolve } from './time_range.js';
 
-const PERIOD_SECONDS = 60;
-const state = new PageState({ from: 'now-1h' }, again);
-const range = $('range');
+const REFRESH_MS = 60_000;
+const state = new PageState({ q: '' });
+const form = $('fleet');
 
-const link = (path, parameters, ...content) => element('a', { href: withParameters(address(path), { ...parameters, tenant: tenant() }) }, ...content);
-
-function show({ services, cores, from_ms: from, until_ms: until, release_label: label }) {
-  const first = services.filter((one) => one.reasons.length).sort((one, other) => rise(other) - rise(one));
-  $('first').hidden = !first.length;
-  refill($('first-list'), ...first.slice(0, 3).map((one) => element('li', {}, compared(one, from, until, label), ` ${one.reasons.join('; it ')}.`)));
-  $('services-panel').hidden = !services.length;
-  $('none').hidden = services.length > 0;
-  refill($('services').tBodies[0], ...services.map((one) => element('tr', {},
-    headCell(link('/explore', { query: queryOf(one.name), type: one.cpu_type || one.memory_type, from: state.values.from }, one.name || '(no service name)')),
-    ...amount(one.cores, (value) => quantity(value)), numberCell(one.cores.now === null ? '' : percent(one.cores.now / (cores || 1))),
-    cell(one.release, one.previous_release && badge('new')),
-    ...amount(one.memory, (value) => quantity(value, 'bytes')))));
+function filter() {
+  const words = $('filter').value.toLowerCase().split(/\s+/);
+  for (const row of document.querySelectorAll('[data-text]')) {
+    const text = row.dataset.text.toLowerCase();
+    row.hidden = !words.every((word) => text.includes(word));
+  }
+  state.set({ q: $('filter').value }, { replace: true });
 }
 
-const rise = ({ cores }) => (cores.now ?? 0) - (cores.before ?? 0);
-
-/** An average and its change, as two cells. */
-function amount({ now, before }, format) {
-  if (now === null) return [element('td'), element('td')];
-  const change = before === null ? 'too little before' : before ? signed(Math.round(100 * (now / before - 1)), (size) => `${size} %`) : 'from 0';
-  return [numberCell(format(now)), element('td', { class: 'number dim' }, change)];
+/** Load the page again, unless somebody is working in it or the server is away: the browser's error page would stay. */
+function refresh() {
+  if (document.hidden || document.activeElement.matches('input, a')) return;
+  getJson('/api/v1/whoami').then(() => location.reload(), () => {});
 }
 
-/** The name of a service, which leads to its comparison with the release or the time before. */
-function compared({ name, cpu_type: type, release, previous_release: previous }, from, until, label) {
-  const before = 2 * from - until, query = queryOf(name);
-  const sides = previous
-    ? { left_query: withLabel(query, label, previous), right_query: withLabel(query, label, release), left_from: before, right_from: before, left_until: until, right_until: until }
-    : { left_query: query, right_query: query, left_from: before, left_until: from, right_from: from, right_until: until };
-  return link('/diff', { type, ...sides, from: before, until }, element('b', {}, name || '(no service name)'));
-}
-
-function again() {
-  range.value = state.values.from;
-  poller.now();
-}
-
-const poller = new Poller({
-  what: 'the services',
-  host: $('services-panel'),
-  seconds: PERIOD_SECONDS,
-  request: (signal) => getPartial('/api/v1/overview', { from: state.values.from }, signal),
-  show,
+form.addEventListener('input', ({ target }) => {
+  if (target === $('filter')) return filter();
+  form.action = `#${target.id}`; // the next page has the focus there
+  form.submit();
 });
-range.value = state.values.from;
-range.addEventListener('change', () => { state.set({ from: range.value }); poller.now(); });
-longestRange().then((most) => {
-  for (const one of range.options) one.hidden = serverNow() - resolve({ from: one.value, until: 'now' }, serverNow()).from > most;
+// Back shows the page as it was left, with the choice that led away from it.
+addEventListener('pageshow', () => {
+  for (const option of form.querySelectorAll('option')) option.selected = option.defaultSelected;
 });
+filter();
+$(location.hash.slice(1))?.focus();
+if (document.body.dataset.page === 'overview') setInterval(refresh, REFRESH_MS);

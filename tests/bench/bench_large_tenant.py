@@ -118,7 +118,7 @@ def merge(folder: Path, share: int) -> None:
     lines = Path("/proc/self/status").read_text(encoding="ascii").splitlines()
     peak_kib = next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
     show("most memory of the process", peak_kib / 1024, "MiB", f"<= {MEMORY_BYTES >> 20}")
-    objects = sum(len(one.files) + 3 for one in outputs)  # its meta and its roll-up of two files
+    objects = sum(len(one.files) + 4 for one in outputs)  # its meta and its roll-up of three files
     show("objects a day after merges", 24 * objects, "", "<= 300")
     size_bytes = sum(one.size_bytes for one in outputs)
     show("bytes of a profile", size_bytes / sum(one.stats.profiles for one in outputs), "")

@@ -14,6 +14,7 @@ PAGES = [
     "",
     "explore",
     "overview",
+    "libraries",
     "alerts",
     "diff",
     "upload",

@@ -12,7 +12,7 @@ from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
 from tests.support.cluster.cluster import Cluster
 
-PAGES = ["explore", "overview", "diff", "upload", "ring", "inbox", "start", "status", "limits"]
+PAGES = ["explore", "diff", "upload", "ring", "inbox", "start", "status", "limits"]
 
 
 @pytest.fixture

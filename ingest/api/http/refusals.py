@@ -48,7 +48,7 @@ def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
             return _error(503, ConnectCode.UNAVAILABLE, Reason.INGESTER_UNAVAILABLE, str(error))
         case exceptions.ValidationError():
             reason = _reason_in(error.get_codes()) or Reason.BAD_REQUEST
-            return _error(http_status(reason), CONNECT_CODE[reason], reason, _sentences(error.detail))
+            return _error(http_status(reason), CONNECT_CODE[reason], reason, sentences(error.detail))
         case exceptions.MethodNotAllowed():
             return _error(405, ConnectCode.UNIMPLEMENTED, Reason.BAD_REQUEST, str(error.detail))
         case exceptions.NotFound() | Http404():
@@ -79,13 +79,13 @@ def _reason_in(codes: Any) -> Reason | None:
     return Reason(codes) if codes in set(Reason) else None
 
 
-def _sentences(detail: Any) -> str:
+def sentences(detail: Any) -> str:
     """Flatten the framework's tree of complaints to ``name: complaint`` sentences."""
     if isinstance(detail, dict):
         return " ".join(
             text if name == "non_field_errors" else f"{name}: {text}"
-            for name, text in ((name, _sentences(part)) for name, part in detail.items())
+            for name, text in ((name, sentences(part)) for name, part in detail.items())
         )
     if isinstance(detail, list):
-        return " ".join(_sentences(part) for part in detail)
+        return " ".join(sentences(part) for part in detail)
     return str(detail)

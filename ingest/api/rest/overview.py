@@ -33,6 +33,11 @@ class ServiceAnswer(serializers.Serializer):
     cpu_type = serializers.CharField(help_text="Profile type that the cores are from.")
     memory = AmountAnswer(help_text="Bytes in use by all processes together.")
     memory_type = serializers.CharField()
+    cores_by_step = serializers.ListField(
+        child=serializers.FloatField(allow_null=True),
+        help_text="In 24 equal steps of the range; null without profiles.",
+    )
+    memory_by_step = serializers.ListField(child=serializers.FloatField(allow_null=True))
     release = serializers.CharField()
     previous_release = serializers.CharField(help_text="Empty unless the release began in the range.")
     reasons = serializers.ListField(child=serializers.CharField(), help_text="Why to look at it.")
@@ -79,6 +84,8 @@ def _service(one: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
         "cpu_type": one.cpu_type,
         "memory": one.memory,
         "memory_type": one.memory_type,
+        "cores_by_step": one.cores_by_step,
+        "memory_by_step": one.memory_by_step,
         "release": one.release,
         "previous_release": one.previous_release,
         "reasons": one.reasons(cores_of_all),

@@ -19,8 +19,8 @@ import numpy as np
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
-from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile
-from ingest.storage.parts.sampling import SpanTotals
+from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
+from ingest.storage.parts.sampling import SampleRun, SpanTotals
 from ingest.storage.parts.series_table import Series
 
 
@@ -113,6 +113,12 @@ class Part(Protocol):
 
     def digests(self, series: I64) -> SeriesDigest:
         """Summarise all rows of each of these series (ascending), as :func:`series_digests` does."""
+
+    def symbols(self) -> Symbols:
+        """Return the symbols whose nodes samples are numbers in."""
+
+    def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
+        """Return the samples of these rows, each row in exactly one run."""
 
     def row_totals(self, row_index: I64, choice: SampleChoice) -> I64:
         """Return int64[R], the sum of the values of each of these rows that the ``choice`` picks."""

@@ -10,6 +10,7 @@ HOUR_NS: Final = 3600 * 10**9
 DAY_NS: Final = 24 * HOUR_NS
 FUNCTIONS_1H: Final = "functions_1h.parquet"
 FLAMEGRAPHS_1H: Final = "flamegraphs_1h.parquet"
+COSTS: Final = "costs.parquet"
 
 
 def _field(name: str, of: Any, nullable: bool = False) -> Any:

@@ -115,7 +115,7 @@ def test_the_history_stays_when_the_profiles_go_and_goes_after_its_own_time(scen
     scene.retain(days=40)
     assert not BlockRecord.objects.exists()
     assert scene.totals() == {0: 20}
-    assert len(scene.objects("")) == 2
+    assert len(scene.objects("")) == 3
     scene.retain(days=340)
     assert scene.totals() == {}
     assert (scene.objects(""), RollupRecord.objects.count()) == ([], 0)
@@ -150,7 +150,7 @@ def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_delete
     RollupRecord.objects.filter(state="pending").update(state_since_ms=START_MS)  # by the clock of the scene
     scene.retain(days=1)
     assert scene.totals() == {0: 10}
-    assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (2, 1)
+    assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (3, 1)
 
 
 def test_a_label_that_is_not_kept_is_refused_by_name(scene: Scene) -> None:

@@ -15,6 +15,7 @@ PAGES = [
     "/",
     "/explore",
     "/overview",
+    "/libraries",
     "/alerts",
     "/diff",
     "/upload",

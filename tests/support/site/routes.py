@@ -185,6 +185,7 @@ ROWS = [
     Row("api/v1/functions", "GET", Kind.QUERY),
     Row("api/v1/releases", "GET", Kind.QUERY),
     Row("api/v1/heatmap", "GET", Kind.QUERY),
+    Row("api/v1/costs", "GET", Kind.QUERY),
     Row("api/v1/overview", "GET", Kind.QUERY),
     Row("api/v1/attention", "GET", Kind.QUERY),
     *(
@@ -275,6 +276,7 @@ ROWS = [
     Row("start", "GET", Kind.KNOWN_PAGE),
     Row("limits", "GET", Kind.KNOWN_PAGE),
     Row("overview", "GET", Kind.KNOWN_PAGE),
+    Row("libraries", "GET", Kind.KNOWN_PAGE),
     Row("alerts", "GET", Kind.KNOWN_PAGE),
     Row("status", "GET", Kind.STAFF_PAGE),
     Row("ring", "GET", Kind.STAFF_PAGE),

@@ -24,6 +24,10 @@ def as_bytes(env: Environment) -> object:
     return env.env_bytes("PHLARE_X", 5, minimum=2)
 
 
+def as_price(env: Environment) -> object:
+    return env.env_price("PHLARE_X")
+
+
 def as_duration(env: Environment) -> object:
     return env.env_duration("PHLARE_X", 5, minimum=0.1)
 
@@ -51,6 +55,7 @@ def as_list(env: Environment) -> object:
         pytest.param(as_bytes, "64MB", 64 * MIB, id="decimal suffixes count in 1024 too"),
         pytest.param(as_bytes, "64m", 64 * MIB, id="a letter is enough"),
         pytest.param(as_bytes, "1.5 GiB", 1536 * MIB, id="fractions and a space"),
+        pytest.param(as_price, "0,045", 0.045, id="a price with a decimal comma"),
         pytest.param(as_duration, "90", 90.0, id="a bare duration is seconds"),
         pytest.param(as_duration, "1m30s", 90.0, id="parts add up"),
         pytest.param(as_duration, "250ms", 0.25, id="milliseconds"),
@@ -78,6 +83,7 @@ def test_a_good_value_is_read(read, text, expected):
         pytest.param(as_bytes, "-1", ProblemId.NOT_A_SIZE, 5, id="a negative size"),
         pytest.param(as_bytes, "5i", ProblemId.NOT_A_SIZE, 5, id="half a suffix"),
         pytest.param(as_bytes, "1", ProblemId.OUT_OF_RANGE, 5, id="a size below the minimum"),
+        pytest.param(as_price, "$0.04", ProblemId.NOT_A_NUMBER, 0, id="a price with its currency"),
         pytest.param(as_duration, "5 fortnights", ProblemId.NOT_A_DURATION, 5, id="a unit that is none"),
         pytest.param(as_duration, "1h-5m", ProblemId.NOT_A_DURATION, 5, id="a part that does not belong"),
         pytest.param(as_duration, "0", ProblemId.OUT_OF_RANGE, 5, id="a duration below the minimum"),

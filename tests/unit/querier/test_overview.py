@@ -62,6 +62,15 @@ def test_those_with_the_most_cores_come_first_with_those_of_the_hour_before(flee
     assert found["small"].cores == Amount(pytest.approx(0.5), None)
 
 
+def test_steps_have_cores_and_memory_and_none_where_there_are_no_profiles(fleet: Fleet) -> None:
+    fleet.ran("shop", 1, last_minutes=30)
+    fleet.held("shop", 100, minutes=4)
+    shop = fleet.services()["shop"]
+    assert shop.cores_by_step[:12] == shop.memory_by_step[:12] == (None,) * 12
+    assert sum(filter(None, shop.cores_by_step)) / 24 == pytest.approx(shop.cores.now)
+    assert shop.memory_by_step[22] == 100
+
+
 def test_pods_add_up(fleet: Fleet) -> None:
     for pod, size in (("a", 100), ("b", 300)):
         fleet.ran("shop", 0.25, pod=pod)

@@ -1,0 +1,144 @@
+"""What libraries and functions cost in all services, over REST."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any, Final
+
+from django.conf import settings
+from django.http import HttpResponse
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.request import Request
+
+from ingest.api.rest import serializers as shapes
+from ingest.api.rest.view import ApiView
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.costs import Cost, CostQuery, cost_report, monthly
+from ingest.querier.types import Selection
+from ingest.storage.parts.costs import CostChoice, CostView
+from ingest.wiring import processes
+
+MOST_ROWS: Final = 1000
+#: Stands for the library without a name where an empty text means that none is chosen.
+UNKNOWN_LIBRARY: Final = "unknown"
+
+
+class CostsQuery(shapes.RangeQuery):
+    """A list of all libraries or functions, or the lists about one."""
+
+    default_seconds = 86_400
+    service = serializers.CharField(required=False, trim_whitespace=False, help_text="Only this service.")
+    by = serializers.ChoiceField(
+        ["library", "function"], default="library", help_text="What to list, without `library`."
+    )
+    library = serializers.CharField(
+        required=False,
+        trim_whitespace=False,
+        help_text="A library of the list, such as `python:json`: list its services, functions and callers.",
+    )
+    function = serializers.CharField(
+        required=False, trim_whitespace=False, help_text="A function of `library`: list its services and callers."
+    )
+    order = serializers.ChoiceField(["self", "total"], default="self", help_text="The most of this come first.")
+    limit = serializers.IntegerField(default=100, min_value=1, max_value=MOST_ROWS, help_text="Rows of each list.")
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        attrs = super().validate(attrs)
+        if "function" in attrs and "library" not in attrs:
+            raise serializers.ValidationError({"function": "needs its library, as the list with by=function has it."})
+        if "library" not in attrs and (attrs["by"], attrs["order"]) == ("function", "total"):
+            raise serializers.ValidationError({"order": "all functions are listed by self; choose a library."})
+        return attrs
+
+
+def cost_query(tenants: tuple[str, ...], asked: dict[str, Any]) -> CostQuery:
+    """Return the query of validated :class:`CostsQuery` parameters."""
+    matchers = (Matcher(LABEL_SERVICE_NAME, "=", asked["service"]),) if "service" in asked else ()
+    if "library" in asked:
+        library = "" if asked["library"] == UNKNOWN_LIBRARY else asked["library"]
+        choice = CostChoice(CostView.CALLS, library, asked.get("function"))
+    else:
+        choice = CostChoice(CostView.FUNCTIONS if asked["by"] == "function" else CostView.LIBRARIES)
+    selection = Selection(tenants, matchers, None, asked["from"], asked["until"])
+    return CostQuery(selection, choice, asked["order"], asked["limit"])
+
+
+class CostAnswer(serializers.Serializer):
+    """A library, function, service or caller. Cores are averages."""
+
+    library = serializers.CharField(help_text="`language:name`, or `unknown`.")
+    function = serializers.CharField(help_text="Of a service: the function with the most self time there.")
+    self_cores = serializers.FloatField(help_text="In its own code.")
+    total_cores = serializers.FloatField(help_text="With all that it calls; a stack counts once.")
+    self_per_month = serializers.FloatField(allow_null=True, help_text="Null without `PHLARE_CORE_HOUR_PRICE`.")
+    total_per_month = serializers.FloatField(allow_null=True)
+    services = serializers.IntegerField(allow_null=True, help_text="How many have it; null with `by=function`.")
+    service = serializers.CharField(help_text="The one with the most of it; empty with `by=function`.")
+    profile_type = serializers.CharField(help_text="Of that service.")
+
+
+class CallerAnswer(serializers.Serializer):
+    """A function that calls into the chosen library or function. Callers add up to the total of that."""
+
+    function = serializers.CharField(help_text="Empty where a stack begins with what was chosen.")
+    total_cores = serializers.FloatField(help_text="Of these calls.")
+    total_per_month = serializers.FloatField(allow_null=True)
+    services = serializers.IntegerField()
+    service = serializers.CharField(help_text="The one with the most of it.")
+    profile_type = serializers.CharField()
+
+
+class CostsAnswer(shapes.QueryAnswer):
+    """The lists that were asked for."""
+
+    from_ms = serializers.IntegerField(help_text="Averages are from here; later than `from` if profiles begin later.")
+    until_ms = serializers.IntegerField()
+    cores = serializers.FloatField(help_text="Of all services together.")
+    service_count = serializers.IntegerField(help_text="Services with CPU time.")
+    chosen = CostAnswer(allow_null=True, help_text="The library or function as a whole; null if none ran or was asked.")
+    counts = serializers.DictField(child=serializers.IntegerField(), help_text="Rows of each list before `limit`.")
+    libraries = CostAnswer(many=True, required=False)
+    functions = CostAnswer(many=True, required=False)
+    services = CostAnswer(many=True, required=False)
+    callers = CallerAnswer(many=True, required=False)
+
+
+class CostsView(ApiView):
+    """Libraries and functions."""
+
+    @extend_schema(
+        operation_id="costs",
+        parameters=[CostsQuery],
+        responses={200: CostsAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+    )
+    def get(self, request: Request) -> HttpResponse:
+        """List the CPU cores that libraries or functions take in all services, or the services and callers of one."""
+        query = cost_query(self.tenants(), self.read_query(CostsQuery))
+        found = cost_report(processes.get_querier(), query)
+        report = found.value
+        lists = {name: [_row(row) for row in one.rows] for name, one in report.lists.items()}
+        if "callers" in lists:
+            names = list(CallerAnswer().fields)
+            lists["callers"] = [{name: row[name] for name in names} for row in lists["callers"]]
+        return self.answer(
+            found,
+            from_ms=report.from_ms,
+            until_ms=query.selection.end_ms,
+            cores=report.cores,
+            service_count=report.service_count,
+            chosen=None if report.chosen is None else _row(report.chosen),
+            counts={name: one.count for name, one in report.lists.items()},
+            **lists,
+        )
+
+
+def _row(one: Cost) -> dict[str, Any]:
+    price = settings.INGEST.core_hour_price
+    return {
+        **asdict(one),
+        "library": one.library or UNKNOWN_LIBRARY,
+        "self_per_month": monthly(one.self_cores, price) if price else None,
+        "total_per_month": monthly(one.total_cores, price) if price else None,
+    }

@@ -1,0 +1,74 @@
+"""``phlare costs``: the CPU cores that libraries and functions take in all services."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import click
+
+from ingest.cli.context import Context, server_options
+from ingest.cli.output import printable, say_json, table
+from ingest.profiles.units import counted, shown_ns
+
+#: The columns of each list that say what a row is.
+_NAMES: Final = {
+    "libraries": ("library",),
+    "functions": ("library", "function"),
+    "services": ("service",),
+    "callers": ("function",),
+}
+_NUMBERS: Final = {
+    "self_cores": "self cores", "total_cores": "total cores", "self_per_month": "self a month",
+    "total_per_month": "total a month", "services": "services",
+}  # fmt: skip
+
+
+@click.command()
+@click.argument("library", required=False)
+@click.argument("function", required=False)
+@click.option("--functions", is_flag=True, help="List all functions in place of all libraries.")
+@click.option("--total", is_flag=True, help="Order by the time with all that is called, not by own time.")
+@click.option("--service", default="", help="Only this service.")
+@click.option("--from", "start", default="now-24h", show_default=True, help="Start of the time range.")
+@click.option("--until", default="now", show_default=True, help="End of the time range.")
+@click.option("-n", "--limit", default="20", show_default=True, help="Rows of each list.")
+@server_options
+def costs(
+    context: Context,
+    library: str | None,
+    function: str | None,
+    functions: bool,
+    total: bool,
+    service: str,
+    start: str,
+    until: str,
+    limit: str,
+) -> None:
+    """List what libraries cost in all services; with LIBRARY, such as python:json, its services and callers."""
+    asked = {
+        "library": library, "function": function, "by": "function" if functions else "", "service": service,
+        "order": "total" if total else "", "from": start, "until": until, "limit": limit,
+    }  # fmt: skip
+    answer = context.server().get("/api/v1/costs", [(name, value) for name, value in asked.items() if value])
+    if context.as_json:
+        say_json(answer)
+        return
+    tables = [_table(name, answer[name]) for name in _NAMES if answer.get(name)]
+    nothing = f"{printable(function or library)} took no CPU time." if library else "No profiles of CPU time."
+    click.echo("\n\n".join(tables) or nothing)
+    times = " to ".join(shown_ns(answer[name] * 1_000_000) for name in ("from_ms", "until_ms"))
+    services = counted(answer["service_count"], "service")
+    click.echo(f"Averages from {times} UTC; {answer['cores']:.3f} cores in {services}.", err=True)
+    for one in answer["sources"]["missing"]:
+        click.echo(f"Left out: {printable(one['name'])} {printable(one['reason'])}.", err=True)
+
+
+def _table(name: str, rows: list[dict[str, Any]]) -> str:
+    numbers = [key for key in _NUMBERS if rows[0].get(key) is not None and key != name]
+    head = [*(_NUMBERS[key] for key in numbers), *(("caller",) if name == "callers" else _NAMES[name])]
+    cells = [[*(_number(key, row[key]) for key in numbers), *(row[key] or "-" for key in _NAMES[name])] for row in rows]
+    return table(head, cells, right=range(len(numbers)))
+
+
+def _number(key: str, value: float) -> str:
+    return str(value) if key == "services" else f"{value:.3f}" if key.endswith("_cores") else f"{value:.2f}"

@@ -1,0 +1,129 @@
+"""The library that a frame belongs to, by the habits of languages and of their profilers.
+
+A library is written ``language:name``, such as ``python:json``: names alone are the same in several languages.
+Roll-ups store these names, so a rule that changes splits a library at that day.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+#: The library of frames whose name, file and binary tell nothing.
+UNKNOWN: Final = ""
+#: The languages as people write them.
+LANGUAGES: Final = {
+    "dotnet": ".NET", "go": "Go", "java": "Java", "native": "native", "node": "Node", "python": "Python",
+    "ruby": "Ruby", "rust": "Rust",
+}  # fmt: skip
+#: No more of a text is looked at: a library is at the start of a name, and near the end of a path.
+_MOST_CHARS: Final = 512
+#: ``org.apache.kafka`` and ``java.util.regex`` are libraries, what is below them are their parts.
+_JAVA_PARTS: Final = 3
+
+#: Folders that any project has.
+_ANY_PROJECT: Final = frozenset({"build", "cjs", "dist", "esm", "lib", "out", "src"})
+
+#: Profilers that write the file into the name: ``a.py:3 - f``, ``f (a.py:3)``, ``./a.js:f:3``.
+_FILE_IN_NAME: Final = re.compile(
+    r"(?P<before>\S+):-?\d+ - (?P<function>.*)|.* \((?P<behind>[^\s()]+?)(?::\d+)*\)|(?P<script>\S+?\.[cm]?[jt]sx?):.*"
+)
+_INSTALLED: Final = re.compile(r".*(?:(?:site|dist)-packages|/python\d[\d.]*t?|/Lib)/([^/]+)")
+_FROZEN: Final = re.compile(r"<frozen (\w+)")
+_NODE_CORE: Final = re.compile(r"node:(?:internal/(?:deps/)?)?(?:_?(http|tls|stream)(?:_|s/)|(\w+))")
+_V8: Final = re.compile(r":?\((?:garbage collector|program)\)|Garbage Collection$|Node\.js$")
+_NODE_MODULE: Final = re.compile(r".*node_modules/((?:@[^/]+/)?[^/]+)/")
+_SCRIPT: Final = re.compile(r"\.[cm]?[jt]sx?$")
+_GEM: Final = re.compile(r"(?:.*/)?gems/([^/]+?)-\d[^/]*/")
+#: Without a file Go shows in a path before the package, a receiver, or a package that no other language has.
+_GO_NAME: Final = re.compile(r"(?:[\w.~%-]+/)+[a-z][\w%-]*\.[\w(]|[a-z]\w*\.\(\*|(?:runtime|main|syscall)\.\w")
+#: Some functions in the assembler files of Go's own packages have no package in their names.
+_GO_ASSEMBLER: Final = re.compile(r"(?:^|/src/)((?:runtime|internal|crypto|hash|math|syscall)[\w/]*)/\w+\.s$")
+_JAVA_NAME: Final = re.compile(r"((?:[a-z]\w*[./])+)[A-Z][\w$]*[.$]|([A-Z]\w*)[\w$]*\.[\w$<]")
+_RUST_CRATE: Final = re.compile(r"(?<![\w:])([a-z_][a-z\d_]*)::")
+_RUST_HASH: Final = re.compile(r"::h[0-9a-f]{16}$")
+_DOTNET_NAME: Final = re.compile(r"((?:System|Microsoft)\.\w+|[A-Z]\w*)[\w.]*!")
+_SHARED_OBJECT: Final = re.compile(r"(?:\.?/\S*/)?([\w+.-]+?)(?:-\d[\w.-]*?)?\.(?:so|dylib|dll)\b")
+_NAMESPACE: Final = re.compile(r"([a-z_]\w*)::")
+_KERNEL: Final = re.compile(r"\[?(?:kernel|vmlinu[xz])\b")
+
+
+def library_of(name: str, file: str = "", binary: str = "") -> str:
+    """Return the library of a function with this name, source file and binary; each of them may be empty."""
+    name, file = name[:_MOST_CHARS], file[-_MOST_CHARS:].replace("\\", "/")
+    if written := _FILE_IN_NAME.fullmatch(name):
+        file = file or (written["before"] or written["behind"] or written["script"]).replace("\\", "/")
+        name = written["function"] or name
+    return _by_file(name, file) or _by_name(name) or _native(name, binary[-_MOST_CHARS:])
+
+
+def language_and_name(library: str) -> tuple[str, str]:
+    """Return the two parts of a library as people read them."""
+    language, _, name = library.partition(":")
+    return (LANGUAGES.get(language, language), name) if library else ("", "(unknown)")
+
+
+def _by_file(name: str, file: str) -> str:
+    if found := _FROZEN.match(file):
+        return f"python:{found[1]}"
+    if file.endswith((".py", ".pyx")):
+        return f"python:{_python_package(file)}"
+    if found := _NODE_CORE.match(file or name):
+        return f"node:node:{found[1] or found[2]}"
+    if _SCRIPT.search(file):
+        return f"node:{found[1] if (found := _NODE_MODULE.match(file)) else _folder(file)}"
+    if file.endswith(".rb"):
+        return f"ruby:{found[1] if (found := _GEM.match(file)) else _folder(file)}"
+    if file.endswith(".rs") or _RUST_HASH.search(name):
+        return f"rust:{found[1]}" if (found := _RUST_CRATE.search(name)) else ""
+    if file.endswith(".go"):
+        return f"go:{_go_package(name) or _folder(file)}"
+    if found := _GO_ASSEMBLER.search(file):
+        return f"go:{_go_package(name) or found[1]}"
+    return ""
+
+
+def _by_name(name: str) -> str:
+    if _SHARED_OBJECT.match(name):
+        return ""
+    if _V8.match(name):
+        return "node:V8"
+    if found := _DOTNET_NAME.match(name):
+        return f"dotnet:{found[1]}"
+    if found := _JAVA_NAME.match(name):
+        return f"java:{found[2] or '.'.join(re.split('[./]', found[1][:-1])[:_JAVA_PARTS])}"
+    return f"go:{_go_package(name)}" if _GO_NAME.match(name) else ""
+
+
+def _native(name: str, binary: str) -> str:
+    """Return the shared object or the program; in a program, a namespace of C++ is a library that was linked in."""
+    base = binary.replace("\\", "/").rpartition("/")[2]
+    if name.endswith("_[k]") or _KERNEL.match(base):
+        return "native:kernel"
+    if found := _SHARED_OBJECT.match(name) or _SHARED_OBJECT.match(base):
+        return f"native:{found[1]}"
+    if base in ("", "async-profiler"):  # which names itself as the binary of every frame
+        return UNKNOWN
+    return f"native:{found[1] if (found := _NAMESPACE.match(name)) else base.strip('[]')}"
+
+
+def _python_package(file: str) -> str:
+    """Return the name that is imported; of a file outside of Python's own folders, its folder."""
+    if found := _INSTALLED.match(file):
+        return found[1].partition(".")[0]
+    if file.startswith(("/", ".")) or file[1:2] == ":":
+        return _folder(file)
+    return file.partition("/")[0].partition(".")[0]
+
+
+def _go_package(name: str) -> str:
+    """Return the import path. Receivers and type arguments may hold other paths; a dot in its last part is escaped."""
+    plain = re.split(r"[(\[]", name, maxsplit=1)[0]
+    dot = plain.find(".", plain.rfind("/") + 1)
+    return plain[:dot].replace("%2e", ".").rpartition("vendor/")[2] if dot > 0 else ""
+
+
+def _folder(file: str) -> str:
+    """Return the name of the folder of a file, or its own without one. Paths above it differ from host to host."""
+    *folders, base = (part for part in file.split("/") if part.strip("."))
+    return next((one for one in reversed(folders) if one not in _ANY_PROJECT), base.partition(".")[0])

@@ -1,0 +1,189 @@
+"""What libraries and functions cost in all services together, and the services and callers behind one of them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, Literal
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.service import Querier
+from ingest.querier.tenants import together
+from ingest.querier.types import Answer, Selection
+from ingest.storage.parts.costs import CostChoice, Costs, CostView, added, decode_costs, summed
+
+Order = Literal["self", "total"]
+
+#: A twelfth of a year.
+HOURS_OF_MONTH: Final = 730
+_NS_PER_MS: Final = 1_000_000
+#: Averages are over no less, unless the range is shorter: the first profile holds time from before its moment.
+_LEAST_MS: Final = 3_600_000
+_compute: Any = pc
+
+
+@dataclass(frozen=True, slots=True)
+class CostQuery:
+    """A question about the profiles of CPU time in a selection, which has no profile type."""
+
+    selection: Selection
+    choice: CostChoice
+    order: Order
+    limit: int  #: rows of each list
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """A row of a list, in cores on average. Of a caller, both numbers are those of what it calls."""
+
+    library: str
+    function: str  #: of a service: the function with the most self time there
+    self_cores: float
+    total_cores: float
+    services: int | None  #: how many have it; None in the list of all functions
+    service: str  #: the one with the most of it; empty in the list of all functions
+    profile_type: str  #: that of the service
+
+
+@dataclass(frozen=True, slots=True)
+class CostList:
+    """The largest rows, and how many there are."""
+
+    rows: tuple[Cost, ...] = ()
+    count: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class CostReport:
+    """The lists of one view."""
+
+    from_ms: int  #: averages are from here to the end of the range; later than its start if profiles begin later
+    cores: float  #: of all services
+    service_count: int
+    chosen: Cost | None = None  #: the library or function that was asked for, if it ran
+    lists: dict[str, CostList] = field(default_factory=dict)  #: libraries, services, functions or callers
+
+
+def cost_report(querier: Querier, query: CostQuery) -> Answer[CostReport]:
+    """Return the costs in a selection. Raises QueryRefused and Unavailable."""
+    sel, choice = query.selection, query.choice
+    types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
+    of_type = {one: replace(sel, profile_type=one) for one in types.value if one.is_cpu_time}
+    lists = {one: querier.costs(of_type[one], CostChoice(CostView.LIBRARIES)) for one in of_type}
+    tables = {one: added(decode_costs(reply.table) for reply in found.value) for one, found in lists.items()}
+    chosen, times_ns, others = _one_type_a_service(tables)
+    answers = list(lists.values())
+    if choice.view is CostView.LIBRARIES:
+        table = added(_without(table, others[one]) for one, table in tables.items())
+    else:
+        more = [querier.costs(_leaving_out(of_type[one], others[one]), choice) for one in set(chosen.values())]
+        table = added(decode_costs(reply.table) for found in more for reply in found.value)
+        answers += more
+    first_ms = min((reply.first_ns // _NS_PER_MS for found in answers for reply in found.value), default=sel.start_ms)
+    from_ms = max(sel.start_ms, min(first_ms, sel.end_ms - _LEAST_MS))
+    lister = _Lister(query, max(1, sel.end_ms - from_ms) * _NS_PER_MS, chosen)
+    report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
+    sources = together([types.sources, *(one.sources for one in answers)])
+    return Answer(report, sources, sum(one.profiles for one in lists.values()))
+
+
+def monthly(cores: float, core_hour_price: float) -> float:
+    """Return the price of so many cores for a month."""
+    return cores * HOURS_OF_MONTH * core_hour_price
+
+
+def _one_type_a_service(
+    tables: dict[ProfileType, Costs],
+) -> tuple[dict[str, ProfileType], list[int], dict[ProfileType, list[str]]]:
+    """Return the type that counts of each service, the CPU time of each, and by type the services that count elsewhere.
+
+    Of two profilers that saw the same service, the one that saw more counts.
+    """
+    seen = [
+        (row["self"], row["service"], one)
+        for one, table in tables.items()
+        for row in summed(table, ("service",)).to_pylist()
+    ]
+    chosen: dict[str, ProfileType] = {}
+    times_ns = []
+    others: dict[ProfileType, list[str]] = {one: [] for one in tables}
+    for time_ns, service, one in sorted(seen, key=lambda row: -row[0]):
+        if chosen.setdefault(service, one) == one:
+            times_ns.append(time_ns)
+        else:
+            others[one].append(service)
+    return chosen, times_ns, others
+
+
+def _without(table: Costs, services: Sequence[str]) -> Costs:
+    return table.filter(_compute.invert(_compute.is_in(table["service"], pa.array(services, pa.string()))))
+
+
+def _leaving_out(sel: Selection, services: Sequence[str]) -> Selection:
+    more = (Matcher(LABEL_PRIVATE_SERVICE_NAME, "!=", service) for service in sorted(services))
+    return replace(sel, matchers=(*sel.matchers, *more))
+
+
+@dataclass(frozen=True, slots=True)
+class _Lister:
+    """Makes the lists of a view."""
+
+    query: CostQuery
+    range_ns: int
+    types: dict[str, ProfileType]  #: by service
+
+    def of(self, table: Costs) -> tuple[Cost | None, dict[str, CostList]]:
+        """Return what was chosen as a whole, and the lists."""
+        choice = self.query.choice
+        if choice.view is CostView.LIBRARIES:
+            return None, {"libraries": self._list(table, ("library",), self.query.order)}
+        if choice.view is CostView.FUNCTIONS:
+            return None, {"functions": self._list(table, ("library", "function"), self.query.order)}
+        lists = {}
+        if choice.function is None:
+            lists["functions"] = self._list(table, ("library", "function"), self.query.order)
+            table = table.set_column(table.column_names.index("total"), "total", table["entered"])
+        callers = table.set_column(table.column_names.index("function"), "function", table["caller"])
+        callers = callers.set_column(table.column_names.index("self"), "self", table["total"])
+        lists["services"] = self._services(table)
+        lists["callers"] = self._list(callers, ("function",), "total")
+        whole = self._list(table, ("library",) if choice.function is None else ("library", "function"), "total")
+        return next(iter(whole.rows), None), lists
+
+    def _list(self, table: Costs, keys: tuple[str, ...], order: Order) -> CostList:
+        by_service = summed(table, ("service", *keys))
+        by_service = by_service.filter(_compute.greater(by_service["total"], 0))
+        ranked = by_service.sort_by([(order, "descending"), ("total", "descending"), ("service", "ascending")])
+        sums = ranked.group_by(list(keys), use_threads=False).aggregate(
+            [("self", "sum"), ("total", "sum"), ("service", "count"), ("service", "first")]
+        )
+        by = [(f"{order}_sum", "descending"), ("total_sum", "descending"), *((key, "ascending") for key in keys)]
+        rows = (
+            self._cost(
+                {**row, "self": row["self_sum"], "total": row["total_sum"], "service": row["service_first"]},
+                row["service_count"] if row["service_first"] else None,
+            )
+            for row in sums.sort_by(by)[: self.query.limit].to_pylist()
+        )
+        return CostList(tuple(rows), sums.num_rows)
+
+    def _services(self, table: Costs) -> CostList:
+        functions = summed(table, ("service", "function"))
+        ranked = functions.sort_by([("self", "descending"), ("total", "descending"), ("function", "ascending")])
+        firsts = ranked.group_by("service", use_threads=False).aggregate([("function", "first")])
+        busiest = dict(zip(firsts["service"].to_pylist(), firsts["function_first"].to_pylist(), strict=True))
+        sums = summed(table, ("service", "library"))
+        ordered = sums.sort_by([(self.query.order, "descending"), ("total", "descending"), ("service", "ascending")])
+        rows = ordered[: self.query.limit].to_pylist()
+        return CostList(tuple(self._cost({**row, "function": busiest[row["service"]]}, 1) for row in rows), len(sums))
+
+    def _cost(self, row: dict[str, Any], services: int | None) -> Cost:
+        cores = row["self"] / self.range_ns, row["total"] / self.range_ns
+        one = self.types.get(row["service"])
+        type_id = "" if one is None else one.id
+        return Cost(row.get("library", ""), row.get("function", ""), *cores, services, row["service"], type_id)

@@ -1,0 +1,226 @@
+"""CPU time by service, library, function and caller: tables that can be added up, whatever parts they are of.
+
+A row of :func:`calls` is a function of a service below one caller. A sample counts in ``self`` of its last frame, in
+``total`` of the outermost frame of each function, and in ``entered`` of the outermost frame of each library. So neither
+recursion nor two functions of one library on a stack count twice, and the callers of a function or library add up to
+its total.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
+from ingest.profiles.libraries import UNKNOWN, library_of
+from ingest.profiles.stacks.columns import I64, U32, Symbols
+from ingest.profiles.stacks.frame_names import with_named_frames
+from ingest.profiles.stacks.projection import subset
+from ingest.profiles.stacks.projection_kernels import project_nodes
+from ingest.storage.parts.function_kernels import function_sums, outermost
+from ingest.storage.parts.part import Part, Rows
+
+#: An Arrow table with the columns of :data:`SCHEMA`. Keys that it is not divided by are empty.
+Costs = Any
+
+KEYS: Final = ("service", "library", "function", "caller")
+VALUES: Final = ("self", "total", "entered")
+SCHEMA: Final = pa.schema([*((name, pa.string()) for name in KEYS), *((name, pa.int64()) for name in VALUES)])
+#: Functions of a part that the list of all functions knows, those with the most self time.
+MOST_FUNCTIONS: Final = 2000
+#: Sums that are kept in memory before they are handed on or added up.
+MAX_ENTRIES: Final = 1 << 19
+
+_compute: Any = pc
+_CELL, _NAME, _SELF, _TOTAL = range(4)  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
+
+
+class CostView(StrEnum):
+    """The rows of an answer. The words travel in requests and are stored in roll-ups."""
+
+    LIBRARIES = "libraries"  #: by service and library
+    FUNCTIONS = "functions"  #: by library and function
+    CALLS = "calls"  #: of one library, by all keys
+
+
+@dataclass(frozen=True, slots=True)
+class CostChoice:
+    """A question about costs. Travels inside read requests."""
+
+    view: CostView
+    library: str = UNKNOWN  #: of CALLS
+    function: str | None = None  #: of CALLS; None for all of the library
+
+
+def narrowed(table: Costs, choice: CostChoice) -> Costs:
+    """Return the answer to a question, given rows of :func:`calls`."""
+    if choice.view is CostView.LIBRARIES:
+        # The totals of a library's functions overlap.
+        return summed(table.set_column(SCHEMA.names.index("total"), "total", table["entered"]), ("service", "library"))
+    if choice.view is CostView.FUNCTIONS:
+        return largest(summed(table, ("library", "function")), "self", MOST_FUNCTIONS)
+    table = table.filter(_compute.equal(table["library"], choice.library))
+    return table if choice.function is None else table.filter(_compute.equal(table["function"], choice.function))
+
+
+def summed(table: Costs, keys: Sequence[str] = KEYS) -> Costs:
+    """Return one row for each combination of some keys."""
+    sums = table.group_by(list(keys), use_threads=False).aggregate([(name, "sum") for name in VALUES])
+    empty = pa.repeat("", sums.num_rows)
+    columns = [*(sums[name] if name in keys else empty for name in KEYS), *(sums[f"{name}_sum"] for name in VALUES)]
+    return pa.table(columns, schema=SCHEMA)
+
+
+def added(tables: Iterable[Costs]) -> Costs:
+    """Return the sum of tables, which need not all be in memory."""
+    waiting, rows = [SCHEMA.empty_table()], 0
+    for table in tables:
+        waiting.append(table)
+        rows += table.num_rows
+        if rows > max(MAX_ENTRIES, waiting[0].num_rows):
+            waiting, rows = [summed(pa.concat_tables(waiting))], 0
+    return summed(pa.concat_tables(waiting))
+
+
+def largest(table: Costs, value: str, most: int) -> Costs:
+    """Return the rows with the most of a value, in that order, without those that have none of it."""
+    table = table.filter(_compute.greater(table[value], 0))
+    order = [(value, "descending"), *((name, "ascending") for name in KEYS)]
+    return table.take(_compute.sort_indices(table, order)[:most])
+
+
+def encode_costs(table: Costs) -> bytes:
+    """Return a table as a compressed Arrow stream."""
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, SCHEMA, options=pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)) as out:
+        out.write_table(table)
+    return bytes(sink.getvalue())
+
+
+def decode_costs(data: bytes) -> Costs:
+    """Return the table of :func:`encode_costs`."""
+    return pa.ipc.open_stream(data, options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()
+
+
+def costs_of_rows(part: Part, rows: Rows, choice: CostChoice) -> Costs:
+    """Return the answer to a question about some rows of a part."""
+    series, of_row = np.unique(rows.series, return_inverse=True)
+    names = [label_value(part.series.labels(one), LABEL_PRIVATE_SERVICE_NAME) for one in series.tolist()]
+    numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
+    service = np.array([numbers[name] for name in names], np.int64)[of_row]
+    samples = (
+        GroupedSamples.of_rows(service[run.at], run.offset, run.count, run.node, run.value)
+        for run in part.runs(rows.row_index, False, False)
+    )
+    return added(narrowed(table, choice) for table in calls(part.symbols(), list(numbers), samples))
+
+
+@dataclass(frozen=True, slots=True)
+class GroupedSamples:
+    """Sums by service and stack, in this order."""
+
+    key: I64  #: the number of the service in the upper half, the node in the lower
+    value: I64
+
+    @classmethod
+    def of_rows(cls, service: I64, offset: I64, count: I64, node: U32, value: I64) -> GroupedSamples:
+        """Sum the samples of rows, given the service of each row and where its samples lie."""
+        at = np.repeat(offset - np.cumsum(count) + count, count) + np.arange(count.sum())
+        return cls.together([cls(np.repeat(service << 32, count) | node[at], value[at])])
+
+    @classmethod
+    def together(cls, each: Sequence[GroupedSamples]) -> GroupedSamples:
+        """Add up sums, one at least."""
+        key, value = np.concatenate([one.key for one in each]), np.concatenate([one.value for one in each])
+        order = np.argsort(key)
+        starts = np.flatnonzero(np.diff(key[order], prepend=-1))
+        return cls(key[order[starts]], np.add.reduceat(value[order], starts) if len(starts) else value)
+
+
+def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSamples]) -> Iterator[Costs]:
+    """Yield tables that together have these samples, by all keys."""
+    waiting: list[GroupedSamples] = []
+    entries = 0
+    for more in samples:
+        waiting.append(more)
+        entries += len(more.key)
+        if entries > MAX_ENTRIES:
+            waiting = [GroupedSamples.together(waiting)]
+            entries = len(waiting[0].key)
+            if entries > MAX_ENTRIES // 2:
+                yield _calls(symbols, services, waiting.pop())
+                entries = 0
+    if entries:
+        yield _calls(symbols, services, GroupedSamples.together(waiting))
+
+
+def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -> Costs:
+    service, node = np.divmod(samples.key, 1 << 32)
+    tree = _Tree.of(symbols, node)
+    # Each pair of function and caller is one name to the kernel, and all samples of a service are one row.
+    pairs, call = np.unique(tree.function.astype(np.int64) << 32 | tree.function[tree.parents], return_inverse=True)
+    starts = np.flatnonzero(np.diff(service, prepend=-1))
+    nodes = len(tree.parents)
+
+    def sums(counted_once: U32) -> I64:
+        found = function_sums(
+            service[starts], np.arange(len(starts)), starts, np.append(starts[1:], len(service)), tree.leaves,
+            samples.value, tree.parents, call.astype(np.uint32), outermost(tree.parents, counted_once), len(pairs),
+            np.zeros(nodes, np.int64), np.zeros(nodes, np.bool_), np.zeros(nodes, np.uint32),
+        )  # fmt: skip
+        return found[found[:, _NAME] < len(pairs)]
+
+    libraries = pa.array(tree.libraries, pa.string())
+    library = np.asarray(libraries.dictionary_encode().indices).astype(np.uint32)
+    by_function, by_library = sums(tree.function), sums(library[tree.function])
+    function, caller = np.divmod(pairs[by_function[:, _NAME]], 1 << 32)
+    names = pa.array(tree.names, pa.string())
+    service_names = pa.array(services, pa.string()).take(by_function[:, _CELL])
+    keys = service_names, libraries.take(function), names.take(function), names.take(caller)
+    return pa.table([*keys, by_function[:, _SELF], by_function[:, _TOTAL], by_library[:, _TOTAL]], schema=SCHEMA)
+
+
+@dataclass(frozen=True, slots=True)
+class _Tree:
+    """Stacks of functions, which are told apart by library and name. Function 0 has neither, as the root does."""
+
+    parents: U32
+    function: U32  #: of each node
+    leaves: U32  #: the node of each sample
+    libraries: list[str]  #: of each function
+    names: list[str]
+
+    @classmethod
+    def of(cls, symbols: Symbols, sample_node: I64) -> _Tree:
+        """Return the stacks of these samples; inlined lines are frames."""
+        is_used = np.zeros(symbols.node_count, np.bool_)
+        is_used[sample_node] = True
+        used, in_used = subset(symbols, is_used)
+        used = with_named_frames(used, np.ones(len(used.location_mapping), np.bool_))
+        line_mapping = np.repeat(used.location_mapping, np.diff(used.location_line_offsets))
+        frames, line_frame = np.unique(used.line_function.astype(np.int64) << 32 | line_mapping, return_inverse=True)
+        function, mapping = np.divmod(frames, 1 << 32)
+        texts = used.strings()
+        columns = used.function_name[function], used.function_filename[function], used.mapping_filename[mapping]
+        numbers = {(UNKNOWN, ""): 0}
+        number_of_frame = [
+            numbers.setdefault((library_of(texts[name], texts[file], texts[binary]), texts[name]), len(numbers))
+            for name, file, binary in zip(*(column.tolist() for column in columns), strict=True)
+        ]
+        every = np.ones(used.node_count, np.int64)
+        parents, functions, _, node_map = project_nodes(
+            used.node_parent, used.node_location, every, every, used.location_line_offsets,
+            line_frame.astype(np.uint32), np.array(number_of_frame, np.uint32),
+        )  # fmt: skip
+        # Samples without a stack get a frame without a name, so that all time is in some library.
+        leaves = node_map[in_used[sample_node]]
+        leaves[leaves == 0] = len(parents)
+        nothing = np.uint32(0)
+        libraries, names = map(list, zip(*numbers, strict=True))
+        return cls(np.append(parents, nothing), np.append(functions, nothing), leaves, libraries, names)

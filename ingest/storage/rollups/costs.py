@@ -1,0 +1,112 @@
+"""What libraries and functions cost in a compacted block as a whole, in a file of its roll-up.
+
+The file has the answers to the two lists as they are asked, and all calls in the order of their libraries.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+
+from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.stacks.columns import I64
+from ingest.storage.block.reader import Block
+from ingest.storage.parts import costs
+from ingest.storage.parts.costs import CostChoice, Costs, CostView, GroupedSamples
+from ingest.storage.rollups.groups import groups_of
+from ingest.storage.rollups.reader import lies_in
+from ingest.storage.rollups.writing import rollup_file
+
+SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()), *costs.SCHEMA])
+ROW_GROUP_ROWS: Final = 1 << 14
+#: Key of the footer: the number of profiles by profile type and service, as JSON.
+_PROFILES: Final = "profiles"
+_BOUNDED: Final = ("profile_type", "view", "library")
+_ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller")]
+_compute: Any = pc
+
+
+def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
+    """Write the CPU time of ``block`` to ``path``. No label is kept but the service.
+
+    Raises BlockDamaged, and OSError when the disk fails.
+    """
+    groups, series_group = groups_of(block.series.all_labels(), ())
+    services = [group.service for group in groups]
+    counts = np.bincount(series_group, np.diff(block.series.first_rows()), len(groups))
+    profiles: dict[str, dict[str, int]] = {}
+    with rollup_file(path, block, SCHEMA, ["profile_type", "view", *costs.KEYS], _BOUNDED) as writer:
+        for type_id in sorted(filter(_is_cpu_time, {group.profile_type for group in groups})):
+            is_of_type = np.array([group.profile_type == type_id for group in groups])
+            profiles[type_id] = {services[at]: int(counts[at]) for at in np.flatnonzero(is_of_type).tolist()}
+            samples = _samples(block, np.where(is_of_type[series_group], series_group, -1))
+            for table in costs.calls(block.symbols(), services, samples):
+                for view in CostView:
+                    is_all = view is CostView.CALLS
+                    rows = table.sort_by(_ORDER) if is_all else costs.narrowed(table, CostChoice(view))
+                    keys = (pa.repeat(str(text), rows.num_rows) for text in (type_id, view))
+                    writer.write_table(pa.table([*keys, *rows.columns], schema=SCHEMA), row_group_size=ROW_GROUP_ROWS)
+        writer.add_key_value_metadata({_PROFILES: json.dumps(profiles)})
+
+
+def _is_cpu_time(type_id: str) -> bool:
+    found = parse_profile_type(type_id)
+    return isinstance(found, ProfileType) and found.is_cpu_time
+
+
+def _samples(block: Block, series_service: I64) -> Iterator[GroupedSamples]:
+    """Yield the samples of the series whose service is not -1, a row group at a time."""
+    rows = block.row_groups()
+    for number in range(len(rows.extents)):
+        service = series_service[rows.rows(number).series]
+        at = np.flatnonzero(service >= 0)
+        if len(at):
+            found = rows.samples(number, False, False)
+            count = np.diff(found.offsets)
+            yield GroupedSamples.of_rows(service[at], found.offsets[at], count[at], found.node, found.value)
+
+
+@dataclass(frozen=True, slots=True)
+class StoredCosts:
+    """Answer of one file."""
+
+    profiles: int
+    table: Costs
+
+
+def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choice: CostChoice) -> StoredCosts:
+    """Return the answer for the services that are wanted, from a path or an open file.
+
+    Raises pyarrow.ArrowException, OSError or ValueError for a damaged one.
+    """
+    file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)
+    profiles = json.loads((file.metadata.metadata or {}).get(_PROFILES.encode(), b"")).get(type_id, {})
+    services = [name for name in profiles if is_wanted(name)]
+    is_of_all = len(services) == len(profiles)
+    # The list of functions does not know services.
+    view = choice.view if is_of_all or choice.view is CostView.LIBRARIES else CostView.CALLS
+    bounds = {"profile_type": type_id, "view": str(view)}
+    if choice.view is CostView.CALLS:
+        bounds["library"] = choice.library
+    groups = [
+        at
+        for at in range(file.num_row_groups)
+        if all(
+            lies_in(file.metadata.row_group(at).column(SCHEMA.names.index(name)).statistics, value)
+            for name, value in bounds.items()
+        )
+    ]
+    table = file.read_row_groups(groups, columns=costs.SCHEMA.names, use_threads=False)
+    if not is_of_all:
+        table = table.filter(_compute.is_in(table["service"], pa.array(services, pa.string())))
+    if view is CostView.CALLS:
+        table = costs.narrowed(table, choice)
+    return StoredCosts(sum(profiles[name] for name in services), table)

@@ -1,0 +1,118 @@
+"""What the pages about all services share: the server fills them, so their numbers need no script."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final, TypeVar
+from urllib.parse import urlencode
+
+from django.conf import settings
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+from rest_framework.serializers import Serializer
+
+from ingest.api.access.tenancy import Scope
+from ingest.api.http.compression import compress
+from ingest.api.http.refusals import Refused, sentences
+from ingest.api.sources import check_complete
+from ingest.profiles.limits import strictest
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.profiles.units import parse_time_ns
+from ingest.querier.rolled_up import ROLLUPS
+from ingest.querier.types import Answer, QueryRefused, Unavailable
+from ingest.ui.tenancy import tenants_of_page, with_tenant
+from ingest.wiring import processes
+
+T = TypeVar("T")
+
+#: Cores below this are not told apart.
+_LEAST_CORES: Final = 0.001
+
+
+@dataclass(slots=True)
+class FleetPage:
+    """One request for such a page."""
+
+    tenants: tuple[str, ...]
+    given: Mapping[str, str]  #: parameters of the address that are not empty, and the page's defaults
+    notices: list[str]
+
+    def read(self, shape: type[Serializer], **instead: Any) -> dict[str, Any]:
+        """Return the parameters as the API would read them. Raises Refused."""
+        query = shape(data={**self.given, **instead})
+        if not query.is_valid():
+            raise Refused(Rejection(Reason.BAD_REQUEST, sentences(query.errors)))
+        return dict(query.validated_data)
+
+    def value(self, answer: Answer[T]) -> T:
+        """Return the value of an answer and note what it lacks. Raises Unavailable if nobody answered."""
+        check_complete(answer.sources, accepts_partial=bool(answer.profiles))
+        missing = [one.name for one in answer.sources.missing]
+        if not answer.sources.complete:
+            self.notices.append(f"The numbers may be too low. These did not respond: {', '.join(missing)}.")
+        elif any(name.startswith(f"{ROLLUPS}/") for name in missing):
+            self.notices.append("Some profiles of this range are deleted, and their sums cannot be used here.")
+        return answer.value
+
+    def link(self, path: str, parameters: Mapping[str, object]) -> str:
+        """Return the address of a page for the same tenants; parameters that are None or empty are left out."""
+        query = urlencode({name: value for name, value in parameters.items() if value not in (None, "")})
+        return with_tenant(f"{settings.BASE_PATH}{path}{'?' if query else ''}{query}", "|".join(self.tenants))
+
+    def hides(self, text: str) -> bool:
+        """Return whether the filter in the address hides a row, by the rule of ``overview.js``."""
+        return not all(word in text.lower() for word in self.given.get("q", "").lower().split())
+
+
+def fleet_page(
+    request: HttpRequest,
+    name: str,
+    ranges: Mapping[str, str],
+    defaults: Mapping[str, str],
+    fill: Callable[[FleetPage], Mapping[str, Any]],
+) -> HttpResponse:
+    """Render the template of this name with what ``fill`` returns, or with the reason why there is nothing to show.
+
+    ``ranges`` are the starts that the page offers, each with its title.
+    """
+    given = {**defaults, **{key: value for key, value in request.GET.items() if value}}
+    context: dict[str, Any] = {"nav": name, "given": given, "now": datetime.now(UTC)}
+    offered = dict(ranges)
+    tenants = tenants_of_page(request, Scope.QUERY)
+    try:
+        if isinstance(tenants, Rejection):
+            raise Refused(tenants)
+        offered = _within_limits(ranges, tenants)
+        page = FleetPage(tenants, given, [])
+        context |= {**fill(page), "notices": page.notices}
+    except (Refused, QueryRefused) as error:
+        context["refusal"] = error.rejection.message
+    except Unavailable as error:
+        context["refusal"] = f"This cannot be shown now. {error}"
+    context["ranges"] = {**offered, given["from"]: ranges.get(given["from"], f"From {given['from']}")}
+    response = render(request, f"ingest/{name}.html", context)
+    return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
+
+
+def _within_limits(ranges: Mapping[str, str], tenants: tuple[str, ...]) -> dict[str, str]:
+    limits, now_ns = strictest([processes.get_limits(tenant) for tenant in tenants]), time.time_ns()
+    longest_ns = min(one or now_ns for one in (limits.max_query_length_ns, limits.max_query_lookback_ns))
+    return {
+        start: title for start, title in ranges.items() if now_ns - (parse_time_ns(start, now_ns) or 0) <= longest_ns
+    }
+
+
+def shown_cores(cores: float) -> str:
+    """Return cores with about three digits, in a form that lines up."""
+    if cores < _LEAST_CORES / 2:
+        return f"< {_LEAST_CORES}" if cores else "0"
+    return f"{cores:.{3 if cores < 0.9995 else 2 if cores < 9.995 else 1 if cores < 99.95 else 0}f}"
+
+
+def shown_share(part: float, whole: float) -> str:
+    """Return a share in percent."""
+    percent = 100 * part / (whole or 1)
+    return "< 0.1 %" if 0 < percent < 0.05 else f"{percent:.1f} %"

@@ -1,0 +1,136 @@
+"""The Libraries page: what libraries and functions cost in all services, and who is behind one of them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from django.conf import settings
+from django.http import HttpRequest, HttpResponse
+from django.views.decorators.http import require_safe
+
+from ingest.api.rest.costs import UNKNOWN_LIBRARY, CostsQuery, cost_query
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.libraries import language_and_name
+from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
+from ingest.querier.history import HOUR_MS
+from ingest.querier.types import Selection
+from ingest.storage.parts.costs import CostView
+from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
+from ingest.wiring import processes
+
+_RANGES: Final = {"now-1h": "Last hour", "now-24h": "Last 24 hours", "now-7d": "Last 7 days", "now-30d": "Last 30 days"}
+#: Rows of the list of all, and of each list about one library or function, unless the address asks for more.
+_ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
+_DAY_MS: Final = 24 * HOUR_MS
+#: From which length on a range begins with a whole day or hour. Blocks do, and only whole ones have their sums ready.
+_WHOLE: Final = ((3 * _DAY_MS, _DAY_MS), (12 * HOUR_MS, HOUR_MS))
+#: Parameters that links between the lists keep.
+_KEPT: Final = ("from", "until", "service", "order")
+
+
+@require_safe
+def libraries(request: HttpRequest) -> HttpResponse:
+    """Show the cost of all libraries or functions, or the services, functions and callers of one."""
+    return fleet_page(request, "libraries", _RANGES, {"from": "now-24h"}, _filled)
+
+
+def _filled(page: FleetPage) -> dict[str, Any]:
+    is_of_one = "library" in page.given
+    instead: dict[str, Any] = {"limit": page.given.get("limit", _ROWS_OF_ONE if is_of_one else _ROWS)}
+    if page.given.get("by") == "function" and not is_of_one:
+        instead["order"] = "self"
+    query = cost_query(page.tenants, page.read(CostsQuery, **instead))
+    if page.given["from"] in _RANGES:
+        query = replace(query, selection=_from_whole_blocks(query.selection))
+    report = page.value(cost_report(processes.get_querier(), query))
+    shown = _Shown(page, query, report)
+    language, name = language_and_name(query.choice.library)
+    lists = {
+        kind: {"rows": [shown.row(kind, row) for row in one.rows], "count": one.count}
+        for kind, one in report.lists.items()
+    }
+    first = next(iter(report.lists["libraries"].rows), None) if "libraries" in report.lists else report.chosen
+    return {
+        "view": str(query.choice.view),
+        "order": query.order,
+        "library": {"name": name, "language": language, "address": shown.own(library=page.given.get("library"))},
+        "headline": None if first is None else shown.row("libraries", first),
+        "lists": lists,
+        "cores": shown_cores(report.cores),
+        "money": _money(report.cores),
+        "service_count": report.service_count,
+        "since": datetime.fromtimestamp(report.from_ms / 1000, UTC),
+        "until": datetime.fromtimestamp(query.selection.end_ms / 1000, UTC),
+        "all_libraries": shown.own(),
+        "more": page.link("/libraries", {**page.given, "tenant": None, "limit": _ALL_ROWS}),
+        "has_more": query.limit < _ALL_ROWS,
+    }
+
+
+def _from_whole_blocks(sel: Selection) -> Selection:
+    """Return a selection that begins at the next whole day or hour, if it is long enough for that."""
+    unit_ms = next((unit for least, unit in _WHOLE if sel.end_ms - sel.start_ms >= least), 1)
+    return replace(sel, start_ms=-(-sel.start_ms // unit_ms) * unit_ms)
+
+
+def _money(cores: float) -> str:
+    """Return the price of cores for a month; nothing if none is set."""
+    if not settings.INGEST.core_hour_price:
+        return ""
+    price = monthly(cores, settings.INGEST.core_hour_price)
+    number = f"{price:,.{2 if price < 100 else 0}f}".replace(",", "\N{NARROW NO-BREAK SPACE}")
+    return f"{number} {settings.INGEST.currency}".rstrip()
+
+
+@dataclass(frozen=True, slots=True)
+class _Shown:
+    """Makes the rows of a report for the template."""
+
+    page: FleetPage
+    query: CostQuery
+    report: CostReport
+
+    def own(self, **parameters: str | None) -> str:
+        """Return the address of another list for the same range and service."""
+        return self.page.link("/libraries", {**{name: self.page.given.get(name) for name in _KEPT}, **parameters})
+
+    def row(self, kind: str, one: Cost) -> dict[str, Any]:
+        """Return a row of one of the lists."""
+        language, library = language_and_name(one.library)
+        cores = one.total_cores if kind == "callers" or self.query.order == "total" else one.self_cores
+        of_library = {"library": one.library or UNKNOWN_LIBRARY}
+        details = self.own(**of_library, function=one.function) if one.function else ""
+        if kind == "libraries":
+            name, note, address = library, language, self.own(**of_library)
+        elif kind == "services":
+            name, address = one.service, self._explore(one)
+            note = one.function if self.query.choice.function is None else ""
+        elif self.query.choice.view is CostView.FUNCTIONS:
+            name, note, address = one.function or "(no name)", f"{library} {language}", details
+        else:
+            name = one.function or ("(none: the stack begins here)" if kind == "callers" else "(no name)")
+            note, address = "", self._explore(one)
+        return {
+            "name": name,
+            "note": note,
+            "address": address,
+            "details": details if kind == "functions" else "",
+            "is_hidden": self.page.hides(f"{name} {note}"),
+            "self": shown_cores(one.self_cores),
+            "total": shown_cores(one.total_cores),
+            "share": shown_share(cores, self.report.cores),
+            "percent": f"{100 * cores / (self.report.cores or 1):.1f}",
+            "money": _money(cores),
+            "services": one.services,
+            "service": one.service,
+        }
+
+    def _explore(self, one: Cost) -> str:
+        """Return the address of a function with its source lines, in the service that has the most of it."""
+        selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.service),))
+        times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
+        place = {"view": "sandwich", "fn": one.function} if one.function else {}
+        return self.page.link("/explore", {"query": selector, "type": one.profile_type, **times, **place})

@@ -1,0 +1,47 @@
+"""The pages about all services: typing filters them, and each row leads on, as far as the lines of the source."""
+
+from __future__ import annotations
+
+import re
+
+from playwright.sync_api import Page, expect
+
+from tests.browser.conftest import fits_its_width, picture, screens
+from tests.support.browser.axe import violations
+
+
+def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:
+    page.goto("/libraries")
+    page.get_by_label("Filter").press_sequentially("python json")
+    expect(page.get_by_role("rowheader")).to_have_text(["json Python"])
+    page.get_by_role("link", name="json").click()
+    expect(page.locator("#headline")).to_contain_text(re.compile(r"json takes 0\.\d+ cores in 1 service"))
+    for name in screens(page):
+        assert fits_its_width(page)
+        assert violations(page) == []
+        picture(page, f"library-{name}")
+    page.locator("#callers-costs").get_by_role("link", name="render_json").click()
+    expect(page.locator("#lines")).to_contain_text("python_checkout/app.py")
+
+
+def test_a_function_of_all_services_leads_to_its_lines(page: Page) -> None:
+    page.goto("/libraries")
+    page.get_by_label("List").select_option("Functions")
+    page.get_by_role("link", name="edit_distance").click()
+    page.locator("#services-costs").get_by_role("link", name="checkout").click()
+    expect(page.locator(".sandwich-heading")).to_contain_text("edit_distance")
+    expect(page.locator("#lines")).to_contain_text("python_checkout/app.py")
+
+
+def test_services_are_filtered_by_typing_and_stay_so_in_another_order(page: Page) -> None:
+    page.goto("/overview")
+    for name in screens(page):
+        picture(page, f"services-{name}")
+    expect(page.get_by_role("row", name="catalog").locator("path")).to_have_count(2)
+    page.get_by_label("Filter").press_sequentially("C")
+    page.get_by_label("Order").select_option("Name")
+    expect(page).to_have_url(re.compile("q=C.*sort=name"))
+    expect(page.get_by_label("Order")).to_be_focused()
+    expect(page.get_by_role("rowheader")).to_have_text(["catalog", "checkout"])
+    page.get_by_label("Filter").fill("nobody")
+    expect(page.get_by_text("No service has that")).to_be_visible()

@@ -1,0 +1,181 @@
+"""Libraries and functions cost the same whether profiles, blocks or roll-ups tell it, over REST and on the page."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from html import unescape
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from django.test import Client
+
+from ingest.models import BlockRecord, RollupRecord
+from ingest.querier.history import HOUR_MS
+from ingest.reading.messages import ReadOp
+from ingest.storage.rollups.schema import COSTS
+from ingest.wiring import processes
+from tests.django.rollups.conftest import DAY_NS, HOUR_NS, START_MS, START_NS, TENANT, TYPE, Scene
+from tests.support.profiles.python_stacks import python_stack
+from tests.support.site.fakes import default_settings
+from tests.support.storage.pushes import Group, Sample
+
+#: Both ends of the range; profiles begin with it.
+HOURS = 96
+RANGE = {"from": START_MS, "until": START_MS + HOURS * HOUR_MS}
+#: CPU time of one of the four profiles of a service that makes one core on average.
+CORE_NS = HOURS * HOUR_NS // 4
+
+
+def ran(day: int) -> list[Group]:
+    """Return a profile of each of two services: ``json`` has 3 cores itself, and 4 with ``re``."""
+    stacks = {
+        "shop": {"app.main app.reply json.dumps json.encode": 2, "app.main json.loads re.match": 1, "app.main": 1},
+        "mail": {"app.main json.dumps": 1, "app.main pickle.loads": 2},
+    }
+    return [
+        Group(
+            tuple(Sample(python_stack(stack), (1, cores * CORE_NS)) for stack, cores in its.items()),
+            10 * day + number,
+            START_NS + day * DAY_NS,
+            (("__name__", "process_cpu"), ("service_name", service)),
+        )
+        for number, (service, its) in enumerate(stacks.items())
+    ]
+
+
+@pytest.fixture
+def days(scene: Scene, settings: Any) -> Scene:
+    """Three days that are merged, and one of which only the three copies of ingesters are there."""
+    settings.INGEST = replace(settings.INGEST, multitenancy_enabled=True)
+    scene.now_ns += 3 * DAY_NS
+    for day in range(3):
+        scene.upload(ran(day))
+    scene.compact()
+    scene.upload(ran(3))
+    assert RollupRecord.objects.count() == 3
+    return scene
+
+
+def ask(scene: Scene, **asked: object) -> dict[str, Any]:
+    with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
+        return Client().get("/api/v1/costs", {**RANGE, **asked}, headers={"X-Scope-OrgID": TENANT}).json()
+
+
+def page(scene: Scene, **asked: object) -> str:
+    with processes.override(querier=scene.querier(), tenant_settings=default_settings()):
+        return Client().get("/libraries", {**RANGE, "tenant": TENANT, **asked}).content.decode()
+
+
+def cores(rows: list[dict[str, Any]], name: str) -> list[tuple[str, float, float]]:
+    return [(row[name], row["self_cores"], row["total_cores"]) for row in rows]
+
+
+LIBRARIES = [("python:json", 3, 4), ("python:pickle", 2, 2), ("python:app", 1, 7), ("python:re", 1, 1)]
+
+
+def test_rollups_answer_for_merged_blocks_and_profiles_for_the_last_hours(days: Scene) -> None:
+    found = ask(days)
+    assert cores(found["libraries"], "library") == LIBRARIES
+    assert (found["cores"], found["service_count"], found["profiles"]) == (7, 2, 8)
+    assert [row["services"] for row in found["libraries"]] == [2, 1, 2, 1]
+    assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1]
+
+
+@pytest.mark.parametrize("asked", [{}, {"by": "function"}, {"library": "python:json"}, {"service": "mail"}], ids=str)
+@pytest.mark.parametrize("content", [None, b"damaged"])
+def test_blocks_tell_the_same_where_a_rollup_has_no_costs(days: Scene, asked: dict, content: bytes | None) -> None:
+    whole = ask(days, **asked)
+    for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
+        days.bucket.delete(key)
+        if content is not None:
+            days.bucket.put(key, content)
+    assert {**ask(days, **asked), "sources": None} == {**whole, "sources": None}
+
+
+def test_the_sums_of_a_week_are_read_once(days: Scene) -> None:
+    with processes.override(querier=days.querier(), tenant_settings=default_settings()):
+        before = Client().get("/api/v1/costs", RANGE, headers={"X-Scope-OrgID": TENANT}).json()
+        for key in [key for key in days.bucket.list("") if key.endswith(COSTS)]:
+            days.bucket.delete(key)
+        assert Client().get("/api/v1/costs", RANGE, headers={"X-Scope-OrgID": TENANT}).json() == before
+    assert [blocks for op, blocks in days.asked if op is ReadOp.MERGE] == [1, 1]
+
+
+def test_functions_of_one_name_in_two_libraries_are_two(days: Scene) -> None:
+    found = ask(days, by="function")["functions"]
+    assert [(row["library"], row["function"]) for row in found[:2]] == [
+        ("python:json", "encode"),
+        ("python:pickle", "loads"),
+    ]
+    assert (found[1]["total_cores"], found[1]["services"]) == (2, None)
+
+
+def test_the_functions_of_one_service_are_its_own(days: Scene) -> None:
+    assert cores(ask(days, by="function", service="mail")["functions"], "function") == [
+        ("loads", 2, 2),
+        ("dumps", 1, 1),
+    ]
+
+
+def test_a_library_has_its_services_functions_and_callers(days: Scene) -> None:
+    found = ask(days, library="python:json")
+    assert cores([found["chosen"]], "library") == LIBRARIES[:1]
+    assert cores(found["services"], "service") == [("shop", 2, 3), ("mail", 1, 1)]
+    assert [row["function"] for row in found["services"]] == ["encode", "dumps"]
+    assert cores(found["functions"], "function") == [("encode", 2, 2), ("dumps", 1, 3), ("loads", 0, 1)]
+    callers = [(row["function"], row["total_cores"], row["services"]) for row in found["callers"]]
+    assert callers == [("main", 2, 2), ("reply", 2, 1)]
+
+
+def test_a_function_has_its_services_and_callers(days: Scene) -> None:
+    found = ask(days, library="python:json", function="dumps", order="total", limit=1)
+    assert cores([found["chosen"]], "function") == [("dumps", 1, 3)]
+    assert cores(found["services"], "service") == [("shop", 0, 2)]
+    assert (found["callers"][0]["function"], found["counts"]) == ("reply", {"services": 2, "callers": 2})
+
+
+def test_averages_begin_with_the_first_profile(days: Scene) -> None:
+    found = ask(days, **{"from": START_MS - 20 * 24 * HOUR_MS})
+    assert (found["from_ms"], found["cores"]) == (START_MS, 7)
+
+
+def test_costs_outlast_the_profiles_and_those_that_cannot_be_used_are_named(days: Scene) -> None:
+    rolled_up = list(RollupRecord.objects.order_by("min_time_ns").values_list("ulid", flat=True))
+    BlockRecord.objects.filter(ulid__in=rolled_up).delete()
+    assert cores(ask(days)["libraries"], "library") == LIBRARIES
+    days.bucket.delete(f"{TENANT}/rollups/{rolled_up[1]}/{COSTS}")
+    assert ask(days)["sources"]["missing"] == [{"name": f"rollups/{rolled_up[1]}", "reason": "has no costs"}]
+    assert "their sums cannot be used here" in page(days)
+
+
+def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> None:
+    assert ask(days)["libraries"][0]["self_per_month"] is None
+    assert "a month" not in page(days)
+    settings.INGEST = replace(settings.INGEST, core_hour_price=0.04, currency="EUR")
+    assert ask(days)["libraries"][0]["self_per_month"] == pytest.approx(3 * 730 * 0.04)
+    assert "87.60 EUR" in page(days)
+
+
+def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tenant(days: Scene) -> None:
+    text = page(days, library="python:json")
+    assert "<code>json</code> takes 4.00 cores in 2 services, 3.00 of them in its own code." in text
+    [address] = re.findall(r'<a href="([^"]+)">reply</a>', text)
+    asked = {name: value for name, (value,) in parse_qs(urlsplit(unescape(address)).query).items()}
+    times = {name: str(value) for name, value in RANGE.items()}
+    place = {"view": "sandwich", "fn": "reply", "tenant": TENANT}
+    assert asked == {"query": '{service_name="shop"}', "type": TYPE, **times, **place}
+
+
+@pytest.mark.parametrize(
+    ("asked", "said"),
+    [
+        ({"from": "yesteryear"}, "is not a time"),
+        ({"function": "dumps"}, "needs its library"),
+        ({"library": "python:<b>"}, "<code>&lt;b&gt;</code> took no CPU time"),
+        ({"tenant": "other"}, "No CPU time in this time range"),
+    ],
+)
+def test_the_page_says_why_it_has_no_numbers(days: Scene, asked: dict, said: str) -> None:
+    assert said in page(days, **asked)

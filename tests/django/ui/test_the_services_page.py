@@ -1,0 +1,58 @@
+"""The Services page is whole without scripts: sorted, filtered, with what grew at the top."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from html import unescape
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from django.test import Client
+
+from ingest.wiring import processes
+from tests.support.reading.memory_sources import NOW_MS
+from tests.support.site.fakes import default_settings
+from tests.unit.querier.test_overview import START_MS, Fleet
+
+
+@pytest.fixture
+def shown() -> Iterator[Callable[..., str]]:
+    """Return the page of three services, of which one got a release that takes more."""
+    fleet = Fleet()
+    for hours_ago, version in ((1, "1.4"), (0, "1.5")):
+        fleet.ran("<b>large", 4, hours_ago)
+        fleet.ran("shop", 2 - hours_ago, hours_ago, version=version)
+    fleet.held("cache", 1 << 20)
+    with processes.override(querier=fleet.sources.querier(), tenant_settings=default_settings()):
+        yield lambda **asked: Client().get("/overview", {"from": START_MS, "until": NOW_MS, **asked}).content.decode()
+
+
+def names(page: str) -> list[str]:
+    return re.findall(r'<tr data-text="[^"]*"><th scope="row"><a [^>]+>([^<]+)</a>', page)
+
+
+@pytest.mark.parametrize(
+    ("asked", "listed"),
+    [
+        ({}, ["&lt;b&gt;large", "shop", "cache"]),
+        ({"sort": "cores-growth"}, ["shop", "&lt;b&gt;large", "cache"]),
+        ({"sort": "memory"}, ["cache", "&lt;b&gt;large", "shop"]),
+        ({"q": "1.5 SH"}, ["shop"]),
+    ],
+)
+def test_services_are_sorted_and_filtered(shown: Callable[..., str], asked: dict, listed: list[str]) -> None:
+    assert names(shown(**asked)) == listed
+
+
+def test_a_release_that_takes_more_leads_to_its_comparison(shown: Callable[..., str]) -> None:
+    page = shown()
+    [address] = re.findall(r'<a href="([^"]+)"><b>shop</b></a> uses 1 cores more than before; release 1.5 is new', page)
+    asked = parse_qs(urlsplit(unescape(address)).query)
+    assert asked["left_query"] == ['{service_name="shop", version="1.4"}']
+    assert asked["right_query"] == ['{service_name="shop", version="1.5"}']
+    assert '<td class="number risen">+100 %</td><td class="number share-of-all">33.3 %</td>' in page
+
+
+def test_a_range_that_is_none_is_refused_in_words(shown: Callable[..., str]) -> None:
+    assert "is not a time" in shown(until="soon")
