@@ -1,4 +1,5 @@
-"""How soon the first page is there with 1 000 services and a month of profiles: ``python -m tests.bench first_page``.
+"""How soon the pages about all services are there with 1 000 of them and a month of profiles:
+``python -m tests.bench first_page``; ``--services 50`` takes a minute.
 
 On the last day some services take twice the CPU time, so that the page has something to say. The server, its workers
 and the browser share the machine.
@@ -6,11 +7,12 @@ and the browser share the machine.
 
 from __future__ import annotations
 
+import argparse
 import json
 import statistics
 import tempfile
 import time
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 import numpy as np
@@ -23,13 +25,24 @@ from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.head.head import Head
 from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
-from tests.bench.synthetic import synthetic_profile
 from tests.browser.conftest import CHROMIUM
 from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.profiles.python_stacks import python_stack
+from tests.support.profiles.stack_model import build_profile
 
-SERVICES, BUSY = 1000, 30
-#: Of each profile: few, for what a function takes in an hour is a row for each service.
-NODES, SAMPLES = 12, 2
+BUSY = 30
+#: The code that all services share.
+LIBRARIES, FUNCTIONS, STACKS, DEPTH = 40, 10, 200, 4
+#: Of each profile: few, for what a function takes in an hour is a row for each service. Each hour has others.
+SAMPLES = 3
+#: Each page, and what shows that it has its data.
+PAGES = {
+    "first page": ("/", ".finding"),
+    "libraries of a month": ("/libraries?from=now-30d", "#libraries-costs tbody tr"),
+    "functions of a month": ("/libraries?from=now-30d&by=function", "#functions-costs tbody tr"),
+    "one library of a month": ("/libraries?from=now-30d&library=python:library0", "#callers-costs tbody tr"),
+    "services of a day": ("/overview?from=now-24h", "#services tbody tr"),
+}
 #: CPU time of a service in an hour: half a core.
 HOUR_OF_CPU_NS = HOUR_NS // 2
 #: The first look at the profiles reads five weeks.
@@ -39,25 +52,28 @@ PATIENCE_SECONDS = 600
 @cache
 def symbols() -> Symbols:
     """Return the code that all services share."""
-    return synthetic_profile(nodes=NODES, locations=6, functions=6, strings=7, depth=5, seed=1).symbols
+    frames = np.random.default_rng(1).integers(0, (LIBRARIES, FUNCTIONS), (STACKS, DEPTH, 2)).tolist()
+    stacks = (" ".join(f"library{library}.work{library}_{function}" for library, function in one) for one in frames)
+    return build_profile((python_stack(stack), 1) for stack in stacks).symbols
 
 
-def day_of(start_ns: int) -> Head:
+def day_of(services: int, start_ns: int) -> Head:
     """Return a profile of each service for each hour of a day that is over."""
     head = Head("01J00000000000000000000001", TENANT, "ingester-0", 0)
     random, kind, now_ns = np.random.default_rng(start_ns // DAY_NS), SampleType("cpu", "nanoseconds"), time.time_ns()
     is_last = start_ns + 2 * DAY_NS > now_ns
-    nodes = np.sort(random.choice(np.arange(1, NODES), SAMPLES, replace=False)).astype(np.uint32)
+    share = (symbols().node_count - 1) // SAMPLES
     for time_ns in range(start_ns + HOUR_NS // 2, min(start_ns + DAY_NS, now_ns), HOUR_NS):
-        usual = random.normal(HOUR_OF_CPU_NS / SAMPLES, HOUR_OF_CPU_NS / SAMPLES / 20, (SERVICES, 1, SAMPLES))
+        nodes = (1 + share * np.arange(SAMPLES) + random.integers(0, share, (services, SAMPLES))).astype(np.uint32)
+        usual = random.normal(HOUR_OF_CPU_NS / SAMPLES, HOUR_OF_CPU_NS / SAMPLES / 20, (services, 1, SAMPLES))
         usual[:BUSY] *= 2 if is_last else 1
         groups = tuple(
             ProfileGroup(
                 (("__name__", "process_cpu"), ("service_name", f"service-{service}")),
-                random.bytes(16), time_ns, HOUR_NS, 1, (kind,), kind, nodes, usual[service].astype(np.int64),
+                random.bytes(16), time_ns, HOUR_NS, 1, (kind,), kind, nodes[service], usual[service].astype(np.int64),
                 np.zeros(0, np.uint64),
             )
-            for service in range(SERVICES)
+            for service in range(services)
         )  # fmt: skip
         head.append(PushRecord(TENANT, 0, symbols(), groups))
     return head
@@ -68,33 +84,39 @@ def judged_ms(cluster: Cluster) -> int:
     return json.loads(cluster.request("GET", "/api/v1/attention")[1])["judged_ms"] or 0
 
 
-def measure(browser: Browser, port: int) -> None:
-    """Open the page again and again, each time in a browser that has nothing of it."""
-    contents, ends = [], []
+def measure(browser: Browser, port: int, name: str) -> None:
+    """Open a page again and again, each time in a browser that has nothing of it."""
+    (path, rows), contents, ends = PAGES[name], [], []
     for _ in range(RUNS + 1):
         page = browser.new_page(base_url=f"http://127.0.0.1:{port}", viewport={"width": 1400, "height": 900})
-        page.goto("/")
-        expect(page.locator(".finding").first).to_be_visible()
+        page.goto(path, timeout=120_000)
+        expect(page.locator(rows).first).to_be_visible()
+        page.wait_for_function("() => performance.getEntriesByName('first-contentful-paint').length")
         contents.append(page.evaluate("performance.getEntriesByName('first-contentful-paint')[0].startTime"))
         ends.append(page.evaluate("performance.getEntriesByType('navigation')[0].loadEventEnd"))
-        said = page.locator(".finding").count()
+        said = page.locator(rows).count()
         page.close()
-    show("first page: first content", statistics.median(contents[1:]), "ms", "<= 500")
-    show("first page: all of it", statistics.median(ends[1:]), "ms", "<= 1500")
-    show("first page: sentences", said, "")
+    show(f"{name}: all of it, the first time", ends[0], "ms")
+    show(f"{name}: first content", statistics.median(contents[1:]), "ms", "<= 500")
+    show(f"{name}: all of it", statistics.median(ends[1:]), "ms", "<= 1500")
+    show(f"{name}: rows", said, "")
 
 
 def main() -> None:
     """Print all figures."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--services", type=int, default=1000)
+    services = parser.parse_args().services
     warm_up_core()
     with tempfile.TemporaryDirectory() as folder, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=list(ARGUMENTS))
-        write_month(Path(folder), day_of, more_days=1)
+        write_month(Path(folder), partial(day_of, services), more_days=1)
         with server(Path(folder)) as cluster:
             began = time.monotonic()
             wait_for(lambda: judged_ms(cluster), PATIENCE_SECONDS, "the profiles were looked at")
             show("first page: first look at the profiles", time.monotonic() - began, "s")
-            measure(browser, cluster.port)
+            for name in PAGES:
+                measure(browser, cluster.port, name)
         browser.close()
 
 
