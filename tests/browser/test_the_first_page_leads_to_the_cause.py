@@ -8,6 +8,8 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from datetime import datetime
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -19,6 +21,7 @@ from ingest.demo.schedule import ROLLOUT_SECONDS, SECOND_NS, schedule
 from ingest.demo.sending import Tally, send_all
 from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
+from tests.support.browser.explore_page import has_state
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 from tests.support.cluster.nearly_full_disk import may_fill_up
@@ -105,12 +108,20 @@ def test_a_leaking_pod_leads_to_the_allocating_function_on_a_phone(open_page: Op
     assert fits_its_width(page)
     page.get_by_role("link", name="Memory of sessions-a (sessions) only grows").click()
     expect(page.locator(".sandwich-heading")).to_contain_text("remember_session")
+    expect(page.locator(".sandwich-heading")).to_be_visible()
+    has_state(page, query='pod="sessions-a"')
+    assert fits_its_width(page)
 
 
 def test_an_alert_leads_to_the_profiles_of_that_time(first_page: Page) -> None:
+    since = first_page.locator(".finding", has_text="SlowTaxes fires").locator("time").get_attribute("datetime")
+    fired = datetime.fromisoformat(since or "")
     first_page.get_by_role("link", name="SlowTaxes fires").click()
     expect(first_page.locator("#status")).to_have_attribute("data-state", "loaded")
     expect(first_page.locator("#functions")).to_contain_text("load_tax_rate")
+    has_state(first_page, query='service_name="checkout"')
+    [start] = parse_qs(urlsplit(first_page.url).query)["from"]
+    assert int(start) <= fired.timestamp() * 1000
 
 
 def test_a_refused_sender_leads_to_its_cause(first_page: Page) -> None:
