@@ -9,13 +9,14 @@ from typing import Any, Final, Literal
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from ingest.profiles.cost_choice import CostChoice, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import Answer, Selection
-from ingest.storage.parts.costs import CostChoice, Costs, CostView, added, decode_costs, summed
+from ingest.storage.parts.costs import Costs, added, decode_costs, summed
 
 Order = Literal["self", "total"]
 

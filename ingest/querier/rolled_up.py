@@ -16,6 +16,7 @@ import numpy as np
 import structlog
 from pyarrow import ArrowException
 
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_labels
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
@@ -31,7 +32,6 @@ from ingest.storage.block.kept_answers import KeptAnswers
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
-from ingest.storage.parts.costs import CostChoice
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups.flamegraph_reader import Cell, FlameGraphFile

@@ -15,6 +15,7 @@ import msgspec
 import structlog
 from pyarrow import ArrowException
 
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Unavailable
@@ -23,7 +24,7 @@ from ingest.storage.block.kept_answers import KeptAnswers
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
-from ingest.storage.parts.costs import CostChoice, Costs, added, encode_costs
+from ingest.storage.parts.costs import Costs, added, encode_costs
 from ingest.storage.rollups.costs import StoredCosts, read_costs
 from ingest.storage.rollups.schema import DAY_NS
 

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from ingest.profiles.comparison.comparison import Comparison, Side, compare
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -46,7 +47,6 @@ from ingest.querier.types import (
 )
 from ingest.reading.messages import CostsReply, ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.slices import merged_profiles
-from ingest.storage.parts.costs import CostChoice
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 
 _NS_PER_MS = 1_000_000

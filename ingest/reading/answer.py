@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.labels.labels import fingerprint
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.record.record import encode_stack_profile
@@ -40,7 +41,7 @@ from ingest.reading.messages import (
 )
 from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, values_of
 from ingest.storage.files.errors import StorageError
-from ingest.storage.parts.costs import CostChoice, costs_of_rows, encode_costs
+from ingest.storage.parts.costs import costs_of_rows, encode_costs
 from ingest.storage.parts.deletions import Visible
 from ingest.storage.parts.interruption import check_wanted
 from ingest.storage.parts.levels import Spans

@@ -17,9 +17,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
 from ingest.profiles.stacks.columns import I64, U64, Labels
-from ingest.storage.parts.costs import CostChoice
 from ingest.storage.parts.deletions import Deletion
 
 T = TypeVar("T")

@@ -11,13 +11,13 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.api.rest.costs import UNKNOWN_LIBRARY, CostsQuery, cost_query
+from ingest.profiles.cost_choice import CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
 from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
 from ingest.querier.history import HOUR_MS
 from ingest.querier.types import Selection
-from ingest.storage.parts.costs import CostView
 from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
 from ingest.wiring import processes
 

@@ -13,11 +13,11 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
+from ingest.profiles.cost_choice import CostChoice, CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.costs import Cost, CostQuery, cost_report, monthly
 from ingest.querier.types import Selection
-from ingest.storage.parts.costs import CostChoice, CostView
 from ingest.wiring import processes
 
 MOST_ROWS: Final = 1000

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
 from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from ingest.profiles.cost_choice import CostChoice, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
 from ingest.profiles.libraries import UNKNOWN, library_of
 from ingest.profiles.stacks.columns import I64, U32, Symbols
@@ -39,23 +39,6 @@ MAX_ENTRIES: Final = 1 << 19
 
 _compute: Any = pc
 _CELL, _NAME, _SELF, _TOTAL = range(4)  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
-
-
-class CostView(StrEnum):
-    """The rows of an answer. The words travel in requests and are stored in roll-ups."""
-
-    LIBRARIES = "libraries"  #: by service and library
-    FUNCTIONS = "functions"  #: by library and function
-    CALLS = "calls"  #: of one library, by all keys
-
-
-@dataclass(frozen=True, slots=True)
-class CostChoice:
-    """A question about costs. Travels inside read requests."""
-
-    view: CostView
-    library: str = UNKNOWN  #: of CALLS
-    function: str | None = None  #: of CALLS; None for all of the library
 
 
 def narrowed(table: Costs, choice: CostChoice) -> Costs:

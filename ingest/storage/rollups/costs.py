@@ -16,11 +16,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
+from ingest.profiles.cost_choice import CostChoice, CostView
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.reader import Block
 from ingest.storage.parts import costs
-from ingest.storage.parts.costs import CostChoice, Costs, CostView, GroupedSamples
+from ingest.storage.parts.costs import Costs, GroupedSamples
 from ingest.storage.rollups.groups import groups_of
 from ingest.storage.rollups.reader import lies_in
 from ingest.storage.rollups.writing import rollup_file

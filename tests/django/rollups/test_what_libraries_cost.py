@@ -160,7 +160,7 @@ def test_money_is_shown_where_there_is_a_price(days: Scene, settings: Any) -> No
 
 def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tenant(days: Scene) -> None:
     text = page(days, library="python:json")
-    assert "<code>json</code> takes 4.00 cores in 2 services, 3.00 of them in its own code." in text
+    assert "<code>json</code> takes 4.00 cores in 2 services; its own code takes 3.00." in text
     [address] = re.findall(r'<a href="([^"]+)">reply</a>', text)
     asked = {name: value for name, (value,) in parse_qs(urlsplit(unescape(address)).query).items()}
     times = {name: str(value) for name, value in RANGE.items()}

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from django.http import HttpResponse
 from django.test import Client
+
+from ingest.wiring import processes
+from tests.support.reading.memory_sources import MemorySources
+from tests.support.site.fakes import default_settings
 
 MAIN = Path(__file__).resolve().parents[3] / "static" / "phlare" / "main.js"
 PAGES = [
@@ -26,6 +31,13 @@ PAGES = [
     "/limits",
     "/api/docs",
 ]
+
+
+@pytest.fixture(autouse=True)
+def _no_profiles() -> Iterator[None]:
+    """Somebody to ask, for the pages that the server fills."""
+    with processes.override(querier=MemorySources().querier(), tenant_settings=default_settings()):
+        yield
 
 
 def policy(response: HttpResponse) -> dict[str, list[str]]:

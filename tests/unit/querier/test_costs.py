@@ -9,12 +9,12 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from ingest.profiles.cost_choice import CostChoice, CostView
 from ingest.querier.costs import CostQuery, CostReport, cost_report
 from ingest.querier.types import Selection, Unavailable
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts import costs
-from ingest.storage.parts.costs import CostChoice, CostView
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.profiles.stack_model import Location
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
