@@ -22,7 +22,7 @@ from ingest.querier.types import Unavailable
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
-from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 _MS_NS = 1_000_000
 #: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
@@ -80,6 +80,8 @@ class OrmRollups:
                 block_key(prefix, ulid, FLAMEGRAPHS_1H),
                 size_bytes,
                 state == BlockState.KEPT,
+                block_key(prefix, ulid, COSTS),
+                (first_ns, last_ns),
                 tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns)),
             )
             for ulid, prefix, size_bytes, applied_ms, first_ns, last_ns, state in found

@@ -17,6 +17,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.parts.deletions import Deletion
@@ -93,6 +94,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     #: as long as nobody knows, None where values are summed. Older versions sum all.
     present: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
+    costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
@@ -190,6 +192,14 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
     histograms: tuple[bytes, int] | None = None
 
 
+class CostsReply(msgspec.Struct, array_like=True, frozen=True):
+    """Costs in some rows, one at least."""
+
+    rows: int
+    first_ns: int  #: time of the oldest
+    table: bytes  #: :func:`ingest.storage.parts.costs.encode_costs`
+
+
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     """The answer of one source. Exactly the field of the asked operation is filled; with digests also that of what was
     asked ahead, if it was done.
@@ -212,6 +222,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     stands_ns: float = 0.0  #: MERGE of a level: how long each value of ``profile`` stands; 0 from older versions
     present: bytes = b""  #: the same: when there are profiles, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
     levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
+    costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)
