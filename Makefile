@@ -77,7 +77,7 @@ browser: kernels  ## Run the tests that drive a real browser
 	$(PYTEST) $(SIDE_BY_SIDE) -m "browser and not alone" $(or $(ARGS),tests/browser)
 	$(if $(ARGS),,$(PYTEST) -m alone $(call ALONE,tests/browser))
 
-pictures: $(VENV)/dev.stamp  ## Take pictures of all pages into build/pictures, the README's into docs/images
+pictures: $(VENV)/dev.stamp  ## Take pictures of all pages, light and dark, phone and desk, into build/pictures, the README's into docs/images
 	PICTURES=1 $(PYTEST) tests/browser/test_every_page_looks_right_for_everybody.py tests/browser/test_pictures_of_the_readme.py $(ARGS)
 	for name in explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
 

@@ -37,12 +37,15 @@ class IngesterProcess:
         status: StatusPublisher,
         marker: ShutdownMarker,
         configured: ShutdownPlan,
+        end_process: Callable[[], None],
     ) -> None:
+        """``end_process`` begins a warm shutdown and returns at once."""
         self._ingester = ingester
         self._lifecycler = lifecycler
         self._status = status
         self._marker = marker
         self._configured = configured
+        self._end_process = end_process
         self._unregister: bool | None = None
         self._leave_asked = False
         self._orders = ThreadPoolExecutor(1, thread_name_prefix="orders")
@@ -108,7 +111,10 @@ class IngesterProcess:
         """Follow an order; ``reply`` gets what came of it, from this thread or another."""
         log.info("ingester_ordered", ingester=self._ingester.instance, order=order.value)
         if order not in SLOW_ORDERS:
-            reply(self._guarded(order))
+            result = self._guarded(order)
+            reply(result)
+            if order is Order.RESTART and result.outcome is Outcome.ACCEPTED:
+                self._end_process()
         elif self._ending.is_set():
             reply(Result(Outcome.FAILED, f"{self._ingester.instance} is stopping."))
         else:
@@ -137,6 +143,12 @@ class IngesterProcess:
                 return self._prepared(Outcome.DONE if self._marker.unset() else Outcome.UNCHANGED)
             case Order.SHUTDOWN:
                 return self._shut_down()
+            case Order.RESTART if self._ingester.phase is Phase.LEFT:
+                return Result(
+                    Outcome.ACCEPTED, f"{name} ends now, and joins the ring when its supervisor has started it."
+                )
+            case Order.RESTART:
+                return Result(Outcome.UNCHANGED, f"{name} has not been shut down.")
             case Order.GET_UNREGISTER:
                 return self._unregisters(Outcome.DONE)
             case Order.UNREGISTER | Order.KEEP_REGISTERED | Order.UNREGISTER_AS_CONFIGURED:

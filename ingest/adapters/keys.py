@@ -24,6 +24,7 @@ inside, see :func:`new_name`.
 | ``phlare:inbox:<tenant>:well`` | sorted set | the order of its rows of pushes that went well | likewise |
 | ``phlare:inbox:<tenant>:trouble`` | sorted set | the order of the others | likewise |
 | ``phlare:inboxes`` | sorted set | tenants with an inbox by the time (ms) of their last push | always |
+| ``phlare:shut-down`` | set | ingesters that have said that they were shut down | a minute |
 | ``phlare:retention`` | string | whose turn it is to delete old blocks | half a minute |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
 | ``phlare:told:<digest>`` | string | nothing; the webhook was told of this release | a month |
@@ -132,6 +133,11 @@ def inbox_keys(tenant: str) -> tuple[str, str, str]:
 def inbox_hours_key(tenant: str) -> str:
     """Key of how the profiles of a tenant fared, by the hour."""
     return f"{INBOX_PREFIX}{tenant}:hours"
+
+
+def shut_down_key() -> str:
+    """Key of the ingesters that have lately said that they were shut down."""
+    return f"{_PREFIX}phlare:shut-down"
 
 
 def ingester_status_key(instance: str) -> str:

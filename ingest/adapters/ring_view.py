@@ -10,8 +10,9 @@ from typing import Any
 import redis
 
 from ingest.adapters.ingester_words import parsed
-from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, write_queue
+from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, shut_down_key, write_queue
 from ingest.adapters.redis_queues import payload_names
+from ingest.ingester.service import Phase
 from ring.client import RingClient
 from ring.status import InstanceStatus, RingStatus, ring_status
 
@@ -83,6 +84,18 @@ class RingView:
             )
         ]
 
+    def shut_down(self) -> list[str]:
+        """Return the ingesters that have left the ring while their processes stay; none while Redis is away."""
+        if self._ring.stale_since is not None:
+            return []
+        try:
+            found: Any = self._client.smembers(shut_down_key())
+            names = sorted({name.decode() for name in found} - {one.id for one in self._ring.snapshot.instances})
+            said: Any = self._client.mget(map(ingester_status_key, names)) if names else []
+        except redis.RedisError:
+            return []
+        return [name for name, status in zip(names, said, strict=True) if parsed(status).get("phase") == Phase.LEFT]
+
     def _ages(self, messages: Sequence[bytes | None]) -> list[float | None]:
         """Return the waiting time of each of these messages, by the remaining life of its first payload."""
         firsts = [(payload_names(raw) or ("",))[0] if raw else "" for raw in messages]
@@ -105,3 +118,8 @@ def _silent(member: InstanceStatus) -> InstanceCard:
 def publish_status(client: redis.Redis, instance: str, status: dict[str, Any]) -> None:
     """Store the status of an ingester."""
     client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_KEEP_SECONDS)
+    if status.get("phase") == Phase.LEFT:  # the ring does not lead to it any more
+        pipeline = client.pipeline()
+        pipeline.sadd(shut_down_key(), instance)
+        pipeline.expire(shut_down_key(), STATUS_KEEP_SECONDS)
+        pipeline.execute()

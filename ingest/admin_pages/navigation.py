@@ -43,6 +43,7 @@ _SYMBOLS = {
     "home": "today",
     "explore": "local_fire_department",
     "overview": "lists",
+    "report": "summarize",
     "alerts": "notifications_active",
     "diff": "compare_arrows",
     "upload": "upload_file",

@@ -30,6 +30,7 @@ class OperatorsSite(UnfoldAdminSite):
     """The admin with an overview as its index page."""
 
     login_form = StaffSignInForm
+    login_template = "ingest/admin/login.html"
     index_title = "Overview"
     index_template = "ingest/admin/overview.html"
 

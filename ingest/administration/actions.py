@@ -84,6 +84,10 @@ class RingActions:
         """Have an ingester upload everything and leave the ring; its process stays, takes nothing and is not ready."""
         return self._audited(actor, Action.SHUTDOWN, instance, lambda: self._tell(instance, Order.SHUTDOWN))
 
+    def restart(self, actor: Actor, instance: str) -> Result:
+        """Take :meth:`shutdown` back: the idle process ends, so that its supervisor starts one that joins the ring."""
+        return self._audited(actor, Action.RESTART, instance, lambda: self._tell(instance, Order.RESTART))
+
     def forget(self, actor: Actor, instance: str, force: bool, queue_action: QueueAction) -> Result:
         """Delete the entry of an instance that will not come back, and settle what waits for it.
 

@@ -17,6 +17,7 @@ class Action(StrEnum):
     CANCEL_SHUTDOWN = "cancel-prepared-shutdown"
     SET_UNREGISTER = "set-unregister-on-shutdown"
     SHUTDOWN = "shutdown"
+    RESTART = "restart"
     FORGET = "forget"
 
 
@@ -50,6 +51,7 @@ class Order(StrEnum):
     KEEP_REGISTERED = "keep-registered"
     UNREGISTER_AS_CONFIGURED = "unregister-as-configured"
     SHUTDOWN = "shutdown"
+    RESTART = "restart"
 
 
 #: Orders that take as long as uploading takes; the others are answered at once.

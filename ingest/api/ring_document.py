@@ -19,6 +19,7 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
     refusing = [name for name, word in watch.facts.words.items() if word.refusal]
     document: dict[str, Any] = view.status(refusing).as_json()
     document["stale_seconds"] = view.stale_seconds()
+    document["shut_down"] = view.shut_down()
     document["verdict"] = watch.verdict.as_json()
     document["problems"] = watch.verdict.problems
     told = tuple(f"{name} " for cause in watch.verdict.causes for name in cause.ingesters)

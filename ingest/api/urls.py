@@ -35,6 +35,7 @@ from ingest.api.rest.overview import OverviewView
 from ingest.api.rest.push import PushView
 from ingest.api.rest.receivers import ReceiversView, ReceiverTestView
 from ingest.api.rest.releases import ReleasesView
+from ingest.api.rest.reports import ComparisonFileView, ReportView
 from ingest.api.rest.unknown import UnknownView
 from ingest.api.rest.upload import InspectView, UploadView
 from ingest.api.services import RPCS
@@ -78,6 +79,7 @@ _RING = [
     path(f"{_INSTANCE}/prepare-shutdown", ring.PrepareShutdownView.as_view(), name="ring-prepare-shutdown"),
     path(f"{_INSTANCE}/unregister-on-shutdown", ring.UnregisterView.as_view(), name="ring-unregister"),
     path(f"{_INSTANCE}/shutdown", ring.ShutdownView.as_view(), name="ring-shutdown"),
+    path(f"{_INSTANCE}/restart", ring.RestartView.as_view(), name="ring-restart"),
     path(f"{_INSTANCE}/forget", ring.ForgetView.as_view(), name="ring-forget"),
 ]
 
@@ -128,6 +130,8 @@ urlpatterns = [
     path("api/v1/diff", exports.DiffView.as_view(), name="diff"),
     path("api/v1/diff/top", exports.TopDiffView.as_view(), name="diff-top"),
     path("api/v1/compare", CompareView.as_view(), name="compare"),
+    path("api/v1/report", ReportView.as_view()),
+    path("api/v1/report/diff", ComparisonFileView.as_view()),
     path("api/v1/export", exports.ExportView.as_view(), name="export"),
     path("pyroscope/render", render.RenderView.as_view(), name="render"),
     path("pyroscope/render-diff", render.RenderDiffView.as_view(), name="render-diff"),

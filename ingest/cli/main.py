@@ -11,6 +11,7 @@ from ingest.cli.debuginfo import debuginfo
 from ingest.cli.doctor import doctor
 from ingest.cli.history import history, where
 from ingest.cli.pushing import push
+from ingest.cli.report import report
 from ingest.cli.running import run
 from ingest.cli.sql import sql
 from ingest.cli.tokens import tokens
@@ -34,6 +35,7 @@ for command in (
     reading.top,
     reading.diff,
     compare,
+    report,
     history,
     where,
     reading.export,

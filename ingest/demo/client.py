@@ -12,6 +12,7 @@ from urllib.parse import SplitResult, urlencode, urlsplit
 
 from ingest.addresses import BadAddress, parse_address
 from ingest.demo.schedule import Push
+from ingest.profiles.suspects import DEMO_CLIENT
 
 #: Tries of one push in all, the first included.
 MAX_ATTEMPTS = 8
@@ -43,6 +44,7 @@ class PushClient:
         self._headers = {
             **parse_address(url).headers,
             "Content-Type": "application/octet-stream",
+            "User-Agent": DEMO_CLIENT,
             **({"X-Scope-OrgID": tenant} if tenant else {}),
             **({"Authorization": f"Bearer {token}"} if token else {}),
         }

@@ -10,6 +10,7 @@ from operator import attrgetter
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.types import Cause, Latest, Tally, Verdict
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection
+from ingest.profiles.suspects import DEMO_CLIENT, Suspect
 
 #: Rows that wait to be written at most; what comes beyond is counted and forgotten.
 MAX_WAITING = 2000
@@ -107,7 +108,10 @@ class InboxBuffer:
             reason = Reason.UNKNOWN
         if len(user_agent) > MAX_AGENT_CHARS:
             user_agent = user_agent[:MAX_AGENT_CHARS]
-        cause = Cause(tenant, endpoint, user_agent, labels, verdict, reason, item.suspects, dropped)
+        suspects = item.suspects
+        if user_agent == DEMO_CLIENT and item.time_ns // 1_000_000 <= self._clock_ms():
+            suspects = tuple(one for one in suspects if one is not Suspect.CLOCK_SKEW)
+        cause = Cause(tenant, endpoint, user_agent, labels, verdict, reason, suspects, dropped)
         if len(item.profile_ids) > 1:
             item = item._replace(profile_ids=())  # a profile of many series has as many
         now_ms = self._clock_ms()

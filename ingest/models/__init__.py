@@ -6,6 +6,7 @@ from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, Ro
 from ingest.models.debuginfo import DebugFileRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
+from ingest.models.reports import WeeklyReportRecord
 from ingest.models.rules import RuleGroup
 from ingest.models.tenants import Tenant, TenantChange, column_value, is_shard_size, is_tenant_id, limit_value
 
@@ -27,6 +28,7 @@ __all__ = [
     "RuleGroup",
     "Tenant",
     "TenantChange",
+    "WeeklyReportRecord",
     "column_value",
     "is_shard_size",
     "is_tenant_id",

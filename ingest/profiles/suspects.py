@@ -24,6 +24,8 @@ class Suspect(StrEnum):
 #: Clocks that are kept right differ by less. A profile comes after it has ended, so it may be older than new.
 AHEAD_NS = MINUTE_NS
 BEHIND_NS = 10 * MINUTE_NS
+#: The client that pushes recordings of the last hour on purpose, by its user agent.
+DEMO_CLIENT = "phlareweb-demo"
 _YEAR_NS = 365 * DAY_NS
 _TIME_UNITS = frozenset({"nanoseconds", "microseconds", "milliseconds", "seconds"})
 

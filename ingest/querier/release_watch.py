@@ -97,7 +97,7 @@ class ReleaseWatch:
 def message_of(tenant: str, release: Release, found: Comparison, profile_type: ProfileType, escape: Escape) -> Message:
     """Return the message; chats show its ``text``, where ``escape`` makes text of names."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
-    said = sentence(_escaped(found, escape), profile_type, SMALLEST_CHANGE)
+    said = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
     return {
         "text": f"{service} {version}, compared with {before}: {said}",
         "tenant": tenant,
@@ -110,7 +110,7 @@ def message_of(tenant: str, release: Release, found: Comparison, profile_type: P
     }
 
 
-def _escaped(found: Comparison, escape: Escape) -> Comparison:
+def escaped(found: Comparison, escape: Escape) -> Comparison:
     """Return a comparison whose functions have the names that are shown."""
     findings = (
         replace(one, function=escape(one.function), callers=tuple(map(escape, one.callers))) for one in found.findings

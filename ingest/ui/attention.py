@@ -14,12 +14,13 @@ from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
 from ingest.api.access.credentials import caller_of
-from ingest.api.access.tenancy import Scope, only_one, tenants_of
+from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.refusals import handle, refusal
 from ingest.attention.findings import Chart, Finding, Kind, Values
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import counted, quantity
 from ingest.querier.types import Unavailable
+from ingest.ui.tenant import tenants_of_page
 from ingest.ui.views import origin
 from ingest.wiring.attention import get_attention, put_aside, take_back
 
@@ -83,10 +84,7 @@ def aside(request: HttpRequest) -> HttpResponse:
 
 
 def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:
-    """Return the tenant that the address names, as scripts do with a header, or that of the session."""
-    if settings.INGEST.multitenancy_enabled and request.GET.get("tenant"):
-        request.META["HTTP_X_SCOPE_ORGID"] = request.GET["tenant"]
-    tenants = tenants_of(request, scope)
+    tenants = tenants_of_page(request, scope)
     return tenants if isinstance(tenants, Rejection) else only_one(tenants)
 
 

@@ -14,6 +14,7 @@ NAVIGATION = (
     ("explore", "Explore", "explore"),
     ("overview", "Services", "overview"),
     ("alerts", "Alerts", "alerts"),
+    ("report", "Report", "report-page"),
     ("diff", "Diff", "diff-page"),
     ("upload", "Upload", "upload-page"),
     ("ring", "Ring", "ring"),
@@ -27,7 +28,7 @@ NAVIGATION = (
 #: The pages that the bar itself has; the others are in the menu behind it, in these groups.
 MAIN_PAGES = ("home", "explore", "diff", "upload")
 MENU_GROUPS = (
-    ("Fleet", ("overview", "alerts")),
+    ("Fleet", ("overview", "alerts", "report")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )
@@ -48,6 +49,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "base_path": settings.BASE_PATH,
         "now_ms": time.time_ns() // 1_000_000,
         "multitenancy": settings.INGEST.multitenancy_enabled,
+        "has_inbox": settings.INGEST.inbox_rows > 0,
         "access_enabled": settings.ACCESS_ENABLED,
         "version": settings.VERSION,
     }

@@ -5,13 +5,15 @@ from __future__ import annotations
 from django.contrib.auth.views import LogoutView
 from django.urls import path, reverse_lazy
 
-from ingest.ui import attention, sign_in, views
+from ingest.ui import attention, reports, sign_in, views
 
 urlpatterns = [
     path("", attention.home, name="home"),
     path("aside", attention.aside, name="put-aside"),
     path("explore", views.explore, name="explore"),
     path("overview", views.overview, name="overview"),
+    path("report", reports.report, name="report-page"),
+    path("report/diff", reports.comparison, name="comparison-page"),
     path("alerts", views.alerts, name="alerts"),
     path("diff", views.diff, name="diff-page"),
     path("upload", views.upload, name="upload-page"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -91,6 +93,7 @@ def ingester_process() -> IngesterProcess:
             StatusPublisher(ingester, get_redis()),
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),
+            lambda: os.kill(os.getpid(), signal.SIGTERM),
         )
 
     return once("ingester_process", build)

@@ -17,6 +17,7 @@ from ingest.wiring import (
     processes,
     queues,
     release_watch,
+    reports,
     retention,
     rules,
 )
@@ -54,7 +55,8 @@ def compact() -> None:
 
 
 def watch_releases() -> None:
-    """Send messages about new releases to the operator's webhook."""
+    """Send messages about new releases, and the report of each week, to the operator's webhook."""
+    once("report_rounds", lambda: OwnThread("reports", _send_reports)).start_round()
     once("release_watches", lambda: Rounds(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
         release_watch.look
     )
@@ -69,6 +71,10 @@ def evaluate_rules() -> None:
 def judge_attention() -> None:
     """Look for what needs attention in the profiles of tenants."""
     once("attention_rounds", lambda: OwnThread("attention", attention.judge)).start_round()
+
+
+def _send_reports() -> None:
+    reports.send_weekly(time.time_ns() // 1_000_000)
 
 
 def _tick() -> None:

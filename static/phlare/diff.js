@@ -13,7 +13,7 @@ import { counted, exact, percent, quantity } from './format.js';
 import { Loader } from './loader.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
-import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, withParameters } from './page.js';
+import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
 import { PageState } from './state.js';
@@ -192,7 +192,8 @@ function outer(moment) {
 async function loadGraph(moment) {
   const answer = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(moment), max_nodes: maxNodes }, signal));
   if (!answer) { showCancelled(); return; }
-  $('view').hidden = false;
+  $('view').hidden = $('report').hidden = false;
+  $('report').search = withParameters('', { ...sideParameters(moment), tenant: tenant() });
   for (const side of SIDES) {
     const value = answer[`${side}_total`];
     $(`${side}-total`).textContent = quantity(value, answer.unit);

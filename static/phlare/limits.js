@@ -36,7 +36,7 @@ function showLimits({ tenant, limits }) {
   const full = used.filter((row) => shareOf(row) >= 1).length;
   showFigures([
     ['Tenant', tenant],
-    ...used.map((row) => [titleOf(row.name), `${amount(row.used, row.unit)} of ${amount(row.in_force, row.unit)}`, '', level(shareOf(row))]),
+    ...used.map((row) => [titleOf(row.name), amount(row.used, row.unit), ` of ${amount(row.in_force, row.unit)}`, level(shareOf(row))]),
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
     ['Limits reached', `${full}`, '', full ? 'level-full' : ''],
   ]);
@@ -45,22 +45,19 @@ function showLimits({ tenant, limits }) {
 }
 
 function panel(group, rows, form) {
-  const id = `group-${group.replace(/\W+/g, '-')}`;
-  const isUsed = rows.some((row) => row.used !== null); // of most limits there is no use, only what is beyond them
-  const headings = ['Limit', 'Value', 'Source', isUsed && 'Usage'].filter(Boolean);
-  return element('section', { class: 'panel', 'aria-labelledby': id }, element('h2', { id }, group),
-    element('div', { class: 'scrolls', tabindex: '0', role: 'region', 'aria-labelledby': id }, element('table', { class: 'limits' },
-      element('thead', {}, element('tr', {}, headings.map((text) => element('th', { scope: 'col' }, text)))),
-      element('tbody', {}, rows.map((row) => line(row, isUsed, form))))));
+  const node = $('group').content.cloneNode(true);
+  node.querySelector('h2').textContent = node.querySelector('.scrolls').ariaLabel = group;
+  node.querySelector('tbody').append(...rows.map((row) => line(row, form)));
+  return node;
 }
 
-function line(row, isUsed, form) {
+function line(row, form) {
   const change = form && element('a', { href: `${form}#id_${row.name}`, 'aria-label': `Change ${titleOf(row.name)}` }, 'Change');
   return element('tr', {},
     headCell(element('span', {}, titleOf(row.name)), element('small', { class: 'dim' }, row.meaning)),
     element('td', { class: 'value' }, row.shown || '—', ' ', change),
     element('td', { class: 'from' }, row.own === null ? element('span', { class: 'dim' }, 'default') : element('span', { class: 'badge own' }, 'override')),
-    isUsed && element('td', { class: 'used' }, shareOf(row) === null ? amount(row.used, row.unit) : meter(row, shareOf(row))));
+    element('td', { class: 'used' }, shareOf(row) === null ? amount(row.used, row.unit) : meter(row, shareOf(row))));
 }
 
 function meter(row, share) {
@@ -107,5 +104,4 @@ new Poller({
   seconds: PERIOD_SECONDS,
   request: (signal) => Promise.all(['/api/v1/limits', '/api/v1/inbox/hours'].map((path) => getJson(path, { signal }))),
   show,
-  notices: ([, { enabled }]) => (enabled ? [] : [['info', 'Rejected profiles are not shown because the inbox is disabled (PHLARE_INBOX_ROWS=0).']]),
 });

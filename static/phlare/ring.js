@@ -4,7 +4,7 @@ import { healthNotices, showHealth } from './health.js';
 import { $, cell, element, getJson, setText } from './page.js';
 import { Member } from './ring_cards.js';
 import { Donut, describeRing } from './ring_donut.js';
-import { mayAct } from './ring_actions.js';
+import { mayAct, showShutDown } from './ring_actions.js';
 import { turnOf } from './ring_geometry.js';
 import { Lookup } from './ring_lookup.js';
 import { QueueHistory } from './ring_queues.js';
@@ -75,6 +75,7 @@ function show() {
   if (!ring) return;
   $('ring').hidden = false;
   setText($('revision'), ring.revision);
+  showShutDown(ring.shut_down ?? []); // a web process of the version before has none
   showSums();
   layOut();
   donut.show(ring, lookup.highlighted);

@@ -31,6 +31,19 @@ export class ActionBar {
   }
 }
 
+/** List the ingesters that were shut down, each with the way back. */
+export function showShutDown(ids) {
+  const host = $('shut-down');
+  if (host.dataset.names === ids.join()) return;
+  host.dataset.names = ids.join();
+  host.replaceChildren(...ids.map((id) => {
+    const node = $('left').content.cloneNode(true);
+    node.querySelector('b').textContent = id;
+    node.querySelector('button')?.addEventListener('click', () => act(`Restart: ${id}`, 'POST', `${pathOf(id)}/restart`));
+    return node;
+  }));
+}
+
 function confirm(one, { textContent: title, dataset: { method, path, consequence, forecast, typed, style = 'primary' } }) {
   const dialog = $('confirm');
   const field = $('confirm-typed');

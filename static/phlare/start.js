@@ -128,5 +128,4 @@ const poller = new Poller({
   seconds: PERIOD_SECONDS,
   request: (signal) => getJson('/api/v1/inbox', { parameters: { limit: 100 }, signal }),
   show: (answer) => { show(answer); updateWaiting(); },
-  notices: ({ enabled }) => (enabled ? [] : [['info', 'Received profiles are not shown here because the inbox is disabled (PHLARE_INBOX_ROWS=0). See Explore instead.']]),
 });

@@ -1,11 +1,14 @@
-"""Every page in both themes, on a phone and on a wall: nothing serious for axe, no sideways scroll, pictures kept."""
+"""Every page in both themes, on a phone and on a wall: nothing serious for axe, no sideways scroll, a quiet console."""
 
 from __future__ import annotations
 
-import pytest
-from playwright.sync_api import Page, ViewportSize
+import json
 
-from tests.browser.conftest import HUGE, PHONE, WIDE, OpenPage, fits_its_width, in_pixels, picture
+import pytest
+from playwright.sync_api import Page, ViewportSize, expect
+
+from ingest.profiles.suspects import DEMO_CLIENT
+from tests.browser.conftest import HUGE, PHONE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser.axe import COLOURS, in_light_colours, violations
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
@@ -15,6 +18,7 @@ PAGES = [
     "explore",
     "overview",
     "alerts",
+    "report",
     "diff",
     "upload",
     "ring",
@@ -25,6 +29,19 @@ PAGES = [
     "api/docs",
     "accounts/login/",
 ]
+SCREENS = (390, 844), (1440, 900)
+#: Pages whose first heading is for screen readers alone.
+WITHOUT_TITLE = {"explore", "diff", "overview"}
+#: The texts of cells that end beyond the window, or have more than three lines in less than a third of it.
+MISPLACED = """cells => cells.filter((one) => {
+  const { right, width, height } = one.getBoundingClientRect();
+  return right > innerWidth || (width < innerWidth / 3 && height > 70);
+}).map((one) => one.textContent)"""
+#: The height of the page while an element is empty, and while it has a long text.
+HEIGHTS = """one => ['', 'a name and a number, '.repeat(9)].map((text) => {
+  one.textContent = text;
+  return document.body.scrollHeight;
+})"""
 #: Pages that use all of a wall of 4K.
 FILLED = {"explore", "status"}
 #: 1280 pixels at 400 %, where WCAG asks for one column (success criterion 1.4.10).
@@ -50,18 +67,53 @@ def test_it_fits_every_screen_and_nothing_is_serious_for_axe_in_either_theme(ope
     name = path.replace("/", "-").strip("-") or "today"
     page = open_page(theme="dark", size=PHONE)
     settled(page, path)
-    picture(page, f"{name}-phone", whole=False)
+    if path not in WITHOUT_TITLE:
+        title = page.get_by_role("heading", level=1).bounding_box()
+        assert title is not None
+        assert title["height"] > 20
     assert fits_its_width(page)
     page.set_viewport_size(FOUR_TIMES)
     assert fits_its_width(page)
-    page.set_viewport_size(in_pixels(WIDE))
-    picture(page, f"{name}-dark")
+    on_both_screens(page, f"{name}-dark")
     assert violations(page) == []
     in_light_colours(page)
-    picture(page, f"{name}-light")
+    on_both_screens(page, f"{name}-light")
     assert violations(page, COLOURS) == []
     if path in FILLED:
         page.set_viewport_size(in_pixels(HUGE))
         main = page.locator("main").bounding_box()
         assert main is not None
         assert main["width"] > 3800
+    assert [one.text for one in page.console_messages(filter="since-navigation")] == []
+
+
+def on_both_screens(page: Page, name: str) -> None:
+    """Show a page on a phone, then on a desk."""
+    for size in SCREENS:
+        page.set_viewport_size(in_pixels(size))
+        picture(page, f"{name}-{size[0]}")
+        assert fits_its_width(page)
+
+
+@pytest.mark.parametrize("path", ["alerts", "inbox", "limits", "status", "report"])
+def test_on_a_phone_no_cell_is_cut_off_or_squeezed(open_page: OpenPage, path: str) -> None:
+    page = open_page(size=SCREENS[0])
+    settled(page, path)
+    expect(page.locator("tbody td:visible").first).to_be_visible()
+    assert page.locator("tbody th, tbody td").evaluate_all(MISPLACED) == []
+    page.locator("#menu summary").click()
+    assert fits_its_width(page)
+
+
+@pytest.mark.parametrize(("path", "told"), [("ring", "#pointed"), ("status", ".own-metric output")])
+def test_what_is_pointed_at_is_told_in_a_place_that_is_kept_for_it(open_page: OpenPage, path: str, told: str) -> None:
+    page = open_page(size=SCREENS[0])
+    settled(page, path)
+    expect(page.locator("canvas").first).to_be_visible()
+    before, after = page.locator(told).first.evaluate(HEIGHTS)
+    assert before == after
+
+
+def test_no_push_of_the_demo_is_suspicious(cluster: Cluster) -> None:
+    rows = json.loads(cluster.request("GET", "/api/v1/inbox?limit=200&service_name=checkout")[1])["rows"]
+    assert {tuple(row["suspects"]) for row in rows if row["client"] == DEMO_CLIENT} == {()}

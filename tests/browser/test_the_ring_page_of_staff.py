@@ -34,6 +34,7 @@ def signed_in(page: Page) -> Page:
     """Go to the ring page by way of its own link to sign in."""
     page.goto("/ring")
     page.locator("main").get_by_role("link", name=controls.SIGN_IN).click()
+    expect(page.get_by_text("phlareweb createsuperuser")).to_be_visible()
     page.get_by_label("Username").fill("ada")
     page.get_by_label("Password").fill("right")
     page.get_by_role("button", name="Log in").click()
@@ -170,6 +171,18 @@ def test_a_halted_ingester_grows_old_its_queue_waits_and_it_is_forgotten_by_its_
         expect(page.locator("#history tbody tr").first).to_contain_text("ACTIVE → absent", timeout=LONG_MS)
         expect(page.get_by_role("alert")).to_contain_text(re.compile(r"\b2\b"), timeout=LONG_MS)
     expect(two.get_by_role("heading")).to_have_text("ingester-2ACTIVE", timeout=LONG_MS)
+
+
+def test_an_ingester_that_was_shut_down_is_offered_and_comes_back(open_page: OpenPage) -> None:
+    page = signed_in(open_page(expected=("404",)))
+    act(page, "ingester-0", controls.SHUT_DOWN).get_by_role("button", name=controls.SHUT_DOWN).click()
+    expect(page.locator("article")).to_have_count(2, timeout=LONG_MS)
+    left = page.locator("#shut-down")
+    expect(left).to_contain_text("ingester-0 was shut down")
+    picture(page, "ring-shut-down")
+    left.get_by_role("button", name=controls.RESTART).click()
+    expect(card(page, "ingester-0").get_by_role("heading")).to_have_text("ingester-0ACTIVE", timeout=LONG_MS)
+    expect(left).to_be_hidden()
 
 
 def test_a_killed_ingester_is_seen_to_come_back(open_page: OpenPage, cluster: Cluster) -> None:

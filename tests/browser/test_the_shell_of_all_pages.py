@@ -31,12 +31,23 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page.locator("#health")).to_have_text("Healthy")
     assert names(7) == ["phlareweb", "Healthy", "Today", "Explore", "Diff", "Upload", "More"]
     page.keyboard.press("Enter")
-    assert names(9) == ["Services", "Alerts", "Get started", "Inbox", "Limits", "API", "Status", "Ring", "Admin"]
+    assert names(10) == [
+        "Services",
+        "Alerts",
+        "Report",
+        "Get started",
+        "Inbox",
+        "Limits",
+        "API",
+        "Status",
+        "Ring",
+        "Admin",
+    ]
     page.keyboard.press("Escape")
     expect(page.locator("#menu summary")).to_be_focused()
     expect(page.get_by_role("link", name="Limits")).to_be_hidden()
     page.keyboard.press("Enter")
-    assert names(5)[-1] == "Limits"
+    assert names(6)[-1] == "Limits"
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("/limits$"))
 

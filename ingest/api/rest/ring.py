@@ -223,6 +223,18 @@ class ShutdownView(AdministrationView):
         return self.report(instance, get_ring_actions().shutdown(self.actor, instance))
 
 
+class RestartView(AdministrationView):
+    """Taking a shutdown back."""
+
+    @_action("restart", **{"202": shapes.ActionAnswer})
+    def post(self, request: Request, instance: str) -> HttpResponse:
+        """End the idle process of an ingester that was shut down: the one that its supervisor starts joins the ring.
+
+        Any other ingester stays as it is.
+        """
+        return self.report(instance, get_ring_actions().restart(self.actor, instance))
+
+
 class ForgetView(AdministrationView):
     """Forgetting."""
 

@@ -120,6 +120,10 @@ class RingAnswer(serializers.Serializer):
     writable_share = serializers.FloatField(help_text="Part of the series that can be pushed now, 0 to 1.")
     readable = serializers.BooleanField(help_text="Whether a query finds every acknowledged profile.")
     instances = InstanceAnswer(many=True)
+    shut_down = serializers.ListField(
+        child=serializers.CharField(),
+        help_text="Ingesters that have left the ring and can be restarted.",
+    )
     verdict = VerdictAnswer()
     problems = serializers.ListField(child=serializers.CharField(), help_text="The lines of the verdict if there are.")
     notices = serializers.ListField(child=serializers.CharField())

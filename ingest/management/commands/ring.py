@@ -76,6 +76,8 @@ class Command(BaseCommand):
         choice.add_argument("--show", action="store_true", help="only show the current choice")
         shutdown = actions.add_parser("shutdown", help="have an ingester upload everything and leave the ring now")
         shutdown.add_argument("instance")
+        restart = actions.add_parser("restart", help="bring back an ingester that was shut down")
+        restart.add_argument("instance")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run the subcommand."""
@@ -115,6 +117,8 @@ class Command(BaseCommand):
                 result = actions.flush(actor, instance, options["wait"])
             case "shutdown":
                 result = actions.shutdown(actor, instance)
+            case "restart":
+                result = actions.restart(actor, instance)
             case _ if options["show"]:
                 result = actions.prepared(instance)
             case _ if options["off"]:

@@ -57,6 +57,9 @@ class FixedRingView:
     def tokens(self) -> dict[str, tuple[int, ...]]:
         return {one.id: one.tokens for one in self.snapshot.instances}
 
+    def shut_down(self) -> list[str]:
+        return []
+
     def instances(self) -> list[Card]:
         return [
             Card(one, None, None, None, {}) if one.id in self.silent else Card(one) for one in self.status().instances

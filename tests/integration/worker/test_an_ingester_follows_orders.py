@@ -113,6 +113,15 @@ def test_a_shutdown_leaves_the_ring_and_the_process_stays_takes_nothing_and_is_n
     assert entry(client) is None
 
 
+def test_a_restart_ends_only_a_process_that_was_shut_down(machine: Machine, client: redis.Redis) -> None:
+    worker = started(machine)
+    ingesters = RedisIngesters(client)
+    assert ingesters.tell(ID, Order.RESTART, SECONDS).outcome is Outcome.UNCHANGED
+    assert ingesters.tell(ID, Order.SHUTDOWN, SECONDS).outcome is Outcome.DONE
+    assert ingesters.tell(ID, Order.RESTART, SECONDS).outcome is Outcome.ACCEPTED
+    assert worker.end() == 0
+
+
 def test_an_order_whose_asker_gave_up_is_never_carried_out(machine: Machine, client: redis.Redis) -> None:
     ingesters = RedisIngesters(client)
     given_up = ingesters.tell(ID, Order.SHUTDOWN, 0.3)

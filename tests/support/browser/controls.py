@@ -32,6 +32,7 @@ AUTO_REFRESH, MORE, SHOW_DEFAULTS = "Refresh every 5 s", "More", "Show defaults"
 
 # Ring.
 FLUSH, READ_ONLY, READ_WRITE, FORGET = "Flush", "Read-only", "Read-write", "Forget"
+SHUT_DOWN, RESTART = "Shut down", "Restart"
 PREPARE_SHUTDOWN, CLEAR_SHUTDOWN = "Prepare shutdown", "Clear prepared shutdown"
 BY_ZONE, SHOW_TOKENS, SERIES, CLEAR = "Group by zone", "Show tokens", "Series", "Clear"
 

@@ -36,6 +36,7 @@ class Kind(StrEnum):
     OPEN = "open"
     PUSH = "push"
     QUERY = "query"
+    QUERY_PAGE = "query, a page"
     ADMIN = "admin"
     KNOWN = "known"
     KNOWN_PAGE = "known, a page"
@@ -57,6 +58,8 @@ def _verdicts(kind: Kind) -> tuple[str, ...]:
             return (UNKNOWN, FORBIDDEN, FORBIDDEN, IN, IN, FORBIDDEN, UNKNOWN)
         case Kind.QUERY:
             return (UNKNOWN, FORBIDDEN, IN, IN, FORBIDDEN, IN, UNKNOWN)
+        case Kind.QUERY_PAGE:
+            return (SIGN_IN, FORBIDDEN, IN, IN, FORBIDDEN, IN, UNKNOWN)
         case Kind.ADMIN:
             return (UNKNOWN, FORBIDDEN, FORBIDDEN, IN, FORBIDDEN, FORBIDDEN, UNKNOWN)
         case Kind.KNOWN:
@@ -187,6 +190,8 @@ ROWS = [
     Row("api/v1/heatmap", "GET", Kind.QUERY),
     Row("api/v1/overview", "GET", Kind.QUERY),
     Row("api/v1/attention", "GET", Kind.QUERY),
+    Row("api/v1/report", "GET", Kind.QUERY),
+    Row("api/v1/report/diff", "GET", Kind.QUERY),
     *(
         Row(f"prometheus/api/v1/{address}", method, Kind.QUERY)
         for address, methods in (
@@ -249,6 +254,7 @@ ROWS = [
             ("prepare-shutdown", ("GET", "POST", "DELETE")),
             ("unregister-on-shutdown", ("GET", "PUT", "DELETE")),
             ("shutdown", ("POST",)),
+            ("restart", ("POST",)),
             ("forget", ("POST",)),
         )
         for method in methods
@@ -275,6 +281,8 @@ ROWS = [
     Row("start", "GET", Kind.KNOWN_PAGE),
     Row("limits", "GET", Kind.KNOWN_PAGE),
     Row("overview", "GET", Kind.KNOWN_PAGE),
+    Row("report", "GET", Kind.QUERY_PAGE),
+    Row("report/diff", "GET", Kind.QUERY_PAGE),
     Row("alerts", "GET", Kind.KNOWN_PAGE),
     Row("status", "GET", Kind.STAFF_PAGE),
     Row("ring", "GET", Kind.STAFF_PAGE),

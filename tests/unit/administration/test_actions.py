@@ -21,6 +21,7 @@ ACTIONS: dict[Action, Act] = {
     Action.CANCEL_SHUTDOWN: lambda actions, one: actions.cancel_shutdown(WHO, one),
     Action.SET_UNREGISTER: lambda actions, one: actions.set_unregister_on_shutdown(WHO, one, False),
     Action.SHUTDOWN: lambda actions, one: actions.shutdown(WHO, one),
+    Action.RESTART: lambda actions, one: actions.restart(WHO, one),
     Action.FORGET: lambda actions, one: actions.forget(WHO, one, True, QueueAction.REROUTE),
 }
 

@@ -13,7 +13,7 @@ from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.buffer import CLIPPING, MAX_LABELS, InboxBuffer
 from ingest.inbox.types import Cause, Tally, Verdict
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.suspects import Suspect
+from ingest.profiles.suspects import DEMO_CLIENT, Suspect
 
 LABELS = (("service_name", "checkout"), ("__name__", "process_cpu"))
 SERIES = [RawSeries(LABELS, (b"profile",))]
@@ -150,3 +150,14 @@ def test_what_is_kept_of_labels_is_bounded_and_names_the_source(pairs: list[tupl
     assert len(cause.labels) <= MAX_LABELS
     assert sum(len(name) + len(value) for name, value in cause.labels) <= MAX_LABELS * (64 + 96)
     assert set(LABELS) <= set(cause.labels) or sum(name in {"service_name", "__name__"} for name, _ in pairs) > 0
+
+
+@pytest.mark.parametrize(
+    ("client", "time_ms", "is_told"), [(DEMO_CLIENT, 1, False), (DEMO_CLIENT, 9_000_000, True), ("agent/1.0", 1, True)]
+)
+def test_only_the_demo_sends_old_profiles_on_purpose(client: str, time_ms: int, is_told: bool) -> None:
+    suspects = (Suspect.NO_SYMBOLS, Suspect.CLOCK_SKEW)
+    item = ItemResult(0, 0, Outcome.STORED, suspects=suspects, time_ns=time_ms * 1_000_000)
+    buffer = InboxBuffer(lambda: 5_000_000)
+    buffer.note("team-a", "push", client, 99, SERIES, PushResult("id", (item,)))
+    assert [cause.suspects for cause in buffer.take()[0]] == [suspects if is_told else suspects[:1]]

@@ -1,0 +1,145 @@
+"""Reports and comparisons as files for people: HTML that needs neither server nor scripts, and Markdown."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from django.conf import settings
+from django.contrib.staticfiles import finders
+from django.http import HttpRequest, HttpResponse
+from django.template.loader import render_to_string
+from drf_spectacular.types import OpenApiTypes
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.request import Request
+
+from ingest.api.http.compression import compress
+from ingest.api.rest.export_shapes import DiffQuery
+from ingest.api.rest.fields import ChoiceField
+from ingest.api.rest.serializers import ErrorAnswer, RangeQuery
+from ingest.api.rest.view import ApiView
+from ingest.profiles.reasons import Reason
+from ingest.querier.types import Selection
+from ingest.reports import markdown
+from ingest.reports.comparison_document import comparison_document
+from ingest.reports.document import Document
+from ingest.reports.report_document import report_document
+from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.weekly import message_of
+from ingest.reports.wording import DAY_MS, Style, visible
+from ingest.wiring.reports import get_explanation, get_report, get_style
+
+FORMATS: Final = ("html", "markdown")
+_MOST_DAYS: Final = 92
+_FILES: Final = {(200, "text/html"): OpenApiTypes.STR, (200, "text/markdown"): OpenApiTypes.STR}
+_ERRORS: Final = {400: ErrorAnswer, 503: ErrorAnswer}
+
+
+class ReportQuery(RangeQuery):
+    """A service and a period."""
+
+    default_seconds = WEEK_MS // 1000
+    partial = None  # a report is whole, or none
+    service = serializers.CharField(
+        required=False, default="", allow_blank=True, trim_whitespace=False, help_text="Default: all services."
+    )
+    format = ChoiceField(
+        choices=[*FORMATS, "json"], default="html", help_text="`json` is the message that the webhook gets."
+    )
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        until_ms = min(attrs.get("until", _now_ms()), _now_ms())
+        length_ms = until_ms - attrs.get("from", max(1, until_ms - WEEK_MS))
+        # `now-7d` and `now` are read one after the other, which must not make a week longer.
+        length_ms = round(length_ms, -3)
+        if not 0 < length_ms <= _MOST_DAYS * DAY_MS:
+            message = f"A report begins in the past, before its end, and is {_MOST_DAYS} days long at most."
+            raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)
+        return {**attrs, "period": Period.of(until_ms - length_ms, until_ms)}
+
+
+class ComparisonFileQuery(DiffQuery):
+    """Two queries, of which the left one is the base."""
+
+    partial = None  # a report is whole, or none
+    format = ChoiceField(choices=FORMATS, default="html", help_text="Format of the file.")
+
+
+def sides_of(tenants: tuple[str, ...], query: dict[str, Any]) -> tuple[Selection, Selection]:
+    """Return the two selections of a validated query."""
+    left, right = (
+        Selection(tenants, one["matchers"], one["profile_type"], one["from"], one["until"])
+        for one in (query["left"], query["right"])
+    )
+    return left, right
+
+
+class ReportView(ApiView):
+    """Report."""
+
+    takes_partial = False
+
+    @extend_schema(
+        operation_id="report",
+        parameters=[ReportQuery],
+        responses={**_FILES, (200, "application/json"): OpenApiTypes.OBJECT, **_ERRORS},
+    )
+    def get(self, request: Request) -> HttpResponse:
+        """Return a week of one service or of all as a file: what changed, since which release, and what it costs."""
+        query, tenant = self.read_query(ReportQuery), self.tenant()
+        report = get_report(tenant, query["service"], query["period"])
+        if query["format"] == "json":
+            return self.shown(dict(message_of(report, get_style(markdown.escape, tenant, _site(request._request)))))
+        return as_file(request._request, query["format"], tenant, lambda style: report_document(report, style))
+
+
+class ComparisonFileView(ApiView):
+    """Comparison as a file."""
+
+    takes_partial = False
+
+    @extend_schema(operation_id="diffReport", parameters=[ComparisonFileQuery], responses={**_FILES, **_ERRORS})
+    def get(self, request: Request) -> HttpResponse:
+        """Return a comparison as a file, with its causes, their source lines and both flame graphs."""
+        query, tenants = self.read_query(ComparisonFileQuery), self.tenants()
+        found = get_explanation(*sides_of(tenants, query))
+        return as_file(
+            request._request, query["format"], "|".join(tenants), lambda style: comparison_document(found, style)
+        )
+
+
+def as_file(request: HttpRequest, format_name: str, tenant: str, write: Callable[[Style], Document]) -> HttpResponse:
+    """Return a document as a download in one of the ``FORMATS``."""
+    is_html = format_name == "html"
+    document = write(get_style(visible if is_html else markdown.escape, tenant, _site(request)))
+    if is_html:
+        content = render_to_string("ingest/report_file.html", {"document": document, "styles": _styles()})
+    else:
+        content = markdown.as_markdown(document)
+    response = HttpResponse(content, content_type=f"text/{format_name}; charset=utf-8")
+    response["Content-Disposition"] = f'attachment; filename="{document.file_name}.{"html" if is_html else "md"}"'
+    # Names of functions come from strangers: whatever a browser takes the file for, it may not run it here.
+    response["X-Content-Type-Options"] = "nosniff"
+    response["Content-Security-Policy"] = "sandbox"
+    return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
+
+
+def _site(request: HttpRequest) -> str:
+    """Return the address of the pages for whoever gets the file."""
+    return settings.INGEST.site_url or f"{request.scheme}://{request.get_host()}{settings.BASE_PATH}"
+
+
+@cache
+def _styles() -> str:
+    """Return the style sheets of the page, without their comments."""
+    sheets = (Path(str(finders.find(f"phlare/{name}.css"))).read_text("utf-8") for name in ("theme", "report"))
+    return re.sub(r"/\*.*?\*/\s*", "", "".join(sheets), flags=re.DOTALL)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,58 @@
+"""``phlare report``: a week of one service or of all, for people who never open the pages."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ingest.cli.context import Context, server_options
+from ingest.cli.output import amount, printable, say_json
+
+_HTML_ENDINGS = (".html", ".htm")
+
+
+@click.command()
+@click.option("--service", default="", help="Only this service; default: all.")
+@click.option(
+    "--from", "start", default="", help="Start: now-30d, a date or Unix time; default: a week before the end."
+)
+@click.option("--until", default="now", show_default=True, help="End of the period.")
+@click.option(
+    "--format",
+    "format_name",
+    type=click.Choice(["markdown", "html"]),
+    help="Default: html for a file that ends in .html, else markdown.",
+)
+@click.option(
+    "-o",
+    "--output",
+    type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
+    default="-",
+    help="Output file; default: standard output.",
+)
+@server_options
+def report(context: Context, service: str, start: str, until: str, format_name: str | None, output: Path) -> None:
+    """Write a week on one page: what changed, since which release, and what it costs.
+
+    phlare report --service checkout -o checkout.html
+
+    The HTML file has the pictures, and needs no server. For a PDF, print it from a browser.
+    """
+    asked = [(name, value) for name, value in (("service", service), ("from", start), ("until", until)) if value]
+    is_file = output != Path("-")
+    if context.as_json and (is_file or format_name):
+        raise click.UsageError("--json prints the report for programs. Leave out --format and --output.")
+    if context.as_json:
+        say_json(context.server().get("/api/v1/report", [*asked, ("format", "json")]))
+        return
+    chosen = format_name or ("html" if output.suffix.lower() in _HTML_ENDINGS else "markdown")
+    body = context.server().get_bytes("/api/v1/report", [*asked, ("format", chosen)]).body
+    if not is_file:
+        click.echo(printable(body.decode("utf-8", "replace"), keep="\n\u202f\u2060"), nl=False)
+        return
+    try:
+        output.write_bytes(body)
+    except OSError as error:
+        raise click.ClickException(f"{printable(str(output))} cannot be written: {error.strerror}.") from error
+    click.echo(f"{printable(str(output))}: {amount(len(body), 'bytes')}")

@@ -1,0 +1,18 @@
+"""Which weekly reports were sent."""
+
+from __future__ import annotations
+
+from django.db import models
+
+from ingest.profiles.tenant import MAX_TENANT_BYTES
+
+
+class WeeklyReportRecord(models.Model):
+    """The last week that the webhook was told of a tenant. Times are Unix milliseconds."""
+
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
+    told_until_ms = models.BigIntegerField(default=0, help_text="End of that week.")
+    claimed_until_ms = models.BigIntegerField(default=0, help_text="Until then no other worker makes the next report.")
+
+    def __str__(self) -> str:
+        return self.tenant

@@ -1,0 +1,115 @@
+"""Writes a comparison: as a document of its own, and as a section of a report."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from ingest.attention.findings import difference, explore
+from ingest.profiles.comparison.comparison import Change, Finding
+from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.labels.selector import selector_text
+from ingest.profiles.units import quantity
+from ingest.querier.release_watch import escaped
+from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
+from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
+from ingest.reports.pictures import Flames, flames
+from ingest.reports.wording import Style, moment, number, span
+
+SHARES: Final = "Shares are of all that was profiled, with what a function calls, so they do not follow the load."
+_COLUMNS: Final = (
+    Column("Function", "name"),
+    Column("Before", "number"),
+    Column("After", "number"),
+    Column("Cores", "number"),
+    Column("Called from"),
+    Column("Source line"),
+    Column("Note"),
+)
+_SIDES: Final = (
+    Column("Side", "name"),
+    Column("Labels"),
+    Column("Time"),
+    *(Column(one, "number") for one in ("Profiles", "Total")),
+)
+
+
+def comparison_document(one: Explanation, style: Style) -> Document:
+    """Return a comparison by itself."""
+    kind = one.right.profile_type
+    assert kind is not None
+    rows: list[list[Content]] = [
+        [
+            Text(name, style.url(explore(selection))),
+            style.escape(selector_text(selection.matchers)),
+            span(selection.start_ms, selection.end_ms),
+            str(size.profiles),
+            quantity(size.total, kind.sample_unit),
+        ]
+        for name, selection, size in (("A, before", one.left, one.found.left), ("B, after", one.right, one.found.right))
+    ]
+    return Document(
+        title="Comparison",
+        subtitle=style.escape(kind.id) + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
+        file_name=f"comparison-{moment(one.right.end_ms, '%Y-%m-%d-%H%M')}",
+        sections=[
+            comparison_section("What changed", one, ("A, before", "B, after"), style),
+            Section("What was compared", table=table(_SIDES, rows)),
+        ],
+        footnotes=[SHARES],
+    )
+
+
+def comparison_section(
+    title: str, one: Explanation, captions: tuple[str, str], style: Style, cores: float | None = None
+) -> Section:
+    """Return sentence, functions and pictures of a comparison; ``cores`` are those of its right side."""
+    return Section(
+        title,
+        verdict=one.found.verdict.value,
+        lead=said(one, style),
+        sentences=[one.found.why_unsure] if one.found.why_unsure else [],
+        table=_functions(one, style, cores),
+        flames=_pictures(one, captions, style),
+        link=Text("Open the comparison", url) if (url := style.url(difference(one.left, one.right))) else None,
+    )
+
+
+def said(one: Explanation, style: Style) -> str:
+    """Return a comparison in a sentence."""
+    kind = one.right.profile_type
+    assert kind is not None
+    shown = replace(kind, sample_type=style.escape(kind.sample_type))
+    return sentence(escaped(one.found, style.escape), shown, SMALLEST_CHANGE)
+
+
+def place(line: Line, style: Style) -> str:
+    """Return file and line as editors take them."""
+    return style.escape(f"{line.file}:{line.line}" if line.line else line.file)
+
+
+def _functions(one: Explanation, style: Style, cores: float | None) -> Table | None:
+    def row(found: Finding) -> list[Content]:
+        side = one.left if found.change is Change.GONE else one.right
+        added = cores * one.added_share(found) if cores is not None and found.is_cause else None
+        lines = one.lines.get(found.function, ())
+        return [
+            Text(style.escape(found.function), style.url(explore(side, function=found.function))),
+            f"{100 * found.left_share:.1f} %",
+            f"{100 * found.right_share:.1f} %",
+            "" if added is None else f"{number(added)} {'more' if added > 0 else 'less'}",
+            [Text(style.escape(caller)) for caller in found.callers],
+            [
+                Text(place(line, style) + (f" ({100 * line.part:.0f} %)" if lines[1:] else ""), line.url)
+                for line in lines
+            ],
+            "" if found.is_certain else "may be chance",
+        ]
+
+    return table(_COLUMNS, [row(found) for found in one.functions])
+
+
+def _pictures(one: Explanation, captions: tuple[str, str], style: Style) -> list[Flames]:
+    marks = {found.function: "grew" if found.points > 0 else "shrank" for found in one.functions if found.is_certain}
+    sides = () if one.graphs is None else zip(one.graphs, captions, strict=True)
+    return [flames(graph, caption, marks, style.escape) for graph, caption in sides if graph.total > 0]

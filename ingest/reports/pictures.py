@@ -1,0 +1,138 @@
+"""Pictures that need no script and fit any width: places are in per cent of it, heights in pixels."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from ingest.profiles.exports.frames import colour, frames
+from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from ingest.profiles.units import share
+from ingest.reports.usage import Steps
+
+ROW_PIXELS: Final = 18
+#: Frames narrower than this part of the whole are left out, and those narrower than the next have no name.
+_LEAST_DRAWN, _LEAST_NAMED = 0.004, 0.04
+_MOST_ROWS: Final = 24
+#: Rows that stay below a marked function where the graph is cut.
+_ROWS_BELOW: Final = 6
+_BARS: Final = "▁▂▃▄▅▆▇█"
+_MOST_BARS: Final = 14
+
+
+class Box(NamedTuple):
+    """A frame."""
+
+    name: str
+    share: str
+    x: str
+    y: int
+    width: str
+    is_named: bool
+    mark: str  #: ``grew``, ``shrank``, or empty
+    fill: str  #: empty where functions are marked: all others are grey
+
+
+@dataclass(frozen=True, slots=True)
+class Flames:
+    """A flame graph with the root on top."""
+
+    caption: str
+    boxes: Sequence[Box]
+    rows_above: int  #: left out
+    rows_below: int
+
+    @property
+    def height(self) -> int:
+        """Its height in pixels."""
+        return max((box.y for box in self.boxes), default=0) + ROW_PIXELS
+
+
+def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> Flames:
+    """Return the picture of a graph. Of a deep one it has the rows around the widest frame that is marked."""
+    drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _LEAST_DRAWN * graph.total]
+    rows = max((one.depth + 1 for one in drawn), default=0)
+    widest = max((one for one in drawn if one.depth and one.name in marks), key=lambda one: one.total, default=None)
+    # Without one: the rows below those that all stacks have in common.
+    trunk = max((one.depth for one in drawn if one.total >= (1 - _LEAST_NAMED) * graph.total), default=0)
+    wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MOST_ROWS
+    first = max(0, min(wanted, rows - _MOST_ROWS))
+    boxes = [
+        Box(
+            shown(one.name),
+            share(one.total, graph.total),
+            _percent(one.start / graph.total),
+            ROW_PIXELS * (one.depth - first),
+            _percent(one.total / graph.total),
+            one.total >= _LEAST_NAMED * graph.total,
+            marks.get(one.name, "") if one.depth else "",
+            "" if marks else colour(one.name),
+        )
+        for one in drawn
+        if first <= one.depth < first + _MOST_ROWS
+    ]
+    return Flames(caption, boxes, first, max(0, rows - first - _MOST_ROWS))
+
+
+class Tick(NamedTuple):
+    """A named place on the axis of time."""
+
+    x: str
+    text: str
+    is_late: bool  #: there is more room for its text on the left
+
+
+def tick(part: float, text: str) -> Tick:
+    """Return the place at a part of the width."""
+    return Tick(_percent(part), text, part > 0.5)
+
+
+@dataclass(frozen=True, slots=True)
+class Chart:
+    """Steps from 0 up to the highest, with the period before."""
+
+    line: Steps
+    before: Steps | None = None
+    caption: str = ""
+    ticks: Sequence[Tick] = ()
+    marks: Sequence[Tick] = ()  #: of releases
+
+    @property
+    def top(self) -> float:
+        """The highest value."""
+        return float(np.nanmax([0.0, *self.line, *(() if self.before is None else self.before)]))
+
+    @property
+    def steps(self) -> int:
+        """Its width, in its own units; it is 100 of them high."""
+        return len(self.line)
+
+    @property
+    def area(self) -> str:
+        """The line as a closed path of SVG."""
+        return f"M0 100{_stairs(self.line, self.top)}V100Z"
+
+    @property
+    def outline_before(self) -> str:
+        """The line of the period before as a path of SVG; empty without one."""
+        return "" if self.before is None else "M0 " + _stairs(self.before, self.top).removeprefix("V")
+
+    @property
+    def bars(self) -> str:
+        """The line in characters, for where there are no pictures."""
+        parts = np.array(
+            [part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MOST_BARS))]
+        )
+        return "".join(_BARS[round(one)] for one in (len(_BARS) - 1) * parts / (parts.max() or 1.0))
+
+
+def _stairs(line: Steps, top: float) -> str:
+    heights = np.rint(100 - 98 * np.nan_to_num(line) / (top or 1.0)).astype(np.int64)
+    return "".join(f"V{height}h1" for height in heights.tolist())
+
+
+def _percent(part: float) -> str:
+    return f"{100 * part:.2f}%"

@@ -1,0 +1,181 @@
+"""The facts of a report: what services used in a period, what changed, and since which release."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+from urllib.parse import urlencode
+
+import numpy as np
+
+from ingest.attention.thresholds import LEAST_CORES, MORE_THAN_USUAL
+from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.repositories import RepositoryRule
+from ingest.querier.history import HOUR_MS
+from ingest.querier.releases import Release
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.reports.explanation import Explainer, Explanation
+from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
+
+#: Comparisons in a report, and those of them with flame graphs.
+MOST_COMPARED: Final = 30
+MOST_DRAWN: Final = 5
+#: In a small installation a rise by this part of all cores is enough.
+_PART_OF_ALL: Final = 0.02
+#: Length of a side at most. A whole day has all kinds of load.
+_SIDE_MS: Final = 24 * HOUR_MS
+
+
+class Candidate(NamedTuple):
+    """Something that may have changed: a release, or a service that uses more than before."""
+
+    usage: Usage
+    release: Release | None
+    left: Selection
+    right: Selection
+    cores: float  #: of the right side, while it ran
+    rise: float  #: in cores, whatever the load was
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A candidate that was compared."""
+
+    of: Candidate
+    explanation: Explanation
+
+    @property
+    def added_cores(self) -> float | None:
+        """The cores that its largest cause takes more than before, at equal load; None without a cause."""
+        causes = [one for one in self.explanation.functions if one.is_cause]
+        return self.of.cores * self.explanation.added_share(causes[0]) if causes else None
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """A period of one service or of all."""
+
+    tenant: str
+    service: str  #: empty = all
+    asked: Period
+    period: Period  #: what the figures are of
+    services: Sequence[Usage]
+    before: Steps | None  #: cores of the period before; None if too little of it has profiles
+    memory: dict[str, float]  #: bytes in use, by service
+    without_cpu: Sequence[str]  #: services that have other profiles only
+    events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
+    not_compared: int = 0  #: candidates beyond the most, or beyond the time
+    failures: tuple[str, ...] = ()  #: why something is missing
+    graph: FlameGraph | None = None  #: of the one service
+
+    @property
+    def cores(self) -> float:
+        """The average of all its services together."""
+        return sum(one.cores for one in self.services)
+
+    @property
+    def cores_before(self) -> float | None:
+        """The same of the period before; None if too little of it has profiles."""
+        return None if self.before is None else average(self.before)
+
+    @property
+    def path(self) -> str:
+        """Its page."""
+        parameters = {"service": self.service, "from": self.asked.from_ms, "until": self.asked.until_ms}
+        return f"/report?{urlencode({name: value for name, value in parameters.items() if value})}"
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """Makes the reports of a tenant."""
+
+    querier: Querier
+    tenant: str
+    release_label: str
+    repositories: Sequence[RepositoryRule]
+    has_time: Callable[[], bool]  #: whether another comparison may begin
+
+    def report(self, service: str, asked: Period) -> Report:
+        """Return a report. Raises QueryRefused and Unavailable if there are no figures; other failures are in it."""
+        reader = UsageReader(self.querier, self.tenant, _of_service(service) if service else (), self.release_label)
+        period, services, before = reader.read(asked)
+        without_cpu = sorted(set(reader.names(asked)) - {one.name for one in services})
+        report = Report(self.tenant, service, asked, period, services, before, reader.memory(period), without_cpu)
+        explainer, failures = Explainer(self.querier, self.repositories), list[str]()
+        least = min(LEAST_CORES, _PART_OF_ALL * report.cores)
+        candidates = [one for usage in services for one in self._candidates(usage, period, least)]
+        candidates.sort(key=lambda one: -abs(one.rise))
+        events: list[Event] = []
+        for one in candidates[:MOST_COMPARED]:
+            if self.has_time():
+                with _noting(failures):
+                    events.append(Event(one, explainer.compared(one.left, one.right)))
+        left_out = len(candidates) - len(events)
+        # A rise that a slower release explains is no news of its own.
+        slower = {one.of.usage.name for one in events if one.of.release and (one.added_cores or 0.0) > 0}
+        events = [one for one in events if one.of.release or one.of.usage.name not in slower]
+        events.sort(key=lambda one: (one.added_cores is None, -(one.added_cores or 0.0), -one.of.rise))
+        for at, event in enumerate(events):
+            if event.added_cores is not None and (at == 0 or self.has_time()):
+                with _noting(failures):
+                    found = explainer.with_lines(event.explanation)
+                    events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MOST_DRAWN else found)
+        if service and services:
+            with _noting(failures):
+                whole_period = self._selection(services[0], period.from_ms, period.until_ms)
+                report = replace(report, graph=explainer.graph(whole_period))
+        return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
+
+    def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
+        releases = usage.releases(period, period.from_ms)
+        yield from (self._of_release(usage, period, one) for one in releases)
+        before = usage.line_before
+        if before is None:
+            return
+        rise = usage.cores - average(before)
+        if rise >= max(least_cores, MORE_THAN_USUAL * average(before)):
+            # The day that rose most, and the same day of the period before.
+            steps = min(period.steps, max(1, _SIDE_MS // period.step_ms))
+            more = np.convolve(np.nan_to_num(usage.line - before), np.ones(steps), "valid")
+            first = int(np.argmax(more))
+            left, right = (
+                self._selection(usage, of.time_of(first), of.time_of(first + steps)) for of in (period.before, period)
+            )
+            yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
+
+    def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
+        """Return the first day of a release, or as long as it ran, and as much time before; an hour at least."""
+        first = period.step_of(release.first_seen_ms)
+        line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]
+        steps = int(np.flatnonzero(np.isfinite(line))[-1]) + 1
+        until_ms = period.time_of(first + steps)
+        from_ms = max(1, release.first_seen_ms - max(HOUR_MS, steps * period.step_ms))
+        left, right = (
+            self._selection(usage, start_ms, until_ms, Matcher(self.release_label, "=", value))
+            for start_ms, value in ((from_ms, release.before), (release.first_seen_ms, release.value))
+        )
+        earlier = usage.line_before if usage.line_before is not None else np.full(period.steps, np.nan)
+        both, at = np.concatenate([earlier, usage.line]), period.steps + first
+        rise = average(both[at : at + steps]) - average(both[at - steps : at])
+        return Candidate(usage, release, left, right, float(np.nanmean(line)), rise)
+
+    def _selection(self, usage: Usage, from_ms: int, until_ms: int, *more: Matcher) -> Selection:
+        return Selection((self.tenant,), (*_of_service(usage.name), *more), usage.cpu_type, from_ms + 1, until_ms)
+
+
+def _of_service(name: str) -> tuple[Matcher, ...]:
+    return (Matcher(LABEL_SERVICE_NAME, "=", name),)
+
+
+@contextmanager
+def _noting(failures: list[str]) -> Iterator[None]:
+    """Go on without a part of the report that cannot be had, and note why."""
+    try:
+        yield
+    except (QueryRefused, Unavailable) as error:
+        failures.append(str(error))

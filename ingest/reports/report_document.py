@@ -1,0 +1,266 @@
+"""Writes a report: first what a hurried reader needs, then each change, then what everything costs."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ingest.attention.findings import difference, explore
+from ingest.profiles.comparison.comparison import Change, Verdict
+from ingest.profiles.exports.frames import frames
+from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.units import counted, quantity, share
+from ingest.querier.history import HOUR_MS
+from ingest.querier.types import Selection
+from ingest.reports.comparison_document import SHARES, comparison_section, place, said
+from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
+from ingest.reports.pictures import Chart, Tick, flames, tick
+from ingest.reports.report import Event, Report
+from ingest.reports.usage import WEEK_MS, Period, Steps, Usage, added, average
+from ingest.reports.wording import DAY_MS, Style, change, length, moment, number, span
+
+_MOST_SERVICES: Final = 50
+_MOST_FUNCTIONS: Final = 10
+#: Changes that the summary names.
+_MOST_TOLD: Final = 5
+#: Part of the time asked for that figures have to be of, or it is said of which they are.
+_NEARLY_ALL: Final = 0.98
+#: Distances of ticks, of which the shortest is taken that makes no more than so many.
+_TICK_MS: Final = (
+    *(60_000 * one for one in (1, 5, 10, 30, 60, 180, 360, 720)),
+    DAY_MS,
+    2 * DAY_MS,
+    WEEK_MS,
+    2 * WEEK_MS,
+)
+_MOST_TICKS: Final = 7
+_COST: Final = (Column("Cores", "number"), Column("Share", "number"), Column("Cost", "number"))
+
+
+def report_document(report: Report, style: Style) -> Document:
+    """Return the document of a report."""
+    name = style.service(report.service) if report.service else "All services"
+    asked, period = report.asked, report.period
+    subject = re.sub(r"[^A-Za-z0-9_-]+", "-", report.service)[:60].strip("-")
+    document = Document(
+        title=f"{name}: {'a week' if asked.length_ms == WEEK_MS else length(asked.length_ms)}",
+        subtitle=span(asked.from_ms, asked.until_ms)
+        + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
+        file_name="-".join(filter(None, ("report", subject, moment(asked.until_ms, "%Y-%m-%d")))),
+    )
+    if not report.services:
+        return replace(document, summary=["There are no profiles of CPU time in this period."])
+    caused = [one for one in report.events if one.added_cores is not None]
+    sections = [*(_change(one, report, style) for one in caused), _others(report, style)]
+    sections.append(_functions(report, report.graph, style) if report.graph is not None else None)
+    sections.append(None if report.service else _services(report, style))
+    price = f"Costs are CPU time at {style.price:g} per core and hour." if style.price else ""
+    return replace(
+        document,
+        summary=list(_summary(report, caused, style)),
+        warnings=list(_warnings(report, style)),
+        figures=list(_figures(report, style)),
+        chart=_chart(
+            added([one.line for one in report.services]),
+            report.before,
+            period,
+            _marks(caused, period, style, with_service=not report.service),
+        ),
+        sections=[one for one in sections if one is not None],
+        footnotes=list(
+            filter(None, ("Cores are the CPU time in profiles, on average over the period.", price, SHARES))
+        ),
+    )
+
+
+def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[str]:
+    for one in caused[:_MOST_TOLD]:
+        cause = one.explanation.functions[0]
+        lines = one.explanation.lines.get(cause.function)
+        where = f" {'It was at' if cause.change is Change.GONE else 'See'} {place(lines[0], style)}." if lines else ""
+        yield f"{_title(one, style)}: {said(one.explanation, style)} {_cost(one, style)}{where}"
+    if len(caused) > _MOST_TOLD:
+        yield f"{counted(len(caused) - _MOST_TOLD, 'more change')} with a cause."
+    rose = [one for one in report.events if one.added_cores is None and one.of.release is None]
+    for one in rose[: max(0, _MOST_TOLD - len(caused))]:
+        yield f"{_title(one, style)}. {said(one.explanation, style)}"
+    releases = [one for one in report.events if one.added_cores is None and one.of.release is not None]
+    if unsure := sum(one.explanation.found.verdict is Verdict.UNSURE for one in releases):
+        yield f"{counted(unsure, 'release')} had too few profiles to compare."
+    if same := len(releases) - unsure:
+        yield f"{counted(same, 'other release' if caused else 'release')} made no function slower or faster by itself."
+    if not report.events and not report.not_compared:
+        is_known = report.before is not None
+        yield "No new release was seen" + (", and no service uses clearly more than before." if is_known else ".")
+
+
+def _warnings(report: Report, style: Style) -> Iterator[str]:
+    period = report.period
+    if report.period.length_ms < _NEARLY_ALL * report.asked.length_ms:
+        when = span(period.from_ms, period.until_ms)
+        yield f"There are profiles of {length(period.length_ms)} only: {when}. All figures are of that time."
+    if report.not_compared:
+        advice = "Choose a shorter period." if report.service else "Choose one service or a shorter period."
+        yield f"{counted(report.not_compared, 'more possible change')} could not be compared. {advice}"
+    yield from (f"A part is missing: {style.escape(one)}" for one in report.failures)
+
+
+def _figures(report: Report, style: Style) -> Iterator[Figure]:
+    cores, before, length_ms = report.cores, report.cores_before, report.period.length_ms
+    yield Figure(
+        "Cores",
+        number(cores),
+        "" if before is None else f"{change(cores, before)} against the {length(length_ms)} before",
+    )
+    yield Figure("Core hours", number(cores * length_ms / HOUR_MS), f"in {length(length_ms)}")
+    if style.price:
+        yield Figure("Cost", style.money(cores, length_ms), f"in {length(length_ms)}")
+    if not report.service:
+        yield Figure("Services", str(len(report.services)), "with CPU profiles")
+    elif report.service in report.memory:
+        yield Figure("Memory in use", quantity(round(report.memory[report.service]), "bytes"), "on average")
+
+
+def _title(event: Event, style: Style) -> str:
+    usage, release = event.of.usage, event.of.release
+    if release is not None:
+        return f"{style.service(usage.name)} {style.escape(release.value)}"
+    return f"{style.service(usage.name)} uses {number(usage.cores)} cores, {number(usage.cores_before or 0.0)} before"
+
+
+def _cost(event: Event, style: Style) -> str:
+    cores = event.added_cores or 0.0
+    money = f", which cost {style.money(cores, WEEK_MS)} a week" if style.price else ""
+    return f"At equal load that {'adds' if cores > 0 else 'saves'} {number(cores)} cores{money}."
+
+
+def _since(event: Event, period: Period, style: Style) -> str:
+    release = event.of.release
+    if release is None:
+        when = span(event.of.right.start_ms, event.of.right.end_ms)
+        # A release late in the period before is in all of this one, which is then higher.
+        earlier = event.of.usage.releases(period, period.before.from_ms)
+        last = max(earlier, key=lambda one: one.first_seen_ms, default=None)
+        began = "No new release was seen"
+        if last is not None:
+            began = f"Its last release, {style.escape(last.value)}, began {moment(last.first_seen_ms)} UTC"
+        return f"{began}. Compared: {when}, and {length(period.length_ms)} earlier."
+    about = "about " if period.step_ms > 60_000 else ""
+    return f"Follows {style.escape(release.before)} since {about}{moment(release.first_seen_ms)} UTC."
+
+
+def _change(event: Event, report: Report, style: Style) -> Section:
+    usage, release, period = event.of.usage, event.of.release, report.period
+    names = ("Before", "After") if release is None else (style.escape(release.before), style.escape(release.value))
+    section = comparison_section(_title(event, style), event.explanation, names, style, event.of.cores)
+    is_drawn = section.flames and not report.service
+    return replace(
+        section,
+        sentences=[_since(event, period, style), _cost(event, style)],
+        chart=_chart(usage.line, usage.line_before, period, _marks([event], period, style)) if is_drawn else None,
+    )
+
+
+def _others(report: Report, style: Style) -> Section | None:
+    rows: list[list[Content]] = [
+        [
+            Text(_title(one, style), style.url(difference(one.of.left, one.of.right))),
+            _since(one, report.period, style),
+            said(one.explanation, style),
+        ]
+        for one in report.events
+        if one.added_cores is None
+    ]
+    found = table((Column("What", "name"), Column("When"), Column("Result")), rows)
+    return None if found is None else Section("Compared, without a cause", table=found)
+
+
+def _services(report: Report, style: Style) -> Section:
+    cores, length_ms = report.cores, report.period.length_ms
+
+    def cost(of: float) -> list[str]:
+        return [number(of), f"{100 * of / (cores or 1):.1f} %", style.money(of, length_ms)]
+
+    def changed(one: Usage) -> str:
+        if one.cores_before is not None:
+            return change(one.cores, one.cores_before)
+        return "new" if report.before is not None and not one.by_release_before else ""
+
+    rows: list[list[Content]] = [
+        [
+            Text(style.service(one.name), style.url(explore(_selection(report, one)))),
+            Chart(one.line),
+            *cost(one.cores),
+            changed(one),
+            quantity(round(report.memory[one.name]), "bytes") if one.name in report.memory else "",
+            style.escape(one.release),
+        ]
+        for one in report.services[:_MOST_SERVICES]
+    ]
+    if rest := report.services[_MOST_SERVICES:]:
+        line = added([one.line for one in rest])
+        rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
+    more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
+    names = [style.service(one) for one in report.without_cpu]
+    listed = ", ".join(names[:_MOST_TOLD]) + (f" and {len(names) - _MOST_TOLD} more" if names[_MOST_TOLD:] else "")
+    return Section(
+        "What services take",
+        sentences=[f"Not counted, since they send no profiles of CPU time: {listed}."] if names else [],
+        table=table((Column("Service", "name"), Column("Over time", "chart"), *_COST, *more), rows),
+    )
+
+
+def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
+    usage = report.services[0]
+    selection, own = _selection(report, usage), Counter[str]()
+    for frame in frames(graph):
+        own[frame.name] += frame.own
+    if graph.hidden:
+        own["other"] -= graph.hidden  # it stands for what was cut off, and is no function
+    rows: list[list[Content]] = [
+        [
+            Text(style.escape(name), style.url(explore(selection, function=name))),
+            number(cores := usage.cores * value / graph.total),
+            share(value, graph.total),
+            style.money(cores, report.period.length_ms),
+        ]
+        for name, value in (+own).most_common(_MOST_FUNCTIONS)
+    ]
+    cut = [f"Frames too small to keep have {share(graph.hidden, graph.total)} and count for no function."]
+    return Section(
+        "What functions take",
+        sentences=["Without what they call.", *(cut if graph.hidden else ())],
+        table=table((Column("Function", "name"), *_COST), rows),
+        flames=[flames(graph, "The whole period", {}, style.escape)] if graph.total > 0 else [],
+    )
+
+
+def _selection(report: Report, usage: Usage) -> Selection:
+    matchers, period = (Matcher(LABEL_SERVICE_NAME, "=", usage.name),), report.period
+    return Selection((report.tenant,), matchers, usage.cpu_type, period.from_ms, period.until_ms)
+
+
+def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick]) -> Chart:
+    chart = Chart(line, before, marks=marks)
+    dashed = "" if chart.before is None else f"; dashed: the {length(period.length_ms)} before"
+    every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
+    form = "%H:%M" if every_ms < DAY_MS else "%a %d" if every_ms == DAY_MS else "%b %d"
+    times = range(-(-period.from_ms // every_ms) * every_ms, period.until_ms - every_ms // 2, every_ms)
+    ticks = [tick((one - period.from_ms) / period.length_ms, moment(one, form)) for one in times]
+    return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in UTC{dashed}", ticks=ticks)
+
+
+def _marks(events: Sequence[Event], period: Period, style: Style, with_service: bool = False) -> list[Tick]:
+    return [
+        tick(
+            (release.first_seen_ms - period.from_ms) / period.length_ms,
+            _title(one, style) if with_service else style.escape(release.value),
+        )
+        for one in events[:_MOST_TOLD]
+        if (release := one.of.release) is not None
+    ]

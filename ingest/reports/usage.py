@@ -1,0 +1,235 @@
+"""Cores and memory of services over a period, and over as much time before it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.labels.selector import Matcher
+from ingest.querier.history import HOUR_MS
+from ingest.querier.releases import Release, releases_in
+from ingest.querier.service import Querier
+from ingest.querier.types import QueryRefused, Selection, whole
+
+WEEK_MS: Final = 168 * HOUR_MS
+_MINUTE_MS: Final = 60_000
+_NS_PER_MS: Final = 1_000_000
+#: Steps of a period at most: the hours of a week.
+_STEPS: Final = 168
+#: Steps by which a value that was never seen has to follow another to be a release, and for which one has to be away to
+#: be a release again.
+_NEW_STEPS, _QUIET_STEPS = 2, 6
+#: Steps with profiles before a period, as a part of those in it, from which the two are compared.
+_ENOUGH: Final = 0.9
+
+#: A value for each step; NaN without profiles.
+Steps = NDArray[np.float64]
+#: Cores by service and profile type, then by release.
+_Cores = dict[tuple[str, ProfileType], dict[str, Steps]]
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """Equal steps of whole minutes. Times are Unix milliseconds; a step has its end, not its start."""
+
+    from_ms: int
+    step_ms: int
+    steps: int
+
+    @classmethod
+    def of(cls, from_ms: int, until_ms: int) -> Period:
+        """Return the period of a range, which begins less than a step earlier where it has to."""
+        step_ms = _MINUTE_MS * -(-(until_ms - from_ms) // (_STEPS * _MINUTE_MS))
+        steps = -(-(until_ms - from_ms) // step_ms)
+        return cls(until_ms - steps * step_ms, step_ms, steps)
+
+    @property
+    def length_ms(self) -> int:
+        """Its length."""
+        return self.steps * self.step_ms
+
+    @property
+    def until_ms(self) -> int:
+        """Its end."""
+        return self.from_ms + self.length_ms
+
+    @property
+    def before(self) -> Period:
+        """The period that ends where this one begins."""
+        return Period(self.from_ms - self.length_ms, self.step_ms, self.steps)
+
+    def time_of(self, step: int) -> int:
+        """Return the start of a step."""
+        return self.from_ms + step * self.step_ms
+
+    def step_of(self, time_ms: int) -> int:
+        """Return the step that begins at a time, or last began before it."""
+        return (time_ms - self.from_ms) // self.step_ms
+
+
+@dataclass(frozen=True)
+class Usage:
+    """One service."""
+
+    name: str
+    cpu_type: ProfileType
+    #: Cores by the value of the release label, which is empty for profiles without it.
+    by_release: Mapping[str, Steps]
+    by_release_before: Mapping[str, Steps]
+
+    @cached_property
+    def line(self) -> Steps:
+        """Cores of all its releases."""
+        return added(list(self.by_release.values()))
+
+    @cached_property
+    def line_before(self) -> Steps | None:
+        """Cores in the period before; None if too little of it has profiles to compare with."""
+        return _to_compare(list(self.by_release_before.values()), self.line)
+
+    @property
+    def cores(self) -> float:
+        """Its average over the whole period."""
+        return average(self.line)
+
+    @property
+    def cores_before(self) -> float | None:
+        """Its average over the period before; None as for the line."""
+        before = self.line_before
+        return None if before is None else average(before)
+
+    @property
+    def release(self) -> str:
+        """The release that was seen last; of several, the one that began last."""
+        seen = {value: np.flatnonzero(np.isfinite(line)) for value, line in self.by_release.items() if value}
+        return max(seen, key=lambda value: (seen[value][-1], seen[value][0], value), default="")
+
+    def releases(self, period: Period, since_ms: int) -> list[Release]:
+        """Return the releases that began since a time of the period or the one before, each when it first did."""
+        seen: dict[tuple[str, str], list[int]] = defaultdict(list)
+        for of, lines in ((period.before, self.by_release_before), (period, self.by_release)):
+            for value in lines.keys() - {""}:
+                seen[self.name, value] += map(of.time_of, np.flatnonzero(np.isfinite(lines[value])).tolist())
+        begun = releases_in(seen, _NEW_STEPS * period.step_ms)
+        new = [one for one in begun if one.first_seen_ms == seen[self.name, one.value][0]]
+        first: dict[tuple[str, str], Release] = {}
+        for one in (*new, *releases_in(seen, _QUIET_STEPS * period.step_ms)):
+            if one.first_seen_ms >= since_ms:
+                first.setdefault((one.before, one.value), one)
+        return list(first.values())
+
+
+def added(lines: list[Steps]) -> Steps:
+    """Return the sum of lines, which has no value where none of them has."""
+    found: Steps = np.where(np.isfinite(lines).any(axis=0), np.nansum(lines, axis=0), np.nan)
+    return found
+
+
+def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
+    """Return the sum of lines if it has values in nearly as many steps as there are now."""
+    before = added(lines_before) if lines_before else None
+    return before if before is not None and np.isfinite(before).sum() >= _ENOUGH * np.isfinite(now).sum() else None
+
+
+def average(line: Steps) -> float:
+    """Return the average over all steps: without profiles nothing is used."""
+    return float(np.nansum(line)) / len(line)
+
+
+class Reading(NamedTuple):
+    """The cores of all services."""
+
+    period: Period  #: what the figures are of
+    services: list[Usage]  #: those with the most cores first
+    before: Steps | None  #: also of services that have ended; None if too little of that time has profiles
+
+
+@dataclass(frozen=True, slots=True)
+class UsageReader:
+    """Reads what the matching profiles of a tenant add up to. Methods raise QueryRefused and Unavailable."""
+
+    querier: Querier
+    tenant: str
+    matchers: tuple[Matcher, ...]
+    release_label: str
+
+    def read(self, asked: Period) -> Reading:
+        """Return the cores of the services.
+
+        Without profiles before the period, they are of the part of it with profiles: an average over days in which
+        nobody profiled would be taken for an idle service.
+        """
+        now, before = self._cores(asked), self._cores_before(asked)
+        period = asked
+        if now and not before:
+            period, now = self._with_profiles(asked, now)
+            if (finer := Period.of(period.from_ms, period.until_ms)).step_ms < period.step_ms:
+                period, now = self._with_profiles(finer, self._cores(finer))
+        earlier, services = _by_service(before, {}), _by_service(now, before)
+        total = added([one.line for one in services]) if services else np.zeros(0)
+        return Reading(period, services, _to_compare([one.line for one in earlier], total))
+
+    def names(self, period: Period) -> tuple[str, ...]:
+        """Return the services with profiles of any type."""
+        every = Selection((self.tenant,), self.matchers, None, period.from_ms + 1, period.until_ms)
+        return whole(self.querier.label_values(every, LABEL_SERVICE_NAME))
+
+    def memory(self, period: Period) -> dict[str, float]:
+        """Return the bytes in use by service, on average while it has profiles."""
+        found: dict[str, float] = {}
+        for one in self._types(period):
+            if one.is_level and one.sample_unit == "bytes":
+                for (name, _), line in self._lines(period, one, ""):
+                    found[name] = max(found.get(name, 0.0), float(np.nanmean(line)))
+        return found
+
+    def _with_profiles(self, period: Period, cores: _Cores) -> tuple[Period, _Cores]:
+        if not cores:  # deleted meanwhile
+            return period, cores
+        seen = np.flatnonzero(np.isfinite(added([line for lines in cores.values() for line in lines.values()])))
+        first, end = int(seen[0]), int(seen[-1]) + 1
+        cut = {key: {value: line[first:end] for value, line in lines.items()} for key, lines in cores.items()}
+        return Period(period.time_of(first), period.step_ms, end - first), cut
+
+    def _cores_before(self, period: Period) -> _Cores:
+        try:
+            return self._cores(period.before) if period.before.from_ms > 0 else {}
+        except QueryRefused:  # before what the tenant's limits let queries read
+            return {}
+
+    def _cores(self, period: Period) -> _Cores:
+        found: _Cores = {}
+        for one in self._types(period):
+            if one.is_cpu_time:
+                for (name, release), line in self._lines(period, one, self.release_label):
+                    found.setdefault((name, one), {})[release] = line / (period.step_ms * _NS_PER_MS)
+        return found
+
+    def _types(self, period: Period) -> tuple[ProfileType, ...]:
+        return whole(self.querier.profile_types((self.tenant,), period.from_ms + 1, period.until_ms))
+
+    def _lines(self, period: Period, one: ProfileType, label: str) -> Iterator[tuple[tuple[str, str], Steps]]:
+        # A point has what is before it, so the first one lies a step behind the start.
+        selection = Selection((self.tenant,), self.matchers, one, period.time_of(1), period.until_ms)
+        group_by = (LABEL_SERVICE_NAME, label) if label else (LABEL_SERVICE_NAME,)
+        for line in whole(self.querier.select_series(selection, period.step_ms, group_by, None, average=False)):
+            values = np.full(period.steps, np.nan)
+            at = (np.array(line.timestamps_ms, np.int64) - period.from_ms - 1) // period.step_ms
+            values[np.minimum(at, period.steps - 1)] = line.values
+            if np.isfinite(values).any():
+                yield (label_value(line.labels, LABEL_SERVICE_NAME), label_value(line.labels, label)), values
+
+
+def _by_service(cores: _Cores, before: _Cores) -> list[Usage]:
+    found = [Usage(name, one, lines, before.get((name, one), {})) for (name, one), lines in cores.items()]
+    # Of two profilers that saw the same service, the one that saw more.
+    by_name = {one.name: one for one in sorted(found, key=lambda one: one.cores)}
+    return sorted(by_name.values(), key=lambda one: (-one.cores, one.name))

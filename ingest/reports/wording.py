@@ -1,0 +1,90 @@
+"""Numbers, times, names and links as a report writes them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+from urllib.parse import urlencode
+
+from ingest.profiles.chat_text import Escape
+from ingest.profiles.units import counted
+from ingest.querier.history import HOUR_MS
+
+DAY_MS: Final = 24 * HOUR_MS
+#: From which length on a time is told in a unit.
+_UNITS: Final = ((2 * DAY_MS, DAY_MS, "day"), (2 * HOUR_MS, HOUR_MS, "hour"), (0, 60_000, "minute"))
+
+
+@dataclass(frozen=True, slots=True)
+class Style:
+    """What differs from reader to reader."""
+
+    escape: Escape  #: makes text of a name that a program sent
+    site: str = ""  #: what links begin with
+    has_links: bool = True
+    tenant: str = ""  #: empty = there is only one
+    price: float = 0.0  #: of a core for an hour; 0 = unknown
+
+    def url(self, path: str) -> str:
+        """Return the address of a page of the site, which has parameters; empty without links."""
+        tenant = f"&{urlencode({'tenant': self.tenant})}" if self.tenant else ""
+        return f"{self.site}{path}{tenant}" if self.has_links else ""
+
+    def service(self, name: str) -> str:
+        """Return the name of a service."""
+        return self.escape(name) or "(no service name)"
+
+    def money(self, cores: float, length_ms: int) -> str:
+        """Return the cost of cores for some time; empty without a price."""
+        cost = abs(cores) * length_ms / HOUR_MS * self.price
+        if not self.price:
+            return ""
+        return "under 0.01" if 0 < cost < 0.005 else _grouped(cost, 0 if cost >= 100 else 2)
+
+
+def visible(name: str) -> str:
+    """Return a name for a page, which escapes markup itself: without what hides text or turns it around."""
+    return "".join(one if one.isprintable() else "\ufffd" for one in name)
+
+
+def number(value: float) -> str:
+    """Return a size with two or three digits, never with an exponent."""
+    size = abs(value)
+    if size < 0.0001:
+        return "under 0.0001" if size else "0"
+    digits = 3 if size >= 0.1 else 2
+    return _grouped(size, max(0, digits - 1 - math.floor(math.log10(size))))
+
+
+def _grouped(value: float, decimals: int) -> str:
+    return f"{value:,.{decimals}f}".replace(",", "\u202f")
+
+
+def change(now: float, before: float) -> str:
+    """Return a change in per cent."""
+    if not before:
+        return "from 0" if now else "0 %"
+    percent = round(100 * (now / before - 1))
+    return f"{percent:+} %".replace("-", "\u2212") if percent else "0 %"
+
+
+def length(length_ms: int) -> str:
+    """Return a time in days, hours or minutes."""
+    size, noun = next((size, noun) for least, size, noun in _UNITS if length_ms >= least)
+    return counted(round(length_ms / size), noun)
+
+
+def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
+    """Return a time in UTC; a number for one that no calendar has."""
+    try:
+        return datetime.fromtimestamp(time_ms / 1000, UTC).strftime(form)
+    except (OverflowError, ValueError, OSError):
+        return str(time_ms)
+
+
+def span(from_ms: int, until_ms: int) -> str:
+    """Return a range of time."""
+    is_one_day = from_ms // DAY_MS == until_ms // DAY_MS
+    return f"{moment(from_ms)} to {moment(until_ms, '%H:%M') if is_one_day else moment(until_ms)} UTC"

@@ -1,0 +1,113 @@
+"""The pages of a report and of a comparison to pass on. They are filled in here, and lead to the same as files."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from django.conf import settings
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+from django.views.decorators.http import require_safe
+from rest_framework.serializers import Serializer, ValidationError
+
+from ingest.api.access.tenancy import Scope, only_one
+from ingest.api.http.refusals import Refused, handle
+from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.types import QueryRefused, Unavailable
+from ingest.reports.comparison_document import comparison_document
+from ingest.reports.document import Document
+from ingest.reports.report_document import report_document
+from ingest.reports.usage import WEEK_MS, Period, UsageReader
+from ingest.reports.weekly import last_monday_ms
+from ingest.reports.wording import Style, moment, visible
+from ingest.ui.tenant import tenants_of_page
+from ingest.wiring import processes
+from ingest.wiring.reports import get_explanation, get_report, get_style
+
+#: Weeks that the page offers.
+_WEEKS: Final = 8
+_FAILURES: Final = (Refused, QueryRefused, Unavailable, ValidationError)
+
+
+@require_safe
+def report(request: HttpRequest) -> HttpResponse:
+    """Show a week of one service or of all."""
+    context: dict[str, Any] = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
+    try:
+        tenant, query = only_one(_tenants(request)), _read(request, ReportQuery)
+        if isinstance(tenant, Rejection):
+            raise Refused(tenant)
+        period: Period = query["period"]
+        found = get_report(tenant, query["service"], period)
+        names = UsageReader(processes.get_querier(), tenant, (), "").names(period)
+    except _FAILURES as error:
+        return _failed(request, context, error)
+    context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]
+    # The files are of what is shown, however much later they are asked for.
+    shown = {"service": query["service"], "from": period.from_ms, "until": period.until_ms}
+    return _answer(request, context, shown, tenant, lambda style: report_document(found, style))
+
+
+@require_safe
+def comparison(request: HttpRequest) -> HttpResponse:
+    """Show a comparison with causes, source lines and pictures."""
+    context: dict[str, Any] = {"nav": "report", "title": "Comparison"}
+    try:
+        tenants = _tenants(request)
+        found = get_explanation(*sides_of(tenants, _read(request, ComparisonFileQuery)))
+    except _FAILURES as error:
+        return _failed(request, context, error)
+    return _answer(request, context, {}, "|".join(tenants), lambda style: comparison_document(found, style))
+
+
+def _answer(
+    request: HttpRequest,
+    context: dict[str, Any],
+    fixed: dict[str, Any],
+    tenant: str,
+    write: Callable[[Style], Document],
+) -> HttpResponse:
+    if request.GET.get("format") in FORMATS:
+        return as_file(request, request.GET["format"], tenant, write)
+    style = get_style(visible, tenant, settings.BASE_PATH)
+    parameters = {**request.GET.dict(), **fixed, "tenant": style.tenant}
+    address = urlencode({name: value for name, value in parameters.items() if value and name != "format"})
+    document = write(style)
+    more = {"document": document, "title": document.title, "parameters": address, "tenant": style.tenant}
+    return render(request, "ingest/report.html", context | more)
+
+
+def _failed(request: HttpRequest, context: dict[str, Any], error: Exception) -> HttpResponse:
+    """Return the page with the status and the sentence that the API has for an error."""
+    answer = handle(error, request)
+    more = {"problem": json.loads(answer.content)["message"], "tenant": request.GET.get("tenant", "")}
+    return render(request, "ingest/report.html", context | more, status=answer.status_code)
+
+
+def _tenants(request: HttpRequest) -> tuple[str, ...]:
+    tenants = tenants_of_page(request, Scope.QUERY)
+    if isinstance(tenants, Rejection):
+        is_missing = tenants.reason is Reason.MISSING_TENANT
+        raise Refused(Rejection(tenants.reason, "Select a tenant at the top of the page.") if is_missing else tenants)
+    return tenants
+
+
+def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
+    query = shape(data={name: value for name, value in request.GET.items() if value})
+    query.is_valid(raise_exception=True)
+    checked: dict[str, Any] = query.validated_data
+    return checked
+
+
+def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
+    """Return the ends of weeks to choose from, with their names."""
+    monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
+    ends = range(monday_ms, monday_ms - _WEEKS * WEEK_MS, -WEEK_MS)
+    weeks = {"": "Last 7 days"} | {str(end): f"Week from {moment(end - WEEK_MS, '%Y-%m-%d')}" for end in ends}
+    weeks.setdefault(request.GET.get("until", ""), "Week to the end shown")
+    return list(weeks.items())

@@ -1,0 +1,84 @@
+"""The composition root of reports: web processes make them for who asks, workers for the webhook."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+import structlog
+from django.conf import settings
+
+from ingest.adapters.attention_records import stored_since
+from ingest.adapters.receiver_records import Kind, Subject
+from ingest.adapters.receivers import Endpoint
+from ingest.adapters.report_records import OrmLedger
+from ingest.profiles.chat_text import Escape
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.repositories import RepositoryRule, parse_repositories
+from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.reports.explanation import Explainer, Explanation
+from ingest.reports.report import Report, Reporter
+from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
+from ingest.reports.wording import Style
+from ingest.wiring import processes, receivers
+
+log = structlog.get_logger(__name__)
+
+#: After so long no more comparisons begin: for somebody who waits, and for a worker, well within its claim.
+_WAITING_SECONDS, _WEEKLY_SECONDS = 15.0, 600.0
+_SUBJECT: Final = "the weekly report"
+
+
+def get_report(tenant: str, service: str, period: Period, seconds: float = _WAITING_SECONDS) -> Report:
+    """Return the report of a service, or of all for an empty name. Raises QueryRefused and Unavailable."""
+    until = time.monotonic() + seconds
+    label = processes.get_limits(tenant).release_label
+    reporter = Reporter(processes.get_querier(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until)
+    return reporter.report(service, period)
+
+
+def get_explanation(left: Selection, right: Selection) -> Explanation:
+    """Return a comparison with lines and graphs. Raises QueryRefused and Unavailable."""
+    explainer = Explainer(processes.get_querier(), [one for tenant in left.tenants for one in _repositories(tenant)])
+    return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
+
+
+def get_style(escape: Escape, tenant: str, site: str | None) -> Style:
+    """Return how to write for a tenant; links begin with ``site``, and there are none without."""
+    price = settings.INGEST.core_hour_price
+    return Style(escape, site or "", site is not None, tenant if settings.INGEST.multitenancy_enabled else "", price)
+
+
+def _repositories(tenant: str) -> tuple[RepositoryRule, ...]:
+    rules = parse_repositories(processes.get_limits(tenant).source_repositories)
+    return () if isinstance(rules, Rejection) else rules
+
+
+def send_weekly(now_ms: int) -> None:
+    """Send the last week of each tenant that has not been told. What is in the way is logged, and tried again."""
+    for endpoint in receivers.endpoints(Kind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
+        _tell(endpoint, now_ms)
+
+
+def _tell(endpoint: Endpoint, now_ms: int) -> None:
+    def send(report: Report) -> bool:
+        style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
+        answer = receivers.get_sender().deliver(endpoint, Subject(style.tenant, _SUBJECT), message_of(report, style))
+        if not answer.problem:
+            log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
+        return not answer.problem or answer.is_refusal
+
+    weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
+    try:
+        tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - WEEK_MS)
+    except Unavailable as error:
+        log.warning("report_not_sent", problem=str(error))
+        return
+    began = time.monotonic()
+    for tenant in tenants:
+        try:
+            # A claim counts from when it is made, however long the tenants before took.
+            weekly.look(tenant, now_ms + round(1000 * (time.monotonic() - began)))
+        except (QueryRefused, Unavailable) as error:
+            log.warning("report_not_sent", tenant=tenant, problem=str(error))

@@ -1,0 +1,151 @@
+"""Reports and comparisons as pages and as files: the same in each form, and names stay text in all of them."""
+
+from __future__ import annotations
+
+import html
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from django.conf import settings as current
+
+from ingest.cli import server
+from ingest.cli.main import cli
+from ingest.querier.types import Unavailable
+from tests.django.api.conftest import Site
+from tests.support.comparing.fortnight import BOTH, END_MS, USUAL, Fortnight
+
+pytestmark = pytest.mark.django_db
+CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+SIDES = {"profile_type": CPU, "left_query": '{version="1.4"}', "right_query": '{version="1.5"}'}
+SIDES |= {
+    f"{side}_{edge}": time
+    for side in ("left", "right")
+    for edge, time in (("from", "2024-01-02"), ("until", "2024-01-05"))
+}
+HOSTILE = "<img src=x>[a](http://evil.example)|`@all\x1b[31m\u202e"
+
+
+@pytest.fixture
+def shop(site: Site) -> Site:
+    repository = {"service_repository": "https://github.com/acme/shop", "service_git_ref": "v1"}
+    Fortnight(site.distributor.rows).release("shop", 58, **repository).run("mail", BOTH)
+    return site
+
+
+def text_of(site: Site, path: str, **parameters: object) -> str:
+    answer = site.client.get(path, parameters)
+    assert answer.status_code == 200, answer.content
+    return answer.content.decode()
+
+
+@pytest.mark.parametrize("form", ["", "html", "markdown"])
+@pytest.mark.parametrize(("path", "asked"), [("/report", {"until": END_MS}), ("/report/diff", SIDES)])
+def test_every_form_has_cause_and_line(shop: Site, path: str, asked: dict[str, object], form: str) -> None:
+    found = text_of(shop, path, **asked, format=form)
+    assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
+    assert "https://github.com/acme/shop/blob/v1/load_tax_rate.py#L78" in found
+    assert ('class="box-grew"' in found) == (form != "markdown")
+    if form:
+        assert text_of(shop, f"/api/v1{path}", **asked, format=form) == found
+
+
+def test_the_file_needs_nothing_else_and_its_links_name_the_server(shop: Site) -> None:
+    answer = shop.get("report", until=END_MS, service="shop")
+    assert answer["Content-Disposition"] == 'attachment; filename="report-shop-2024-01-08.html"'
+    assert answer["Content-Security-Policy"] == "sandbox"
+    found = answer.content.decode()
+    assert not re.search(r"<script|<link|<img|\bsrc=|url\(|@import", found)
+    assert ".box-grew" in found
+    assert {one.split("/")[2] for one in re.findall(r'href="([^"]*)"', found)} == {"testserver", "github.com"}
+
+
+def test_the_files_of_a_page_are_of_the_period_that_it_shows(shop: Site) -> None:
+    page = text_of(shop, "/report", service="shop", until="")
+    ((start, until),) = set(re.findall(r'href="\?service=shop&amp;until=(\d+)&amp;from=(\d+)&amp;format=', page))
+    assert int(start) - int(until) == 7 * 86_400_000
+    assert not re.search(r"\bstyle=|<style", page)
+
+
+@pytest.mark.parametrize("form", ["", "html", "markdown", "json"])
+def test_names_stay_text(site: Site, form: str) -> None:
+    fortnight = Fortnight(site.distributor.rows).run(HOSTILE, range(-168, 50), version="1")
+    fortnight.run(HOSTILE, range(50, 168), {**USUAL, HOSTILE: 2.0}, version=HOSTILE)
+    for service in ("", HOSTILE):
+        answer = site.client.get(
+            "/api/v1/report" if form else "/report", {"until": END_MS, "format": form, "service": service}
+        )
+        found = answer.json()["text"] if form == "json" else answer.content.decode()
+        assert "is new: 50 % of CPU" in found
+        if form in ("markdown", "json"):
+            assert not re.search(r"<img|\(http://evil|@all", re.sub(r"`[^`\n]*`", "", found))
+            tables = [block.splitlines() for block in found.split("\n\n") if block.startswith("|")]
+            assert all(len({len(re.findall(r"(?<!\\)\|", row)) for row in table}) == 1 for table in tables)
+        else:
+            assert "<img" not in found
+        assert not re.search("[\x1b\u202e]", re.sub(r'value="[^"]*"', "", found))
+
+
+def test_money_is_there_with_a_price(shop: Site, settings) -> None:  # type: ignore[no-untyped-def]
+    assert shop.get("report", until=END_MS, format="json").json()["cost"] is None
+    settings.INGEST = replace(current.INGEST, core_hour_price=0.05)
+    found = shop.get("report", until=END_MS, format="json").json()
+    assert (found["cost"], found["changes"][0]["added_cores"]) == (pytest.approx(44.6), pytest.approx(2))
+    assert "Cost: **44.60**" in found["markdown"]
+
+
+@pytest.mark.parametrize(
+    ("asked", "why"),
+    [
+        ({"from": "now-1y"}, "92 days"),
+        ({"from": "2024-01-08", "until": "2024-01-01"}, "before its end"),
+        ({"from": "2199-01-01", "until": "2199-01-08"}, "in the past"),
+        ({"until": "Tuesday"}, "Tuesday"),
+        ({"format": "pdf"}, "html, markdown"),
+    ],
+)
+@pytest.mark.parametrize("path", ["/report", "/api/v1/report"])
+def test_what_is_no_report_is_refused_in_a_sentence(shop: Site, path: str, asked: dict[str, str], why: str) -> None:
+    answer = shop.client.get(path, asked)
+    assert (answer.status_code, why in html.unescape(answer.content.decode())) == (400, True)
+
+
+def test_a_page_says_what_is_away_and_that_there_are_no_profiles(site: Site) -> None:
+    assert "There are no profiles of CPU time in this period." in text_of(site, "/report", service="nobody")
+    assert "The first selection has no profiles." in text_of(site, "/report/diff", **SIDES)
+    site.querier.refuse = Unavailable("No ingester answers.")
+    answer = site.client.get("/report")
+    assert (answer.status_code, b"No ingester answers." in answer.content) == (503, True)
+
+
+def test_a_page_is_of_the_tenant_in_its_address_and_so_are_its_links(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
+    settings.INGEST = replace(current.INGEST, multitenancy_enabled=True)
+    Fortnight(site.distributor.rows, tenant="team-a").release("shop", 58)
+    assert b"Select a tenant" in site.client.get("/report").content
+    assert "shop" not in text_of(site, "/report", until=END_MS, tenant="team-b")
+    links = re.findall(r'href="((?:/explore|/diff)?\?[^"]*)"', text_of(site, "/report", until=END_MS, tenant="team-a"))
+    assert len(links) == 5
+    assert all("tenant=team-a" in one for one in links)
+
+
+def test_the_command_writes_markdown_or_the_file_that_is_named(
+    shop: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    def request(_server: server.Server, _method: str, path: str, parameters: server.Parameters) -> server.Answer:
+        answer = shop.client.get(path, dict(parameters))
+        return server.Answer(answer.status_code, {}, answer.content)
+
+    def phlare(*arguments: str) -> tuple[int, str]:
+        done = CliRunner().invoke(cli, ["report", "--url=http://profiles.example", "--until=2024-01-08", *arguments])
+        return done.exit_code, done.output
+
+    monkeypatch.setattr(server.Server, "request", request)
+    assert phlare("--service=shop")[1].startswith("# shop: a week\n")
+    assert phlare("-o", str(tmp_path / "week.html"))[0] == 0
+    assert (tmp_path / "week.html").read_text().startswith("<!doctype html>")
+    assert '"release": "1.5"' in phlare("--json")[1]
+    assert phlare("--json", "--format=html")[0] == 2
+    code, said = phlare("-o", str(tmp_path / "no" / "week.md"))
+    assert (code, "cannot be written" in said) == (1, True)
