@@ -27,6 +27,7 @@ inside, see :func:`new_name`. A Redis of ``PHLARE_QUEUE_REDIS_URLS`` has queues 
 | ``phlare:copy:<records>`` | hash | tenants' settings or digests of tokens, signed | a day after the last process |
 | ``phlare:static:<name>`` | string | a static file of some version, signed and compressed | two days |
 | ``phlare:static-of:<digest>`` | string | nothing; the static files of this version are there | a day |
+| ``phlare:shut-down`` | set | ingesters that have said that they were shut down | a minute |
 | ``phlare:retention`` | string | whose turn it is to delete old blocks | half a minute |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
 | ``phlare:told:<digest>`` | string | nothing; the webhook was told of this release | a month |
@@ -150,6 +151,11 @@ def static_file_key(name: str) -> str:
 def static_version_key(version: str) -> str:
     """Key that is there while all static files of a version are."""
     return f"{_PREFIX}phlare:static-of:{version}"
+
+
+def shut_down_key() -> str:
+    """Key of the ingesters that have lately said that they were shut down."""
+    return f"{_PREFIX}phlare:shut-down"
 
 
 def ingester_status_key(instance: str) -> str:

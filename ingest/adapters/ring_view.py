@@ -11,9 +11,10 @@ from typing import Any, NamedTuple
 import redis
 
 from ingest.adapters.ingester_words import parsed
-from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, write_queue
+from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, shut_down_key, write_queue
 from ingest.adapters.queue_redises import QueueRedises
 from ingest.adapters.redis_queues import payload_names
+from ingest.ingester.service import Phase
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 from ring.status import InstanceStatus, RingStatus, ring_status
@@ -97,6 +98,18 @@ class RingView:
             for member, reads, status in zip(members, answers[0::2], answers[1::2], strict=True)
         ]
 
+    def shut_down(self) -> list[str]:
+        """Return the ingesters that have left the ring while their processes stay; none while Redis is away."""
+        if self._ring.stale_since is not None:
+            return []
+        try:
+            found: Any = self._client.smembers(shut_down_key())
+            names = sorted({name.decode() for name in found} - {one.id for one in self._ring.snapshot.instances})
+            said: Any = self._client.mget(map(ingester_status_key, names)) if names else []
+        except redis.RedisError:
+            return []
+        return [name for name, status in zip(names, said, strict=True) if parsed(status).get("phase") == Phase.LEFT]
+
     def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Waiting]:
         """Return the queues of the members that have a Redis of their own; not known where that cannot be asked."""
         several, found = self._several, {}
@@ -146,3 +159,8 @@ def _silent(member: InstanceStatus) -> InstanceCard:
 def publish_status(client: redis.Redis, instance: str, status: dict[str, Any]) -> None:
     """Store the status of an ingester."""
     client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_KEEP_SECONDS)
+    if status.get("phase") == Phase.LEFT:  # the ring does not lead to it any more
+        pipeline = client.pipeline()
+        pipeline.sadd(shut_down_key(), instance)
+        pipeline.expire(shut_down_key(), STATUS_KEEP_SECONDS)
+        pipeline.execute()

@@ -15,6 +15,7 @@ NAVIGATION = (
     ("overview", "Services", "overview"),
     ("libraries", "Libraries", "libraries"),
     ("alerts", "Alerts", "alerts"),
+    ("report", "Report", "report-page"),
     ("diff", "Diff", "diff-page"),
     ("upload", "Upload", "upload-page"),
     ("ring", "Ring", "ring"),
@@ -28,7 +29,7 @@ NAVIGATION = (
 #: The pages that the bar itself has; the others are in the menu behind it, in these groups.
 MAIN_PAGES = ("home", "explore", "diff", "upload")
 MENU_GROUPS = (
-    ("Fleet", ("overview", "libraries", "alerts")),
+    ("Fleet", ("overview", "libraries", "alerts", "report")),
     ("Sending profiles", ("start", "inbox", "limits", "docs")),
     ("Server", ("status", "ring", "admin")),
 )
@@ -49,6 +50,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "base_path": settings.BASE_PATH,
         "now_ms": time.time_ns() // 1_000_000,
         "multitenancy": settings.INGEST.multitenancy_enabled,
+        "has_inbox": settings.INGEST.inbox_rows > 0,
         "access_enabled": settings.ACCESS_ENABLED,
         "version": settings.VERSION,
     }

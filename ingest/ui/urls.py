@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.contrib.auth.views import LogoutView
 from django.urls import path, reverse_lazy
 
-from ingest.ui import attention, libraries, services, sign_in, views
+from ingest.ui import attention, libraries, reports, services, sign_in, views
 
 urlpatterns = [
     path("", attention.home, name="home"),
@@ -13,6 +13,8 @@ urlpatterns = [
     path("explore", views.explore, name="explore"),
     path("overview", services.services, name="overview"),
     path("libraries", libraries.libraries, name="libraries"),
+    path("report", reports.report, name="report-page"),
+    path("report/diff", reports.comparison, name="comparison-page"),
     path("alerts", views.alerts, name="alerts"),
     path("diff", views.diff, name="diff-page"),
     path("upload", views.upload, name="upload-page"),

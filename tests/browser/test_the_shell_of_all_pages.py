@@ -31,10 +31,11 @@ def test_every_page_is_reached_from_the_bar_by_keyboard_alone(page: Page) -> Non
     expect(page.locator("#health")).to_have_text("Healthy")
     assert names(7) == ["phlareweb", "Healthy", "Today", "Explore", "Diff", "Upload", "More"]
     page.keyboard.press("Enter")
-    assert names(10) == [
+    assert names(11) == [
         "Services",
         "Libraries",
         "Alerts",
+        "Report",
         "Get started",
         "Inbox",
         "Limits",
