@@ -36,7 +36,7 @@ from ingest.api.rest.push import PushView
 from ingest.api.rest.receivers import ReceiversView, ReceiverTestView
 from ingest.api.rest.releases import ReleasesView
 from ingest.api.rest.unknown import UnknownView
-from ingest.api.rest.upload import InspectView, UploadView
+from ingest.api.rest.upload import InspectView, TimeOrderView, UploadView
 from ingest.api.services import RPCS
 
 _CONNECT = [path(rpc.path, unary(rpc)) for rpc in RPCS]
@@ -104,6 +104,7 @@ urlpatterns = [
     path("api/v1/profiles", PushView.as_view(), name="push"),
     path("api/v1/upload", UploadView.as_view(), name="upload"),
     path("api/v1/inspect", InspectView.as_view(), name="inspect"),
+    path("api/v1/inspect/time-order", TimeOrderView.as_view(), name="inspect-time-order"),
     path("api/v1/queries/<uuid:query>", queries.QueryView.as_view(), name="query"),
     path("api/v1/profile-types", queries.ProfileTypesView.as_view(), name="profile-types"),
     path("api/v1/labels", queries.LabelNamesView.as_view(), name="labels"),

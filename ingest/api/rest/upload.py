@@ -33,6 +33,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import InspectedGraph, inspect_file
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
+from ingest.profiles.formats.time_order import MAX_BARS, ThreadChart, TimeOrder, time_order_of_file
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import no_time, parse_time_ns
@@ -43,12 +44,17 @@ _ERRORS = {400: shapes.ErrorAnswer, 413: shapes.ErrorAnswer}
 _FILE = "file"
 
 
-class FileQuery(serializers.Serializer):
-    """Parameters of a file."""
+class FormatQuery(serializers.Serializer):
+    """The format of a file."""
 
     format = ChoiceField(
         [one.value for one in FileFormat], required=False, help_text="Format of the file; by default it is detected."
     )
+
+
+class FileQuery(FormatQuery):
+    """Parameters of a file."""
+
     type = ChoiceField(
         sorted(KIND_OF_SUFFIX),
         required=False,
@@ -114,11 +120,34 @@ class InspectAnswer(serializers.Serializer):
     """Content of a file."""
 
     format = serializers.CharField(help_text="The format the file was read as.")
+    may_have_times = serializers.BooleanField(help_text="Whether `inspect/time-order` may find times in it.")
     profiles = InspectedGraphAnswer(many=True)
     left_out = serializers.IntegerField(help_text="Flame graphs not returned because the file has too many.")
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="How much was dropped, by reason or what it is."
     )
+
+
+class ThreadAnswer(serializers.Serializer):
+    """The calls of one thread."""
+
+    name = serializers.CharField(help_text="Empty if the file has one thread and does not name it.")
+    busy_ns = serializers.IntegerField(help_text="Time in which it has a stack.")
+    levels = serializers.ListField(
+        child=serializers.ListField(child=serializers.IntegerField()),
+        help_text="As those of a flame graph, in nanoseconds from the start of the file; the root is the whole file.",
+    )
+
+
+class TimeOrderAnswer(serializers.Serializer):
+    """The calls of a file in the order of time."""
+
+    names = serializers.ListField(child=serializers.CharField())
+    threads = ThreadAnswer(many=True, help_text="The busiest first; none if the file has no times.")
+    duration_ns = serializers.IntegerField()
+    has_pauses = serializers.BooleanField(help_text="False: the file has the order of samples, and not their times.")
+    left_out_threads = serializers.IntegerField(help_text="Threads not returned because the file has too many.")
+    left_out_ns = serializers.IntegerField(help_text="Calls of up to this length are not returned, for that reason.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,6 +277,30 @@ class InspectView(_FileView):
             return compress(_inspected(brought), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
+class TimeOrderView(_FileView):
+    """Files that are looked at in the order of time."""
+
+    @extend_schema(
+        operation_id="inspectTimeOrder",
+        parameters=[FormatQuery],
+        request={"application/octet-stream": OpenApiTypes.BINARY},
+        responses={200: TimeOrderAnswer, **_ERRORS},
+    )
+    def post(self, request: Request) -> HttpResponse:
+        """Return the calls of each thread of a file in the order of time, and keep nothing."""
+        with self.brought(request, FileQuery) as brought:
+            found = read_file(time_order_of_file, brought.data, brought.limits, brought.query["format"], MAX_BARS)
+            if isinstance(found, Rejection):
+                raise Refused(found)
+            document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
+            return compress(json_response(document), request.META.get("HTTP_ACCEPT_ENCODING", ""))
+
+
+def _fields(value: ThreadChart | TimeOrder) -> dict[str, Any]:
+    """Return the fields by name; ``asdict`` would copy each of a million numbers."""
+    return {name: getattr(value, name) for name in value.__slots__}
+
+
 def _inspected(brought: _Brought) -> HttpResponse:
     limits = brought.limits
     max_nodes = brought.query["max_nodes"] or limits.max_flamegraph_nodes_default
@@ -259,6 +312,7 @@ def _inspected(brought: _Brought) -> HttpResponse:
         raise Refused(inspected)
     document = {
         "format": inspected.format.value,
+        "may_have_times": inspected.may_have_times,
         "profiles": [_graph(one) for one in inspected.graphs],
         "left_out": inspected.left_out,
         "dropped": inspected.dropped,

@@ -18,6 +18,7 @@ Each sample stands for the interval between samples, or for as many as its weigh
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import TypeVar
 
 import msgspec
@@ -28,6 +29,7 @@ from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import Meaning
 from ingest.profiles.formats.refused import Refused, malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
@@ -39,6 +41,7 @@ NEWEST_VERSION = 76
 
 _MILLISECOND_NS = 1_000_000
 _MAX_INTERVAL_MS = 1e9
+_MAX_TIME_MS = 9e12
 _SAMPLES, _TRACING, _BYTES = "samples", "tracing-ms", "bytes"
 #: The name of a function of which only the address is known.
 _ADDRESS = "0x"
@@ -52,6 +55,9 @@ class _Samples(msgspec.Struct, rename="camel"):
     stack: list[int | None] = []
     weight: list[int | float] | None = None
     weight_type: str | None = _SAMPLES
+    #: Milliseconds since the start of the profile, or since the sample before. Read only for the order of time.
+    time: msgspec.Raw = msgspec.Raw(b"null")
+    time_deltas: msgspec.Raw = msgspec.Raw(b"null")
 
 
 class _StackTable(msgspec.Struct, rename="camel"):
@@ -116,10 +122,10 @@ class _Versioned(msgspec.Struct):
     meta: _VersionedMeta
 
 
-def convert_gecko(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_gecko(data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None) -> list[Converted]:
     """Return a profile for each kind of weight; threads are frames at the root when there are several."""
     try:
-        return _profiles(decode_json(data, _Profile), hints, limits)
+        return _profiles(decode_json(data, _Profile), hints, limits, tracks)
     except Refused as refused:
         if refused.rejection.reason is not Reason.MALFORMED_PROFILE:
             raise
@@ -130,7 +136,7 @@ def convert_gecko(data: bytes, hints: ImportHints, limits: Limits) -> list[Conve
         raise malformed(f"{why}: {refused.rejection.message}") from None
 
 
-def _profiles(profile: _Profile, hints: ImportHints, limits: Limits) -> list[Converted]:
+def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tracks | None) -> list[Converted]:
     if not 0 < profile.meta.interval < _MAX_INTERVAL_MS:
         raise malformed(f"the interval between samples is {profile.meta.interval} ms, which is out of range")
     interval_ns = round(profile.meta.interval * _MILLISECOND_NS)
@@ -143,7 +149,12 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits) -> list[Con
         meaning, tree = found[weighed]
         root = tree.named_child(ROOT, thread.name) if len(profile.threads) > 1 else ROOT
         unit = {_SAMPLES: interval_ns, _TRACING: _MILLISECOND_NS}.get(weighed, 1) * meaning.factor
-        _add_samples(thread.samples, _Names(thread, profile), tree, root, unit)
+        samples = _weighed(thread.samples, _Names(thread, profile), tree, root, unit)
+        for _, node, value in samples:
+            tree.add(node, value)
+        if tracks is not None and weighed != _BYTES and (times_ns := _times_ns(thread.samples)):
+            timed = ((times_ns[at], node, value) for at, node, value in samples)
+            tracks.track(thread.name, tree, root).add_samples(timed, interval_ns)
     # Threads that were not sampled say nothing of what the others count.
     full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
     return [
@@ -162,15 +173,28 @@ def _meaning(weighed: str, hints: ImportHints, interval_ns: int) -> Meaning:
     return hints.timed("wall", interval_ns if weighed == _SAMPLES else 0)
 
 
-def _add_samples(samples: _Samples, names: _Names, tree: StackTree, root: int, unit: int) -> None:
+def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit: int) -> list[tuple[int, int, int]]:
+    """Return position, node and value of each sample; one without a stack was taken while nothing ran."""
     weights: Sequence[int | float] = samples.weight if samples.weight is not None else [1] * len(samples.stack)
     if len(weights) != len(samples.stack):
         raise malformed(f"{len(samples.stack)} samples have {len(weights)} weights")
     nodes = _nodes(names, root, tree) if samples.stack else []
-    for stack, weight in zip(samples.stack, weights, strict=True):
-        # A sample without a stack was taken while nothing ran.
-        if stack is not None:
-            tree.add(_at(nodes, stack, "stack"), round(weight * unit))
+    return [
+        (at, _at(nodes, stack, "stack"), round(weights[at] * unit))
+        for at, stack in enumerate(samples.stack)
+        if stack is not None
+    ]
+
+
+def _times_ns(samples: _Samples) -> list[int]:
+    """Return the time of each sample, nothing if the thread has none."""
+    times, deltas = (decode_json(bytes(column), list[float] | None) for column in (samples.time, samples.time_deltas))
+    times = times or list(accumulate(deltas or ()))
+    if times and len(times) != len(samples.stack):
+        raise malformed(f"{len(samples.stack)} samples have {len(times)} times")
+    if not all(abs(one) < _MAX_TIME_MS for one in times):
+        raise malformed("the time of a sample is out of range")
+    return [round(one * _MILLISECOND_NS) for one in times]
 
 
 class _Names:

@@ -52,7 +52,7 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
     taken_for = ""
     try:
         plain = utf8_file(read_text(data, limits))
-        chosen = _named(named) if named else detect(plain)
+        chosen = named_format(named) if named else detect(plain)
         taken_for = "" if named else chosen.value
         if chosen not in _BINARY and not is_text(plain):
             raise malformed(f"{chosen.value} is text, and this begins with bytes that no text has")
@@ -67,7 +67,8 @@ def _told(rejection: Rejection, taken_for: str) -> Rejection:
     return Rejection(rejection.reason, f"this looks like {taken_for}, but {rejection.message}")
 
 
-def _named(name: str) -> FileFormat:
+def named_format(name: str) -> FileFormat:
+    """Return the format of this name; raises Refused."""
     try:
         return FileFormat(name)
     except ValueError:

@@ -12,6 +12,7 @@ from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
+from ingest.profiles.formats.time_order import may_have_times
 from ingest.profiles.labels.labels import LABEL_NAME, prepare_series_labels
 from ingest.profiles.labels.profile_type import profile_type_id
 from ingest.profiles.limits import Limits
@@ -42,6 +43,7 @@ class Inspected:
     graphs: list[InspectedGraph]
     left_out: int  #: graphs beyond the bound
     dropped: dict[str, int]  #: how much is in no graph: by what it is, or by the rule of pushing that leaves it out
+    may_have_times: bool
 
 
 def inspect_file(
@@ -65,7 +67,7 @@ def inspect_file(
         graphs += drawn
         if prepared.groups:
             left_out += len(prepared.groups[0].sample_types) - len(drawn)
-    return Inspected(imported.format, graphs, left_out, dict(dropped))
+    return Inspected(imported.format, graphs, left_out, dict(dropped), may_have_times(imported))
 
 
 def _prepare(converted: Converted, limits: Limits, now_ns: int) -> Prepared | Rejection:

@@ -19,6 +19,7 @@ from ingest.profiles.formats.kinds import Meaning, meaning_of, time_meaning_of
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import SECOND_NS, Limits
 
@@ -85,7 +86,9 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
     return _convert(file, lambda unit: _meaning(unit, app, sample_rate, several=several), from_ns, limits)
 
 
-def convert_speedscope_file(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_speedscope_file(
+    data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
+) -> list[Converted]:
     """Return the profiles of a file that a person brings: all of them count what was said, or what their unit says."""
 
     def meaning(unit: str) -> Meaning:
@@ -93,7 +96,7 @@ def convert_speedscope_file(data: bytes, hints: ImportHints, limits: Limits) -> 
             return ImportHints(hints.kind).counted("bytes")
         return hints.timed("wall") if _known(unit) in _UNIT_NS else hints.counted()
 
-    return _convert(_read(data), meaning, hints.moment_ns(), limits)
+    return _convert(_read(data), meaning, hints.moment_ns(), limits, tracks)
 
 
 def _read(data: bytes) -> _File:
@@ -103,17 +106,23 @@ def _read(data: bytes) -> _File:
     return file
 
 
-def _convert(file: _File, meaning_of_unit: Callable[[str], Meaning], from_ns: int, limits: Limits) -> list[Converted]:
+def _convert(
+    file: _File, meaning_of_unit: Callable[[str], Meaning], from_ns: int, limits: Limits, tracks: Tracks | None = None
+) -> list[Converted]:
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
         key = (profile.name, profile.unit)
         part = parts.get(key)
         if part is None:
             part = parts[key] = _part(meaning_of_unit(profile.unit), file.shared.frames, limits)
+        track = None
+        if tracks is not None and profile.unit in _UNIT_NS:
+            track = tracks.track(profile.name, part.tree, ROOT)
+            tracks.has_pauses &= profile.type == "evented"
         if profile.type == "evented":
-            _read_events(profile, part)
+            _read_events(profile, part, track)
         elif profile.type == "sampled":
-            _read_samples(profile, part)
+            _read_samples(profile, part, track)
         else:
             raise malformed(f"the profile {profile.name[:100]!r} is neither evented nor sampled")
     return [_converted(key[0], part, from_ns) for key, part in parts.items()]
@@ -150,13 +159,14 @@ def _converted(name: str, part: _Part, from_ns: int) -> Converted:
     return Converted(tuple(labels), part.tree.pprof(meaning.period_type, meaning.period, from_ns))
 
 
-def _read_samples(profile: _Profile, part: _Part) -> None:
+def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
     """Add each sample's weight to its stack, which the file has from the root to the leaf."""
     if len(profile.samples) != len(profile.weights):
         raise malformed(f"{len(profile.samples)} samples have {len(profile.weights)} weights")
     unit_ns = _scale(profile.unit, part.meaning)
     # Most samples repeat a stack.
     nodes: dict[tuple[int, ...], int] = {}
+    elapsed = 0
     for stack, weight in zip(profile.samples, profile.weights, strict=True):
         node = nodes.get(stack, -1)
         if node < 0:
@@ -167,9 +177,12 @@ def _read_samples(profile: _Profile, part: _Part) -> None:
         value = _whole(weight, unit_ns) * part.meaning.factor
         if value:
             part.tree.add(node, value)
+        if track is not None:
+            track.add(node, elapsed, elapsed + value)
+            elapsed += value
 
 
-def _read_events(profile: _Profile, part: _Part) -> None:
+def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
     """Add the time between two events to the stack that is open then. Moments are rounded, so sums stay exact."""
     unit_ns = _scale(profile.unit, part.meaning)
     # A node may stand for several frames where the tree was cut, so the frames are kept as well.
@@ -190,6 +203,8 @@ def _read_events(profile: _Profile, part: _Part) -> None:
             raise malformed("the events are not in the order of time")
         if stack and following > at:
             part.tree.add(stack[-1][0], (following - at) * part.meaning.factor)
+            if track is not None:
+                track.add(stack[-1][0], at, following)
 
 
 def _scale(unit: str, meaning: Meaning) -> int:

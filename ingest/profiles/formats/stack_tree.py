@@ -88,6 +88,10 @@ class StackTree:
         """Return the caller of a node; the root's is the root."""
         return self._parents[node]
 
+    def names(self, node: int, root: int = ROOT) -> list[str]:
+        """Return the names of the frames of a stack, from below ``root`` to the leaf."""
+        return [self._places[frame][0] for frame in reversed(self._leaf_first(node))][self._depths[root] :]
+
     def add(self, node: int, *values: int) -> None:
         """Add values to the stack that ends in ``node``; refuses negative ones."""
         sums = self._values.get(node)

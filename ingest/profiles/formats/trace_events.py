@@ -20,6 +20,7 @@ import msgspec
 from ingest.profiles.formats.frame_layouts import of_py_spy
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import StackTree
+from ingest.profiles.formats.tracks import Track
 
 _MICROSECOND_NS = 1000
 #: Beyond this no time in microseconds is an int64 of nanoseconds.
@@ -88,21 +89,25 @@ def spans_of(events: Iterable[SpanEvent], tree: StackTree) -> dict[Thread, list[
     return {thread: spans for thread, spans in found.items() if spans}
 
 
-def add_spans(tree: StackTree, root: int, spans: Sequence[_Span]) -> None:
+def add_spans(tree: StackTree, root: int, spans: Sequence[_Span], track: Track | None = None) -> None:
     """Add the own time of the spans of a thread below ``root``."""
     open_: list[tuple[int, int]] = []  # end and node
     now_ns = 0
     for span in spans:
-        now_ns = _advance(tree, open_, now_ns, span.start_ns)
+        now_ns = _advance(tree, open_, now_ns, span.start_ns, track)
         # One that ends after its caller, by rounding or because it was cut, ends with it.
         end_ns = min(span.end_ns, open_[-1][0]) if open_ else span.end_ns
         open_.append((end_ns, tree.child(open_[-1][1] if open_ else root, span.frame)))
     if spans:
-        _advance(tree, open_, now_ns, max(span.end_ns for span in spans))
+        _advance(tree, open_, now_ns, max(span.end_ns for span in spans), track)
 
 
 def add_samples_of_frames(
-    tree: StackTree, root_of: Mapping[Thread, int], samples: Iterable[StackSample], frames: Mapping[str, StackFrame]
+    tree: StackTree,
+    root_of: Mapping[Thread, int],
+    samples: Iterable[StackSample],
+    frames: Mapping[str, StackFrame],
+    track_of: Mapping[Thread, Track | None],
 ) -> None:
     """Add the time of samples whose stacks are frames that name their callers."""
     nodes: dict[tuple[int, str], int] = {}
@@ -126,17 +131,23 @@ def add_samples_of_frames(
     for thread, those in of_thread.items():
         in_order = sorted((_ns(one.ts), at) for at, one in enumerate(those))
         for (start_ns, at), (end_ns, _) in pairwise(in_order):
-            tree.add(node(root_of[thread], str(those[at].sf)), end_ns - start_ns)
+            _add(tree, node(root_of[thread], str(those[at].sf)), start_ns, end_ns, track_of[thread])
 
 
-def _advance(tree: StackTree, open_: list[tuple[int, int]], now_ns: int, until_ns: int) -> int:
+def _add(tree: StackTree, node: int, start_ns: int, end_ns: int, track: Track | None) -> None:
+    tree.add(node, end_ns - start_ns)
+    if track is not None:
+        track.add(node, start_ns, end_ns)
+
+
+def _advance(tree: StackTree, open_: list[tuple[int, int]], now_ns: int, until_ns: int, track: Track | None) -> int:
     """Add the time up to a moment to the functions that run, and close those that end by then."""
     while open_ and open_[-1][0] <= until_ns:
         end_ns, node = open_.pop()
-        tree.add(node, max(end_ns - now_ns, 0))
+        _add(tree, node, now_ns, max(end_ns, now_ns), track)
         now_ns = max(now_ns, end_ns)
     if open_:
-        tree.add(open_[-1][1], until_ns - now_ns)
+        _add(tree, open_[-1][1], now_ns, until_ns, track)
     return until_ns
 
 

@@ -218,3 +218,17 @@ def test_with_many_tenants_one_must_be_named(site: Site, settings: object) -> No
     settings.INGEST = dataclasses.replace(current.INGEST, multitenancy_enabled=True)  # type: ignore[attr-defined]
     for address in ("upload", "inspect"):
         assert site.post(f"api/v1/{address}", b"a 1\n", "").status_code == 401
+
+
+def test_a_file_with_times_is_also_drawn_in_their_order(site: Site) -> None:
+    trace = b'[{"ph": "X", "name": "work", "ts": 1, "dur": 2}, {"ph": "X", "name": "work", "ts": 5, "dur": 1}]'
+    kind = "application/octet-stream"
+    assert [site.post("api/v1/inspect", one, kind).json()["may_have_times"] for one in (trace, pprof())] == [
+        True,
+        False,
+    ]
+    answer = site.post("api/v1/inspect/time-order", trace, kind).json()
+    levels = [[0, 5000, 2000, 0], [0, 2000, 2000, 1, 2000, 1000, 1000, 1]]
+    assert (answer["names"][1], answer["threads"]) == ("work", [{"name": "", "busy_ns": 3000, "levels": levels}])
+    assert site.post("api/v1/inspect/time-order", trace[:-9], kind).status_code == 400
+    assert site.distributor.pushes == []

@@ -17,6 +17,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import ImportedFile, import_file
 from ingest.profiles.formats.inspection import inspect_file
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, parse_parameters
+from ingest.profiles.formats.time_order import time_order_of_file
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.uploads import read_upload
@@ -68,6 +69,8 @@ def test_the_answer_is_that_of_the_function(readers: Callable[..., ReaderProcess
     expected = inspect_file(FILE, HINTS, DEFAULT_LIMITS, 100, "")
     assert inspected.graphs[0].graph.names == expected.graphs[0].graph.names
     np.testing.assert_array_equal(inspected.graphs[0].graph.levels[-1], expected.graphs[0].graph.levels[-1])
+    trace = (b'[{"ph": "X", "name": "work", "ts": 1, "dur": 2}]', DEFAULT_LIMITS, "", 100)
+    assert pool.call(time_order_of_file, *trace) == time_order_of_file(*trace)
     (uploaded,) = pool.call(read_upload, FILE, DEFAULT_LIMITS, NOW_NS)
     assert collapsed(uploaded.profile) == [("main;wait", 4), ("main;work", 3)]
     assert below() - before == {process}, "one process reads one file after the other"

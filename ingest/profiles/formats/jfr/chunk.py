@@ -20,6 +20,8 @@ from ingest.profiles.formats.jfr.event_types import (
     SETTING_NAME,
     SETTING_SLOTS,
     STACK_FIELD,
+    TIMED_POOLS,
+    TIMED_SLOTS,
     Pool,
 )
 from ingest.profiles.formats.jfr.header import Chunk
@@ -101,12 +103,12 @@ class ChunkColumns:
         return texts
 
 
-def read_chunk(data: bytes, chunk: Chunk) -> ChunkColumns:
-    """Read one chunk of ``data``; raises Refused."""
+def read_chunk(data: bytes, chunk: Chunk, *, timed: bool = False) -> ChunkColumns:
+    """Read one chunk of ``data``; raises Refused. Events that are ``timed`` have time and thread in place of values."""
     raw = np.frombuffer(data, np.uint8)
     classes = read_metadata(data, raw, chunk.metadata, chunk.end, chunk.is_plain)
-    events, correlations, checkpoints, passed_over = _read_events(raw, chunk, classes)
-    constants, frames = _read_pools(raw, chunk, classes, checkpoints)
+    events, correlations, checkpoints, passed_over = _read_events(raw, chunk, classes, timed)
+    constants, frames = _read_pools(raw, chunk, classes, checkpoints, timed)
     return ChunkColumns(
         data=data,
         is_plain=chunk.is_plain,
@@ -151,10 +153,12 @@ class _Layouts:
         return rows[:, 0].copy(), rows[:, 1:].copy(), steps
 
 
-def _read_events(raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass]) -> tuple[I64, I64, I64, dict[str, int]]:
+def _read_events(
+    raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass], timed: bool
+) -> tuple[I64, I64, I64, dict[str, int]]:
     """Return the tables of events, correlations and checkpoints, and how many events with stacks are not in them."""
     layouts = _Layouts(classes)
-    wanted = {one.name: (index, one.slots) for index, one in enumerate(EVENT_TYPES)}
+    wanted = {one.name: (index, TIMED_SLOTS if timed else one.slots) for index, one in enumerate(EVENT_TYPES)}
     wanted[SETTING_NAME] = (SETTING, SETTING_SLOTS)
     for type_id, one in classes.items():
         if one.name in wanted:
@@ -188,12 +192,14 @@ def _has_stack(one: JfrClass) -> bool:
     return one.super_type == _EVENT_CLASS and any(field.name == STACK_FIELD for field in one.fields)
 
 
-def _read_pools(raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass], checkpoints: I64) -> tuple[I64, I64]:
+def _read_pools(
+    raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass], checkpoints: I64, timed: bool
+) -> tuple[I64, I64]:
     """Return the tables of constants and frames."""
     layouts = _Layouts(classes)
     for type_id, one in classes.items():
         if one.super_type != _EVENT_CLASS:
-            pool, slots = POOLS.get(one.name, (0, {}))
+            pool, slots = (TIMED_POOLS if timed else POOLS).get(one.name, (0, {}))
             layouts.add(type_id, slots, int(pool))
     types, table, steps = layouts.tables()
     report = np.zeros(kernels.REPORT_SIZE, np.int64)

@@ -27,6 +27,7 @@ class Pool(IntEnum):
     SYMBOL = 4
     STATE = 5
     STRING = 6
+    THREAD = 7
 
 
 #: Class of each pool and where its fields go.
@@ -187,6 +188,22 @@ SAMPLE, WALL_SAMPLE, CPU_TIME_SAMPLE, DATADOG_WALL_SAMPLE = (
     next(index for index, one in enumerate(EVENT_TYPES) if one.name == name)
     for name in (SAMPLE_NAME, WALL_SAMPLE_NAME, CPU_TIME_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME)
 )
+
+#: Samples of time, which can be drawn in its order, and what is read of them and of their threads for that.
+TIMED_SAMPLES = tuple(index for index, one in enumerate(EVENT_TYPES) if any(kind.is_time for kind, _ in one.feeds))
+TIMED_SLOTS = {
+    STACK_FIELD: Slot(chunk.FIRST, Want.REFERENCE),
+    "startTime": Slot(chunk.SECOND, Want.NUMBER),
+    "sampledThread": Slot(chunk.THIRD, Want.REFERENCE),
+    "eventThread": Slot(chunk.THIRD, Want.REFERENCE),
+}
+TIMED_POOLS = {
+    **POOLS,
+    "java.lang.Thread": (
+        Pool.THREAD,
+        {"javaName": Slot(chunk.FIRST, Want.TEXT), "osName": Slot(chunk.SECOND, Want.TEXT)},
+    ),
+}
 
 #: How classes begin of Datadog's agent, which records with the JDK: whose durations are in ticks.
 DATADOG = "datadog."

@@ -51,6 +51,7 @@ class Chunk:
     is_plain: bool  #: integers have a fixed size
     start_ns: int
     duration_ns: int
+    start_ticks: int
     ticks_per_second: int
 
 
@@ -73,9 +74,8 @@ def _chunk_at(data: bytes, start: int) -> Chunk:
         raise malformed(f"{what} (at byte {start})")
     if len(data) - start < _HEADER.size:
         raise malformed(f"the header of the chunk at byte {start} is cut off")
-    _, major, minor, size, _, metadata, start_ns, duration_ns, _, ticks_per_second, *_, features = _HEADER.unpack_from(
-        data, start
-    )
+    _, major, minor, size, _, metadata, *clock, _, _, features = _HEADER.unpack_from(data, start)
+    start_ns, duration_ns, start_ticks, ticks_per_second = clock
     if major not in _VERSIONS:
         raise malformed(f"the chunk at byte {start} has version {major}.{minor}, those read are 1 and 2")
     if not _HEADER.size <= size <= len(data) - start:
@@ -94,5 +94,6 @@ def _chunk_at(data: bytes, start: int) -> Chunk:
         is_plain=is_plain,
         start_ns=start_ns,
         duration_ns=duration_ns,
+        start_ticks=start_ticks,
         ticks_per_second=ticks_per_second,
     )

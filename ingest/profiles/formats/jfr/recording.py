@@ -22,6 +22,7 @@ from ingest.profiles.formats.jfr.event_types import (
     SAMPLE,
     SAMPLE_NAME,
     STATES,
+    TIMED_SAMPLES,
     WALL_SAMPLE,
     Pool,
     State,
@@ -116,6 +117,49 @@ def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> R
     )
 
 
+@dataclass(frozen=True, slots=True)
+class TimedSamples:
+    """The samples of CPU and wall time of a recording."""
+
+    rows: I64  #: int64[n, 4]: index into EVENT_TYPES, thread, stack, nanoseconds since the start of the first chunk
+    threads: list[str]
+    stacks: list[list[str]]  #: names of functions, from the root
+
+
+def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
+    """Read the samples of a recording with their threads and times; raises Refused."""
+    tables = _Tables(_MAX_NAMES_RATIO * max_bytes)
+    threads: dict[tuple[int, str], int] = {}
+    chunks = list(chunks_of(data))
+    parts = []
+    for header in chunks:
+        chunk = read_chunk(data, header, timed=True)
+        kind, stack, ticks, thread = chunk.events[np.isin(chunk.events[:, 0], TIMED_SAMPLES), :4].T
+        keys, of_event = distinct(np.ascontiguousarray(thread))
+        numbers = [
+            threads.setdefault(one, len(threads)) for one in zip(keys.tolist(), _thread_names(chunk, keys), strict=True)
+        ]
+        since_ns = (ticks - header.start_ticks) * (_SECOND_NS / (header.ticks_per_second or _SECOND_NS))
+        time_ns = np.clip(since_ns + float(header.start_ns - chunks[0].start_ns), -_MOST_FLOAT_NS, _MOST_FLOAT_NS)
+        columns = kind, np.array(numbers, np.int64)[of_event], tables.stacks_of(chunk, np.ascontiguousarray(stack))
+        parts.append(np.stack((*columns, np.rint(time_ns).astype(np.int64)), axis=1))
+    rows, functions = np.concatenate(parts), list(tables.functions)
+    stacks = [(np.frombuffer(stack, np.int64)[::-1] >> _LINE_BITS).tolist() for stack in tables.stacks]
+    return TimedSamples(
+        rows[rows[:, 2] >= 0], [name for _, name in threads], [[functions[at] for at in stack] for stack in stacks]
+    )
+
+
+def _thread_names(chunk: ChunkColumns, keys: I64) -> list[str]:
+    """Return the name that Java has for each thread, else that of the system, else its key."""
+    pool = chunk.pools[Pool.THREAD]
+    found = (pool.column(column, pool.find(keys), -1) for column in (0, 1))
+    java, system = (np.where(positions == 0, -1, positions) for positions in found)  # 0: the class lacks the field
+    texts = chunk.texts(java, system)
+    named = zip(java.tolist(), system.tolist(), keys.tolist(), strict=True)
+    return [texts[first] or texts[second] or f"thread {key}" for first, second, key in named]
+
+
 def _events(columns: I64, runs: I64) -> Events:
     """Return the events; ``runs`` has what :meth:`Run.row` says of each, int64[N, 4]."""
     kind, stack, count, value, state, run, correlation = columns
@@ -165,7 +209,7 @@ class _Tables:
         is_setting = rows[:, 0] == SETTING
         run = self._follow_settings(chunk, np.flatnonzero(is_setting))[~is_setting]
         kept = rows[~is_setting]
-        kind, stack = kept[:, 0], self._stacks_of(chunk, kept[:, 1])
+        kind, stack = kept[:, 0], self.stacks_of(chunk, kept[:, 1])
         self.dropped.update(chunk.passed_over)
         without_stack = np.bincount(kind[stack < 0], minlength=len(EVENT_TYPES)).tolist()
         self.dropped.update({one.name: count for one, count in zip(EVENT_TYPES, without_stack, strict=True) if count})
@@ -197,7 +241,7 @@ class _Tables:
                 self.runs[-1].say(name, value)
         return first + np.searchsorted(rows[EVENT_SETTING], np.arange(len(chunk.events)), side="right")
 
-    def _stacks_of(self, chunk: ChunkColumns, keys: I64) -> I64:
+    def stacks_of(self, chunk: ChunkColumns, keys: I64) -> I64:
         """Return the stack of each event; frames whose method is not known are left out of it."""
         used, inverse = distinct(keys)
         pool = chunk.pools[Pool.STACK]

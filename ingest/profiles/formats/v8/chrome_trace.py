@@ -29,7 +29,8 @@ from ingest.profiles.formats.trace_events import (
     add_spans,
     spans_of,
 )
-from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples
+from ingest.profiles.formats.tracks import Track, Tracks
+from ingest.profiles.formats.v8.tree import MICROSECOND_NS, CallFrame, Node, add_samples
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 
@@ -39,6 +40,7 @@ _MISSING = CallFrame("(missing)")
 _DROPPED_NODES = "missing_nodes"
 #: In the categories of what Chrome records itself: its spans are tasks of the browser, not functions.
 _OF_CHROME = "devtools"
+_MAX_START_US = 9e15
 
 
 class _Event(SpanEvent):
@@ -56,11 +58,13 @@ class _CpuProfile(msgspec.Struct, rename="camel"):
     nodes: list[Node] = []
     samples: list[int] = []
     time_deltas: list[int | float] = []
+    start_time: object = None  #: microseconds; sums do without it, so it may be anything
 
 
 class _Data(msgspec.Struct, rename="camel"):
     cpu_profile: _CpuProfile = msgspec.field(default_factory=_CpuProfile)
     time_deltas: list[int | float] = []
+    start_time: object = None
 
 
 class _Arguments(msgspec.Struct):
@@ -79,60 +83,69 @@ class _Thread(msgspec.Struct):
     nodes: list[Node] = []
     samples: list[int] = []
     deltas_us: list[int | float] = []
+    start_ns: int = 0
 
 
-def convert_chrome_trace(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_chrome_trace(
+    data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
+) -> list[Converted]:
     """Return the profile of time on the clock; threads are frames at the root when there are several."""
     is_list = data.lstrip()[:1] == b"["
     trace = _Trace(decode_json(data, list[_Event])) if is_list else decode_json(data, _Trace)
     meaning = hints.timed("wall")
     tree = StackTree((meaning.sample_type,), limits)
-    dropped = _add_profiles(trace, tree)
+    dropped = _add_profiles(trace, tree, tracks)
     if dropped is None:
-        if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree):
+        if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks):
             raise malformed("the recording of Chrome has no CPU profile; record one with JavaScript samples enabled")
         dropped = {}
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
     return [Converted(((LABEL_NAME, meaning.metric_name),), pprof, dropped)]
 
 
-def _add_profiles(trace: _Trace, tree: StackTree) -> dict[str, int] | None:
+def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> dict[str, int] | None:
     """Add the CPU profiles of V8 and return what is missing in them; None when there are none."""
     threads = [one for one in _threads(trace.trace_events) if one.samples]
     if not threads:
         return None
-    roots = _roots(trace, tree, [(one.pid, one.tid) for one in threads])
+    roots = _roots(trace, tree, [(one.pid, one.tid) for one in threads], tracks)
     missing_count = 0
-    for one, root in zip(threads, roots, strict=True):
+    for one, (root, track) in zip(threads, roots, strict=True):
         missing = _missing_nodes(one)
         missing_count += len(missing)
-        add_samples(tree, root, [*one.nodes, *missing], one.samples, one.deltas_us)
+        add_samples(tree, root, [*one.nodes, *missing], one.samples, one.deltas_us, track, one.start_ns)
     return {_DROPPED_NODES: missing_count} if missing_count else {}
 
 
-def _add_calls(trace: _Trace, tree: StackTree) -> bool:
+def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> bool:
     """Add the calls that other programs write as trace events, and return whether there was any."""
     if samples := decode_json(bytes(trace.samples), list[StackSample]):
         threads = list(dict.fromkeys((one.pid, one.tid) for one in samples))
         frames = decode_json(bytes(trace.stack_frames), dict[str, StackFrame])
-        add_samples_of_frames(tree, dict(zip(threads, _roots(trace, tree, threads), strict=True)), samples, frames)
+        roots = dict(zip(threads, _roots(trace, tree, threads, tracks), strict=True))
+        root_of = {thread: root for thread, (root, _) in roots.items()}
+        add_samples_of_frames(tree, root_of, samples, frames, {thread: track for thread, (_, track) in roots.items()})
         return True
     spans = spans_of(trace.trace_events, tree)
-    for root, those in zip(_roots(trace, tree, list(spans)), spans.values(), strict=True):
-        add_spans(tree, root, those)
+    for (root, track), those in zip(_roots(trace, tree, list(spans), tracks), spans.values(), strict=True):
+        add_spans(tree, root, those, track)
     return bool(spans)
 
 
-def _roots(trace: _Trace, tree: StackTree, threads: Sequence[Thread]) -> list[int]:
-    """Return the root of each thread's stacks: below its name when there are several threads."""
+def _roots(
+    trace: _Trace, tree: StackTree, threads: Sequence[Thread], tracks: Tracks | None
+) -> list[tuple[int, Track | None]]:
+    """Return the root of each thread's stacks, below its name when there are several threads, and its track."""
     if len(threads) == 1:
-        return [ROOT]
+        return [(ROOT, tracks and tracks.track("", tree, ROOT))]
     names = {
         (event.pid, event.tid): decode_json(bytes(event.args), _Named).name
         for event in trace.trace_events
         if event.name == _THREAD_NAME
     }
-    return [tree.named_child(ROOT, names.get((pid, tid)) or f"thread {tid}") for pid, tid in threads]
+    called = [names.get((pid, tid)) or f"thread {tid}" for pid, tid in threads]
+    roots = [tree.named_child(ROOT, name) for name in called]
+    return [(root, tracks and tracks.track(name, tree, root)) for name, root in zip(called, roots, strict=True)]
 
 
 def _missing_nodes(thread: _Thread) -> list[Node]:
@@ -155,6 +168,9 @@ def _threads(events: list[_Event]) -> list[_Thread]:
         # Chunks are written by the thread that takes the samples, the event before them by the one that is sampled.
         thread = threads.setdefault((event.pid, event.id), _Thread(event.pid, event.tid))
         part = decode_json(bytes(event.args), _Arguments).data
+        start_us = part.start_time or part.cpu_profile.start_time
+        if isinstance(start_us, int | float) and abs(start_us) < _MAX_START_US:
+            thread.start_ns = round(start_us * MICROSECOND_NS)
         thread.nodes += part.cpu_profile.nodes
         thread.samples += part.cpu_profile.samples
         thread.deltas_us += part.time_deltas or part.cpu_profile.time_deltas

@@ -15,6 +15,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.formats.v8.tree import MICROSECOND_NS, CallFrame, Node, add_samples, places_of
 from ingest.profiles.formats.v8.wrapped import unwrapped
 from ingest.profiles.labels.labels import LABEL_NAME
@@ -45,7 +46,9 @@ class _Profile(msgspec.Struct, rename="camel"):
     end_time: int | float = 0
 
 
-def convert_cpuprofile(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_cpuprofile(
+    data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
+) -> list[Converted]:
     """Return the profile of time on the clock."""
     profile = decode_json(unwrapped(data), _Profile)
     duration_us = profile.end_time - profile.start_time
@@ -59,7 +62,7 @@ def convert_cpuprofile(data: bytes, hints: ImportHints, limits: Limits) -> list[
     if profile.samples:
         moments = profile.timestamps
         deltas = profile.time_deltas or ([0, *(after - one for one, after in pairwise(moments))] if moments else [])
-        add_samples(tree, ROOT, nodes, profile.samples, deltas)
+        add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks and tracks.track("", tree, ROOT))
     else:
         _add_hits(tree, nodes, duration_us)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), round(duration_us * MICROSECOND_NS))

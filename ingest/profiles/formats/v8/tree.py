@@ -14,6 +14,7 @@ import msgspec
 
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import StackTree
+from ingest.profiles.formats.tracks import Track
 
 MICROSECOND_NS = 1000
 
@@ -47,8 +48,10 @@ def add_samples(
     nodes: Sequence[Node],
     samples: Sequence[int],
     deltas_us: Sequence[float],
+    track: Track | None = None,
+    start_ns: int = 0,
 ) -> None:
-    """Add the time on the clock that each node ran, in nanoseconds, below ``root``."""
+    """Add the time on the clock that each node ran, in nanoseconds, below ``root``; in a ``track`` from a start on."""
     if len(samples) != len(deltas_us):
         raise malformed(f"{len(samples)} samples have {len(deltas_us)} times")
     if any(abs(one) > _MAX_US for one in deltas_us):
@@ -60,6 +63,8 @@ def add_samples(
     in_order = sorted(range(len(seen)), key=moments_ns.__getitem__)
     for one, following in pairwise(in_order):
         tree.add(seen[one], moments_ns[following] - moments_ns[one])
+        if track is not None:
+            track.add(seen[one], start_ns + moments_ns[one], start_ns + moments_ns[following])
 
 
 def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
