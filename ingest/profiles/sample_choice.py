@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+import numpy as np
+from numpy.typing import NDArray
+
 
 class ExemplarKind(StrEnum):
     """Kind of exemplar for a point of a timeline; also the unit that a heatmap counts."""
@@ -12,6 +15,19 @@ class ExemplarKind(StrEnum):
     NONE = "none"
     INDIVIDUAL = "individual"  #: a profile
     SPAN = "span"  #: a span of a profile
+
+
+@dataclass(frozen=True, slots=True)
+class Band:
+    """The values of an area of a heatmap, both ends inclusive."""
+
+    least: int
+    most: int
+    counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: what has the values: profiles, or each span within a profile
+
+    def holds(self, values: NDArray[np.int64]) -> NDArray[np.bool_]:
+        """Return a mask of the values that lie in the band."""
+        return (values >= self.least) & (values <= self.most)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,11 +44,22 @@ class SampleChoice:
     function: str = ""  #: stacks without this function are summed up at the root, which keeps totals and little else
     #: In stacks by name, frames without a name keep what they can be named by later: their build ids.
     keep_places: bool = False
+    band: Band | None = None  #: merges have only profiles, or spans, with such a total; older versions ignore it
+
+    @property
+    def span_band(self) -> Band | None:
+        """The band, if it is one of spans."""
+        return self.band if self.band is not None and self.band.counted is ExemplarKind.SPAN else None
+
+    @property
+    def picks_spans(self) -> bool:
+        """Return whether the choice depends on the span of a sample."""
+        return bool(self.spans) or self.span_band is not None
 
     @property
     def picks_samples(self) -> bool:
         """Return whether the choice may leave out some samples of a row and keep others."""
-        return bool(self.spans or self.traces or self.call_site)
+        return bool(self.picks_spans or self.traces or self.call_site)
 
     @property
     def changes_stacks(self) -> bool:

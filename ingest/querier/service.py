@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 import msgspec
@@ -21,6 +21,7 @@ from ingest.profiles.pprof.encode import encode_pprof
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_profile
+from ingest.profiles.stacks.frame_choice import EVERY_FRAME, chosen_frames
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighed import scaled
 from ingest.querier.gather import Gathered, Gatherer
@@ -42,6 +43,7 @@ from ingest.querier.types import (
     QueryRefused,
     Selection,
     TimeSeries,
+    Unavailable,
 )
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.slices import merged_profiles
@@ -270,6 +272,10 @@ class Querier:
 
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, Gathered]:
         """Return the matching rows merged, and where they are from. With ``nodes`` no more than these will be shown."""
+        if sel.frames != EVERY_FRAME:
+            plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
+            profile, found = self._merge(plain, by_name=False)
+            return chosen_frames(profile, sel.frames, sel.choice.call_site), found
         merged = self._merged(sel, by_name, nodes=nodes)
         return scaled(merged.profile, merged.unit) if merged.stands_ns else merged.profile, merged.found
 
@@ -289,6 +295,8 @@ class Querier:
         # Roll-ups are without names for native code.
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and naming is not None
         found = self._rows(sel, observing(request) if observe else request, are_sums_enough)
+        if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
+            raise Unavailable("A process of an older version cannot select by value. Try again after the upgrade.")
         profile, stands_ns = merged_profiles(found.replies)
         if profile is None:
             return _Merged(empty_stack_profile(), found)

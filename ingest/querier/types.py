@@ -15,6 +15,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
 from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.frame_choice import EVERY_FRAME, FrameChoice
 
 T = TypeVar("T")
 
@@ -30,6 +31,7 @@ class Selection:
     end_ms: int
     choice: SampleChoice = EVERY_SAMPLE
     adds_up: bool = False  #: sum all profiles, also where each says how much there is
+    frames: FrameChoice = EVERY_FRAME  #: applied to merged stacks, which are then by name
 
     @property
     def is_level(self) -> bool:

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.labels import fingerprint
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.record.record import encode_stack_profile
-from ingest.profiles.sample_choice import ExemplarKind
+from ingest.profiles.sample_choice import EVERY_SAMPLE, Band, ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels, StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighed import merge_weighed
@@ -92,7 +92,8 @@ class _Reader:
                 identities = list(self._over(self._selected(), self._identities))
                 return ReadReply(damaged=self._damaged, gone=sorted(self._gone), identities=identities)
             case ReadOp.MERGE:
-                return self._merge() if self._request.present is None else self._merge_level()
+                merged = self._merge() if self._request.present is None else self._merge_level()
+                return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
             case ReadOp.POINTS:
                 return self._timeline(add_points)
             case ReadOp.HEATMAP:
@@ -209,6 +210,8 @@ class _Reader:
         def read(part: Part) -> StackProfile:
             nonlocal counted
             rows = self._rows_to_read(part)
+            if (band := self._request.choice.band) is not None:
+                rows = rows.take(_in_band(part, rows, band))
             if self._request.functions:
                 merged, sums = merge_with_functions(self._request, part, rows)
                 functions.append(sums)
@@ -233,6 +236,9 @@ class _Reader:
             if not len(rows):
                 return []
             stood = standing_rows(self._request, part, rows)
+            if (band := self._request.choice.band) is not None:
+                stood = stood.only(_in_band(part, rows, band))
+                rows = stood.rows
             merged = []
             for at, stands_ns in stood.classes():
                 if self._request.functions:
@@ -300,6 +306,14 @@ def _of_profiles(rows: Rows, profile_ids: Sequence[bytes]) -> Rows:
     named = _identity_keys(none.repeat(len(wanted)), wanted[:, 0], wanted[:, 1])
     mine = _identity_keys(none.repeat(len(rows)), rows.id_hi, rows.id_lo)
     return rows.take(np.flatnonzero(np.isin(mine, named)).astype(np.int64))
+
+
+def _in_band(part: Part, rows: Rows, band: Band) -> I64:
+    """Return the positions of the rows that lie in the band, or have a span that does."""
+    if band.counted is not ExemplarKind.SPAN:
+        return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
+    found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
+    return np.unique(np.concatenate([np.zeros(0, np.int64), *found]))
 
 
 def _project(series: Series, found: I64, keep: tuple[str, ...]) -> set[Labels]:

@@ -36,12 +36,19 @@ class StandingRows:
     of_row: I64  #: int64[R], which of these each row is of
     found: Standing
 
+    def only(self, at: I64) -> StandingRows:
+        """Return the rows at these positions: each stands as long as among all, and its series is there only then."""
+        rows, of_row = self.rows.take(at), self.of_row[at]
+        end_ns = rows.time_ns + np.maximum(np.rint(self.found.profile_ns[of_row]).astype(np.int64), 1)
+        return StandingRows(rows, self.series, of_row, Standing(self.found.profile_ns, of_row, rows.time_ns, end_ns))
+
     def classes(self) -> Iterator[tuple[I64, float]]:
         """Yield positions of rows, all of them in a few groups, and how long those of each stand."""
         total = np.zeros(len(self.found.profile_ns), np.int64)
         np.add.at(total, self.of_row, self.rows.total)
         for mine, stands_ns in classes(self.found.profile_ns, total):
-            yield np.flatnonzero(mine[self.of_row]).astype(np.int64), stands_ns
+            if len(at := np.flatnonzero(mine[self.of_row]).astype(np.int64)):
+                yield at, stands_ns
 
 
 def standing_rows(request: ReadRequest, part: Part, rows: Rows) -> StandingRows:

@@ -209,6 +209,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     stands_ns: float = 0.0  #: MERGE of a level: how long each value of ``profile`` stands; 0 from older versions
     present: bytes = b""  #: the same: when there are profiles, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
     levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
+    in_band: bool = False  #: MERGE: the choice has a band, and it was applied; older versions merge all
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

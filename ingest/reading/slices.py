@@ -71,6 +71,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         stands_ns=stands_ns,
         present=_together(replies),
         levels=_all(reply.levels for reply in replies),
+        in_band=all(reply.in_band for reply in replies),
     )
 
 

@@ -16,7 +16,7 @@ from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.serializers import ErrorAnswer, ValuesAnswer
 from ingest.api.rest.view import ApiView
 from ingest.profiles.comparison.comparison import Change, Finding, Verdict
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.sentence import functions_named, sentence
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 
@@ -57,6 +57,7 @@ class CompareAnswer(ValuesAnswer):
     """Changes between two selections, and their causes."""
 
     sentence = serializers.CharField()
+    named = serializers.ListField(child=serializers.CharField(), help_text="The functions in the sentence, in order.")
     verdict = serializers.ChoiceField(choices=[one.value for one in Verdict])
     why_unsure = serializers.CharField(help_text="Empty unless the verdict is `unsure`.")
     left = SizeAnswer()
@@ -83,6 +84,7 @@ class CompareView(ApiView):
         return self.answer(
             answer,
             sentence=sentence(found, query["left"]["profile_type"], smallest_change),
+            named=functions_named(found),
             verdict=found.verdict,
             why_unsure=found.why_unsure,
             **about_values(query["left"]["profile_type"]),

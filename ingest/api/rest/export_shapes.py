@@ -9,6 +9,7 @@ from rest_framework import serializers
 from ingest.api.rest.fields import ChoiceField, CountField
 from ingest.api.rest.serializers import (
     FlameGraphQuery,
+    FramesQuery,
     ProfileQuery,
     SampleQuery,
     ValuesAnswer,
@@ -26,7 +27,7 @@ class ExportQuery(FlameGraphQuery):
     format = ChoiceField(choices=[one.value for one in ExportFormat], help_text="Export format; see docs/exports.md.")
 
 
-class TopQuery(SampleQuery):
+class TopQuery(FramesQuery, SampleQuery):
     """A query for a table of functions."""
 
     limit = CountField(
@@ -63,7 +64,7 @@ class DiffQuery(serializers.Serializer):
         return attrs
 
 
-class GraphDiffQuery(DiffQuery):
+class GraphDiffQuery(FramesQuery, DiffQuery):
     """Two queries for one flame graph."""
 
     max_nodes = CountField(
@@ -75,7 +76,7 @@ class GraphDiffQuery(DiffQuery):
     )
 
 
-class TopDiffQuery(DiffQuery):
+class TopDiffQuery(FramesQuery, DiffQuery):
     """Two queries for one table of functions."""
 
     limit = CountField(

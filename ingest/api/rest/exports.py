@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import gzip
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from django.http import HttpResponse
@@ -25,6 +25,7 @@ from ingest.profiles.exports.top_table import top_diff
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_choice import EVERY_SAMPLE
+from ingest.profiles.stacks.frame_choice import EVERY_FRAME
 from ingest.querier.tenants import together
 from ingest.querier.types import Answer, Selection
 from ingest.wiring import processes
@@ -46,8 +47,13 @@ _PACKED = (ExportFormat.PPROF, ExportFormat.PARQUET)
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    choice = query.get("choice", EVERY_SAMPLE)
-    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"], choice)
+    choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
+    rows = query["matchers"], query["profile_type"], query["from"], query["until"]
+    return Selection(tenants, *rows, choice, frames=frames)
+
+
+def _sides(tenants: tuple[str, ...], query: dict[str, Any]) -> list[Selection]:
+    return [replace(_selection(tenants, query[side]), frames=query["frame_choice"]) for side in ("left", "right")]
 
 
 class ExportView(ApiView):
@@ -124,7 +130,7 @@ class DiffView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """Merge two selections into one flame graph that has the numbers of both."""
         query = self.read_query(shapes.GraphDiffQuery)
-        left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))
+        left, right = _sides(self.tenants(), query)
         answer = processes.get_querier().diff(left, right, query["max_nodes"])
         graph = answer.value
         return self.answer(
@@ -148,9 +154,7 @@ class TopDiffView(ApiView):
         """List the functions of two selections side by side, the largest change of their share first."""
         query = self.read_query(shapes.TopDiffQuery)
         querier = processes.get_querier()
-        left, right = (
-            querier.merge_by_name(_selection(self.tenants(), query[side]), None) for side in ("left", "right")
-        )
+        left, right = (querier.merge_by_name(side, None) for side in _sides(self.tenants(), query))
         rows = top_diff(left.value, right.value)
         both = Answer(rows, together([left.sources, right.sources]), left.profiles + right.profiles)
         return self.answer(

@@ -15,6 +15,7 @@ from ingest.api.http.json_answers import about_values, json_response
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind
+from ingest.profiles.stacks.frame_choice import EVERY_FRAME
 from ingest.querier.types import Exemplar, Selection
 from ingest.wiring import processes
 from ingest.wiring.named_queries import get_given_up_queries, get_query_progress
@@ -23,8 +24,9 @@ _ERRORS = {400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer}
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    choice = query.get("choice", EVERY_SAMPLE)
-    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"], choice)
+    choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
+    rows = query["matchers"], query["profile_type"], query["from"], query["until"]
+    return Selection(tenants, *rows, choice, frames=frames)
 
 
 class QueryView(ApiView):

@@ -13,7 +13,8 @@ from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeF
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.sample_choice import ExemplarKind, SampleChoice
+from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
+from ingest.profiles.stacks.frame_choice import FrameChoice, OriginKind
 from ingest.profiles.units import format_duration
 
 _RANGE_HELP = (
@@ -28,12 +29,25 @@ _ROUND_STEPS_MS = [seconds * 1000 for seconds in (15, 30, 60, 120, 300, 600, 900
 #: Profiles, spans or frames that one query may name in its address, and the longest name of a function it may have.
 _MAX_CHOSEN = 500
 _MAX_NAME_LENGTH = 4096
+_MAX_VALUE = 2**63 - 1
+_ORIGIN = re.compile(rf"\A(?:{'|'.join(OriginKind)}):.", re.DOTALL)
 _PROFILE_ID = re.compile(r"\A(?:[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}|[0-9a-f]{32})\Z", re.ASCII | re.IGNORECASE)
 _SPAN_ID = re.compile(r"\A(?!0{16})[0-9a-f]{16}\Z", re.ASCII | re.IGNORECASE)
 
 
 def _many(child: serializers.Field, help_text: str) -> serializers.ListField:
     return serializers.ListField(child=child, required=False, default=list, max_length=_MAX_CHOSEN, help_text=help_text)
+
+
+def _counted_field(help_text: str) -> ChoiceField:
+    kinds = [ExemplarKind.INDIVIDUAL.value, ExemplarKind.SPAN.value]
+    return ChoiceField(choices=kinds, required=False, default=kinds[0], help_text=help_text)
+
+
+def _origins_field(help_text: str) -> serializers.ListField:
+    wrong = {"invalid": "is neither library:NAME nor file:PATH."}
+    origin = serializers.RegexField(_ORIGIN, max_length=_MAX_NAME_LENGTH, trim_whitespace=False, error_messages=wrong)
+    return _many(origin, f"`library:NAME` or `file:PATH`, as `frames` names them: {help_text}")
 
 
 def partial_field() -> serializers.BooleanField:
@@ -122,6 +136,14 @@ class SampleQuery(ProfileQuery):
         serializers.RegexField(_SPAN_ID, error_messages={"invalid": "is not 16 hex digits with one above 0."}),
         "Only samples of these spans.",
     )
+    min_value = CountField(
+        required=False,
+        min_value=0,
+        max_value=_MAX_VALUE,
+        help_text="Only profiles, or spans, with at least this total.",
+    )
+    max_value = CountField(required=False, min_value=0, max_value=_MAX_VALUE, help_text="The same, with at most this.")
+    counted = _counted_field("What `min_value` and `max_value` are of: profiles (`individual`), or spans of them.")
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
@@ -129,11 +151,44 @@ class SampleQuery(ProfileQuery):
             profile_ids=tuple(sorted({bytes.fromhex(text.replace("-", "")) for text in attrs["profile_id"]})),
             spans=tuple(sorted({int(text, 16) for text in attrs["span"]})),
             call_site=tuple(attrs["call_site"]),
+            band=_band(attrs),
         )
         return attrs
 
 
-class FlameGraphQuery(SampleQuery):
+def _band(attrs: dict[str, Any]) -> Band | None:
+    if "min_value" not in attrs and "max_value" not in attrs:
+        return None
+    band = Band(attrs.get("min_value", 0), attrs.get("max_value", _MAX_VALUE), ExemplarKind(attrs["counted"]))
+    if band.least > band.most:
+        raise serializers.ValidationError("min_value is above max_value.")
+    return band
+
+
+class FramesQuery(serializers.Serializer):
+    """A choice among frames by the library or file that they come from."""
+
+    hide = _origins_field("their frames are merged into their callers.")
+    focus = _origins_field("only stacks with a frame of one of them.")
+    frames = ChoiceField(
+        choices=["function", *(kind.value for kind in OriginKind)],
+        required=False,
+        default="function",
+        help_text="What a frame stands for. Calls within one library or file are one frame.",
+    )
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        attrs = super().validate(attrs)
+        hidden, focused = (
+            frozenset((OriginKind(kind), name) for kind, _, name in (text.partition(":") for text in attrs[field]))
+            for field in ("hide", "focus")
+        )
+        grouped_by = None if attrs["frames"] == "function" else OriginKind(attrs["frames"])
+        attrs["frame_choice"] = FrameChoice(hidden, focused, grouped_by)
+        return attrs
+
+
+class FlameGraphQuery(FramesQuery, SampleQuery):
     """A query for a flame graph."""
 
     max_nodes = CountField(
@@ -329,12 +384,7 @@ class TimelineAnswer(ValuesAnswer):
 class HeatmapQuery(StepQuery):
     """A query for how many profiles, or spans of them, have which value over time."""
 
-    counted = ChoiceField(
-        choices=[ExemplarKind.INDIVIDUAL.value, ExemplarKind.SPAN.value],
-        required=False,
-        default=ExemplarKind.INDIVIDUAL.value,
-        help_text="What is counted: profiles (`individual`), or spans of them.",
-    )
+    counted = _counted_field("What is counted: profiles (`individual`), or spans of them.")
 
 
 class ExemplarAnswer(serializers.Serializer):

@@ -37,6 +37,18 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
     return f"{told}; {more} more {'function' if more == 1 else 'functions'} changed."
 
 
+def functions_named(comparison: Comparison) -> list[str]:
+    """Return the functions that :func:`sentence` names, in its order."""
+    if comparison.verdict in (Verdict.UNSURE, Verdict.EQUAL):
+        return []
+    causes = [one for one in comparison.findings if one.is_cause]
+    if not causes and comparison.moved:
+        old, new = comparison.moved[0]
+        return [new, old]
+    first = (causes or list(comparison.findings))[0]
+    return [first.function, *first.callers[:1]]
+
+
 def _told(one: Finding, resource: str) -> str:
     before, after = _percent(one.left_share), _percent(one.right_share)
     called = f", called from {one.callers[0]}" if one.callers else ""

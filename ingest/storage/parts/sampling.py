@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import Band, SampleChoice
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
 from ingest.profiles.stacks.function_lines import nodes_with_function
 from ingest.profiles.stacks.go_pgo import nearest_the_leaf
@@ -67,9 +67,9 @@ class SpanTotals:
 def merge_samples(part: Sampled, row_index: I64, by_name: bool, choice: SampleChoice) -> StackProfile:
     """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
     node_self = np.zeros(part.node_count, np.int64)
-    if not (choice.spans or choice.traces):
+    if not (choice.picks_spans or choice.traces):
         row_index = part.known_sums(row_index, node_self)
-    for run in part.runs(row_index, bool(choice.spans), bool(choice.traces)):
+    for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
         kept = _kept(run, choice)
         if not len(kept):
             add_rows(run.node, run.value, run.offset, run.count, node_self)
@@ -95,7 +95,7 @@ def totals_of_rows(part: Sampled, row_index: I64, choice: SampleChoice) -> I64:
     """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
     totals = np.zeros(len(row_index), np.int64)
     nodes = _nodes(part, choice)
-    for run in part.runs(row_index, bool(choice.spans), bool(choice.traces)):
+    for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
         row_totals(run.node, run.value, _kept(run, choice), nodes, run.offset, run.count, run.at, totals)
     return totals
 
@@ -119,7 +119,7 @@ def _nodes(part: Sampled, choice: SampleChoice) -> NDArray[np.bool_]:
 
 def _kept(run: SampleRun, choice: SampleChoice) -> NDArray[np.bool_]:
     """Return bool[n], the samples of the run that count, or nothing when all do."""
-    if not (choice.spans or choice.traces):
+    if not (choice.picks_spans or choice.traces):
         return np.zeros(0, np.bool_)
     kept = np.ones(len(run.node), np.bool_)
     if choice.spans:
@@ -127,4 +127,20 @@ def _kept(run: SampleRun, choice: SampleChoice) -> NDArray[np.bool_]:
     if choice.traces:
         wanted = np.frombuffer(b"".join(choice.traces), ">u8").reshape(-1, 2).astype(np.uint64)
         kept &= kept_traces(run.trace, wanted) if len(run.trace) else False
+    if choice.span_band is not None:
+        kept &= _of_spans_in(run, choice.span_band) if len(run.span) else False
+    return kept
+
+
+def _of_spans_in(run: SampleRun, band: Band) -> NDArray[np.bool_]:
+    """Return bool[n], the samples of spans whose total within their row lies in the band."""
+    row = np.repeat(np.arange(len(run.count)), run.count)
+    sample = np.arange(len(row)) + (run.offset - (np.cumsum(run.count) - run.count))[row]
+    sample = sample[np.lexsort((run.span[sample], row))]
+    span = run.span[sample]
+    is_first = np.ones(len(row), np.bool_)
+    is_first[1:] = (row[1:] != row[:-1]) | (span[1:] != span[:-1])
+    totals = np.add.reduceat(run.value[sample], np.flatnonzero(is_first))
+    kept = np.zeros(len(run.node), np.bool_)
+    kept[sample] = band.holds(totals)[np.cumsum(is_first) - 1] & (span != 0)
     return kept

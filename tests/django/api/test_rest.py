@@ -12,7 +12,8 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.reasons import Reason
-from ingest.profiles.sample_choice import ExemplarKind, SampleChoice
+from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
+from ingest.profiles.stacks.frame_choice import FrameChoice, OriginKind
 from ingest.querier.types import MissingSource, Selection, SourceReport, Unavailable
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
@@ -225,6 +226,30 @@ def test_profiles_spans_and_a_call_site_are_chosen_by_repeated_parameters(filled
         spans=(42,),
         call_site=("main", "a,b"),
     )
+
+
+@pytest.mark.parametrize("path", ["flamegraph", "top"])
+def test_an_area_of_the_heatmap_and_libraries_are_chosen_by_parameters(filled: Site, path: str) -> None:
+    chosen = {"hide": ["library:json", "file:C:/a.py"], "focus": "library:re", "frames": "file"}
+    assert filled.get(path, query=CPU, min_value=3, max_value=9, counted="span", **chosen).status_code == 200
+    selection = filled.querier.asked[-1][1]
+    assert isinstance(selection, Selection)
+    assert selection.choice.band == Band(3, 9, ExemplarKind.SPAN)
+    hidden = frozenset({(OriginKind.LIBRARY, "json"), (OriginKind.FILE, "C:/a.py")})
+    assert selection.frames == FrameChoice(hidden, frozenset({(OriginKind.LIBRARY, "re")}), OriginKind.FILE)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "words"),
+    [
+        ({"min_value": 2, "max_value": 1}, "above max_value"),
+        ({"hide": "json"}, "library:NAME"),
+        ({"frames": "x"}, "file"),
+    ],
+)
+def test_such_a_choice_that_means_nothing_is_refused(filled: Site, wrong: dict[str, object], words: str) -> None:
+    response = filled.get("flamegraph", query=CPU, **wrong)
+    assert (response.status_code, words in response.json()["message"]) == (400, True)
 
 
 def test_a_heatmap_counts_and_names_the_largest(filled: Site) -> None:

@@ -25,6 +25,7 @@ def released(site: Site) -> Site:
 def test_the_cause_comes_first_with_its_shares(released: Site) -> None:
     answer = released.get("compare", **SIDES).json()
     assert answer["sentence"] == "load_tax_rate is new: 44 % of CPU, called from price_items."
+    assert answer["named"] == ["load_tax_rate", "price_items"]
     assert (answer["verdict"], answer["why_unsure"], answer["unit"]) == ("slower", "", "nanoseconds")
     assert (answer["left"], answer["right"]["profiles"]) == ({"profiles": 8, "total": 8028}, 8)
     first = answer["findings"][0]

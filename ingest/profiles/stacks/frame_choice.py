@@ -1,0 +1,124 @@
+"""Hides, focuses on and groups the frames of a profile by the library or the file that they come from.
+
+This needs the profile by location: once functions are merged by name, ``run`` of a library and ``run`` of the program
+are one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.stacks.columns import StackProfile, Symbols
+from ingest.profiles.stacks.frame_names import with_named_frames
+from ingest.profiles.stacks.line_kernels import at_or_below
+from ingest.profiles.stacks.origins import file_of, library_of
+from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
+from ingest.profiles.stacks.symbols import writable
+
+#: The name of hidden functions until they are taken out. It is no UTF-8, so no function has it.
+_HIDDEN: Final = b"\xff"
+
+
+class OriginKind(StrEnum):
+    """Kind of place that a function comes from."""
+
+    LIBRARY = "library"
+    FILE = "file"
+
+
+Origin = tuple[OriginKind, str]
+
+
+@dataclass(frozen=True, slots=True)
+class FrameChoice:
+    """The choice; what is empty changes nothing."""
+
+    hidden: frozenset[Origin] = frozenset()  #: their frames are merged into their callers
+    focused: frozenset[Origin] = frozenset()  #: only stacks with a frame of one of these, hidden or not
+    grouped_by: OriginKind | None = None  #: frames have its name, and those that call each other within it are one
+
+
+EVERY_FRAME: Final = FrameChoice()
+
+
+def chosen_frames(profile: StackProfile, choice: FrameChoice, call_site: Sequence[str] = ()) -> StackProfile:
+    """Return the profile by name that a choice makes of one by location; ``call_site`` has names of the result."""
+    symbols = writable(profile.symbols)
+    symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
+    origins = _origins(symbols)
+    values = profile.node_self
+    if choice.focused:
+        values = np.where(_nodes_through(symbols, _are_of(origins, choice.focused)), values, 0)
+    if choice.grouped_by is None:
+        names = string_contents(symbols, symbols.function_name)
+    else:
+        names = [name.encode() for name in origins[choice.grouped_by]]
+    for function in np.flatnonzero(_are_of(origins, choice.hidden)).tolist():
+        names[function] = _HIDDEN
+    result = project_by_name(_renamed(symbols, names), values)
+    left = string_contents(result.symbols, result.symbols.function_name)
+    if _HIDDEN in left:
+        result = _merged_into_callers(result, result.symbols.node_location == left.index(_HIDDEN))
+    if choice.grouped_by is not None:
+        name, parent = result.symbols.node_location, result.symbols.node_parent
+        result = _merged_into_callers(result, (name == name[parent]) & (parent != 0))
+    if not call_site:
+        return result
+    return prune(result.symbols, np.where(below_call_site_nodes(result.symbols, call_site), result.node_self, 0))
+
+
+def _origins(symbols: Symbols) -> dict[OriginKind, list[str]]:
+    """Return the library and the file of each function."""
+    strings = symbols.strings()
+    binary = np.zeros(len(symbols.function_name), np.uint32)
+    of_location = symbols.mapping_filename[symbols.location_mapping]
+    binary[symbols.line_function] = np.repeat(of_location, np.diff(symbols.location_line_offsets))
+    columns = (symbols.function_name, symbols.function_filename, binary)
+    functions = list(zip(*([strings[at] for at in column.tolist()] for column in columns), strict=True))
+    return {
+        OriginKind.LIBRARY: [library_of(*function) for function in functions],
+        OriginKind.FILE: [file_of(*function[1:]) for function in functions],
+    }
+
+
+def _are_of(origins: dict[OriginKind, list[str]], wanted: frozenset[Origin]) -> NDArray[np.bool_]:
+    """Return bool[F], the functions that come from one of the ``wanted``."""
+    each = [[(kind, name) in wanted for name in names] for kind, names in origins.items()]
+    return np.asarray(np.array(each, np.bool_).any(axis=0))
+
+
+def _nodes_through(symbols: Symbols, functions: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    """Return bool[N]: whether one of these functions is on the stack of a node."""
+    location_of_line = np.repeat(np.arange(len(symbols.location_mapping)), np.diff(symbols.location_line_offsets))
+    is_wanted = np.zeros(len(symbols.location_mapping), np.bool_)
+    is_wanted[location_of_line[functions[symbols.line_function]]] = True
+    found: NDArray[np.bool_] = at_or_below(symbols.node_parent, symbols.node_location, is_wanted)
+    return found
+
+
+def _renamed(symbols: Symbols, names: list[bytes]) -> Symbols:
+    """Return the symbols with another name for each function."""
+    ends = symbols.string_offsets[-1] + np.cumsum([len(name) for name in names], dtype=np.int64)
+    return replace(
+        symbols,
+        string_offsets=np.concatenate((symbols.string_offsets, ends)),
+        string_bytes=np.concatenate((symbols.string_bytes, np.frombuffer(b"".join(names), np.uint8))),
+        function_name=np.arange(symbols.string_count, symbols.string_count + len(names), dtype=np.uint32),
+    )
+
+
+def _merged_into_callers(profile: StackProfile, gone: NDArray[np.bool_]) -> StackProfile:
+    """Return a profile by name without the nodes marked in ``gone``; their values and callees go to their callers."""
+    parent = profile.symbols.node_parent
+    heir = np.where(gone, parent, np.arange(len(parent), dtype=np.uint32))
+    while not np.array_equal(further := heir[heir], heir):  # each round doubles how far up it looks
+        heir = further
+    values = np.zeros(len(parent), np.int64)
+    np.add.at(values, heir, profile.node_self)
+    return project_by_name(replace(profile.symbols, node_parent=heir[parent]), values)
