@@ -31,6 +31,10 @@ _STAMP = "collected"
 _LAYOUT = "bundles"
 #: The scripts that templates name, and as what each is sent: the one of all pages with everything it imports.
 BUNDLES: Final[dict[str, Form]] = {"phlare/main.js": "esm", "phlare/theme.js": "iife", "phlare/admin.js": "iife"}
+#: Those of views that few visits open, each with all it imports as well. Pages load one when its view is first opened.
+ON_DEMAND: Final[dict[str, Form]] = {
+    f"phlare/{name}.js": "esm" for name in ("heatmap", "function_view", "origins_menu", "side_by_side", "time_order")
+}
 
 
 class StaticFilesStorage(CompressedManifestStaticFilesStorage):
@@ -43,7 +47,8 @@ class StaticFilesStorage(CompressedManifestStaticFilesStorage):
 
         Django passes the name of each file that was collected, with the storage and the path where it came from.
         """
-        sent = {name: (paths[name], form) for name, form in BUNDLES.items() if name in paths and not dry_run}
+        forms = BUNDLES | ON_DEMAND
+        sent = {name: (paths[name], form) for name, form in forms.items() if name in paths and not dry_run}
         for name, ((storage, path), form) in sent.items():
             content = bundled(Path(storage.path(path)), form)
             if content is not None:

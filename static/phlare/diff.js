@@ -13,6 +13,8 @@ import { counted, exact, percent, quantity } from './format.js';
 import { Loader } from './loader.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
+import { onDemand } from './on_demand.js';
+import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText } from './origins.js';
 import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, withParameters } from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
@@ -25,7 +27,7 @@ const TABLE_ROWS = 10000; // the most that the API lists
 const FAR_MS = 12 * 3600_000;
 const DEFAULTS = {
   type: '', left_query: '{}', left_from: 'now-1h', left_until: 'now-30m', right_query: '{}', right_from: 'now-30m', right_until: 'now',
-  from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS,
+  from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS, ...ALL_ORIGINS,
   query: '', // of a link from the explore page: halves of its range are compared
 };
 /** Parameters of which at least one is set if the URL defines a comparison. */
@@ -40,12 +42,14 @@ let notices = {}; // by part of the page
 let isInitialised = false;
 let shownAt = 0; // when the shown data was loaded; 0 = nothing is shown
 
+const lines = onDemand('functionView', ({ SideLines }) => new SideLines($('view').querySelector('.diff-lines')));
 const view = new DiffView($('view'), {
+  onfunction: showLines,
   onset: (changes) => state.set(changes, { replace: 'q' in changes }),
   onneed: () => loadTable(),
   onlink: async (q) => setText($('status'), await copyText(linkTo({ q })) ? 'Link copied' : 'Copy failed. Use the address bar.'),
 });
-const cause = new Cause($('cause'), (found) => view.judge(found));
+const cause = new Cause($('cause'), (found) => view.judge(found), (name) => view.open(name));
 const timeline = new DiffTimeline($('timeline'), {
   onselect: (from, until) => go({ ...timesOf(state.values), ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }) }),
   onsplit: (moment) => split(() => moment),
@@ -69,6 +73,12 @@ function go(changes) {
   state.set(changes);
   maxNodes = FIRST_NODES;
   load();
+}
+
+/** Load the source lines of a function on both sides; a library or a file has none. */
+function showLines(name) {
+  const moment = current;
+  lines().then((one) => one.show(moment, moment.frames ? '' : name, Boolean(originsText(moment))), (error) => setNotices('lines', [failure('Could not load source lines', error)]));
 }
 
 /** Compare the time before and after a point of the timeline. */
@@ -111,7 +121,7 @@ async function load() {
   cause.forget();
   const wrong = rangeError(state.values, Date.now());
   if (wrong) { setNotices('form', [['bad', wrong]]); showStatus('failed'); return; }
-  setNotices('form', []);
+  setNotices('form', originsNotices(state.values, go));
   showStatus('loading');
   try {
     if (!isInitialised && await chooseComparison() === undefined) { showCancelled(); return; }
@@ -190,7 +200,7 @@ function outer(moment) {
 }
 
 async function loadGraph(moment) {
-  const answer = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(moment), max_nodes: maxNodes }, signal));
+  const answer = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(moment), ...originsOf(moment), max_nodes: maxNodes }, signal));
   if (!answer) { showCancelled(); return; }
   $('view').hidden = false;
   for (const side of SIDES) {
@@ -204,13 +214,14 @@ async function loadGraph(moment) {
   view.show({ graph, unit: answer.unit, rows: isCut(graph) ? null : functionRows(functions(graph)) });
   shownAt = Date.now();
   showStatus('loaded', `Updated ${clock(shownAt)}`);
-  if (answer.left_total && answer.right_total) cause.load(sideParameters(moment));
+  // The sentence is of all functions, and would not fit a graph of some.
+  if (answer.left_total && answer.right_total && !originsText(moment)) cause.load(sideParameters(moment));
 }
 
 async function loadTable() {
   const moment = current;
   try {
-    const answer = await loaders.table.run((signal) => getPartial('/api/v1/diff/top', { ...sideParameters(moment), limit: TABLE_ROWS }, signal));
+    const answer = await loaders.table.run((signal) => getPartial('/api/v1/diff/top', { ...sideParameters(moment), ...originsOf(moment), limit: TABLE_ROWS }, signal));
     if (!answer || moment !== current) return;
     view.fill(answer.functions, answer.count);
     setNotices('table', partialNotice(answer));
@@ -298,6 +309,7 @@ $('halve').addEventListener('click', () => split(({ from, until }) => (from + un
 listLabels(form, $('label-details'), { range: () => rangeOf(fixed(state.values, Date.now()), 'right'), onnotices: (list) => setNotices('labels', list) });
 $('label-compare').addEventListener('click', () => go(compareLabelValues(state.values, form.elements.label.value, form.elements.left_value.value, form.elements.right_value.value)));
 shares($('share'), () => linkTo({}));
+offerOrigins($('origins'), { state, change: go, question: () => ['/api/v1/diff/top', sideParameters(current ?? state.values)] });
 searchBySlash();
 form.addEventListener('focusin', listServices, { once: true });
 load();

@@ -1,6 +1,7 @@
 // What a diff compares: two queries with their ranges, as values. Times are what the API takes: Unix milliseconds, `now`,
 // or `now-` and a duration. A is the left side, the baseline; B the right one.
 
+import { originsOf } from './origins.js';
 import { formatSelector, including, parseSelector } from './selector.js';
 import { UNITS, localMoment, moment as momentMs, moves, noTime, toField } from './time_range.js';
 
@@ -108,7 +109,7 @@ export const sideParameters = (state) => ({ ...Object.fromEntries(FIELDS.map((na
 
 /** Parameters of the explore page for one side. */
 export const exploreParameters = (state, side) => ({
-  type: state.type, query: state[`${side}_query`], from: state[`${side}_from`], until: state[`${side}_until`], q: state.q,
+  type: state.type, query: state[`${side}_query`], from: state[`${side}_from`], until: state[`${side}_until`], q: state.q, ...originsOf(state),
 });
 
 /** What is compared as the explore page has it: B's query, over the range in which both sides lie. */

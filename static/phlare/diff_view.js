@@ -33,10 +33,10 @@ export class DiffView {
   /**
    * @param host has what templates/ingest/diff_view.html says
    * @param callbacks `onset(changes)`: some of VIEW_DEFAULTS were changed here; `onneed()`: the table is looked at and has no rows;
-   *   `onlink(q)`: a link to what this search finds is wanted
+   *   `onlink(q)`: a link to what this search finds is wanted; `onfunction(name)`: its sandwich is shown
    */
-  constructor(host, { onset, onneed = () => {}, onlink = () => {} }) {
-    Object.assign(this, { host, onset, onneed, onlink, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
+  constructor(host, { onset, onneed = () => {}, onlink = () => {}, onfunction = () => {} }) {
+    Object.assign(this, { host, onset, onneed, onlink, onfunction, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
     const part = (selector) => host.querySelector(selector);
     this.controls = [...host.querySelectorAll('[name]')];
     this.choices = {};
@@ -47,7 +47,7 @@ export class DiffView {
     this.trail = part('.trail');
     this.scale = part('.scale');
     this.figures = [...host.querySelectorAll('figure')];
-    this.table = new ChangeTable(part('.diff-table'), (name) => this.change({ q: literally(name) }));
+    this.table = new ChangeTable(part('.diff-table'), (name) => this.open(name));
     this.back.addEventListener('click', () => this.each((graph) => graph.undo()));
     for (const control of this.controls) control.addEventListener(control.type === 'button' ? 'click' : 'input', () => this.change({ [control.name]: control.type !== 'checkbox' ? control.value : control.checked ? '' : 'shown' }));
     this.set({});
@@ -138,6 +138,7 @@ export class DiffView {
     if (between?.graph !== graph || between.name !== name) {
       this.between = { graph, name };
       this.sandwich.show(graph, name, { unit, totals, mode });
+      this.onfunction(name);
     }
     this.sandwich.set({ change: palette, mode });
   }
@@ -161,12 +162,16 @@ export class DiffView {
     return graph;
   }
 
+  /** Show a function between its callers and callees. */
+  open(name) {
+    this.change({ view: 'sandwich', fn: written(name) });
+    this.sandwich.callees.host.focus({ preventScroll: true }); // what had it is out of view
+    this.host.scrollIntoView();
+  }
+
   act(action, frame) {
     if (action === 'search') this.change({ q: literally(frame.name) });
-    if (action === 'sandwich') {
-      this.change({ view: 'sandwich', fn: written(frame.name) });
-      this.sandwich.callees.host.focus({ preventScroll: true }); // the graph that had it is out of view
-    }
+    if (action === 'sandwich') this.open(frame.name);
     if (action === 'link') this.onlink(literally(frame.name));
   }
 

@@ -2,20 +2,19 @@
 import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
-import { initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
-import { DEFAULTS, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, functionParameters, graphParameters, groupQuery, historyParameters, lastHour, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
+import { bandText, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
+import { DEFAULTS, aroundSelection, bandOf, chartQuestion, comparison, comparisonWithBefore, countedRange, fixedTimes, functionParameters, graphParameters, groupQuery, historyParameters, lastHour, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
-import { lineTable, releaseTable, serviceTable } from './function_facts.js';
-import { FunctionHistory } from './function_history.js';
 import { keepPlaces } from './function_places.js';
 import { GraphPanel } from './graph_panel.js';
-import { Heatmap } from './heatmap.js';
 import { LabelBar, countValues } from './labels.js';
 import { Legend } from './legend.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
 import { MetricStrip, keepMetric, metricOf, metricParameters } from './metric_strip.js';
+import { onDemand } from './on_demand.js';
+import { offerOrigins, originsNotices, originsText } from './origins.js';
 import { $, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
 import { poll } from './poller.js';
 import { listTypes } from './profile_types.js';
@@ -29,12 +28,14 @@ import { PageState } from './state.js';
 import { hasHidden, withSubtree } from './subtree.js';
 import { clock, innerRange, isRelative, rangeError, rangeText, selectedRange } from './time_range.js';
 import { Timeline } from './timeline.js';
+import { explainWidth } from './width_hint.js';
 
 const MAX_PATH_CHARS = 6000; // of a frame's path in a URL; proxies limit the length of URLs
 
 const state = new PageState(DEFAULTS, load);
 const notices = new Map(); // part of the page -> its notices
 const answers = new Map(); // part of the page -> its answer
+const turns = new Map(); // part of the page -> how often it was asked for
 const failures = new Map(); // part of the page -> the error of its last request
 /** Each part of the page: ID of the element that shows progress, name, and text of the progress. */
 const PARTS = {
@@ -69,7 +70,7 @@ let placesKey = null; // query and type whose functions have their places
 let functionName = null; // whose lines are shown
 let historyKey = null; // parameters of the history that is shown
 
-const services = new ServiceList($('services'), $('service-filter'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '' }) });
+const services = new ServiceList($('services'), $('service-filter'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
 const labels = new LabelBar($('labels'), { onquery: (query) => change({ query }) });
 const picker = new RangePicker($('range'), $('range-panel'), { onrange: (range) => { nowMs = serverNow(); change({ ...range, sel: '' }); } });
 const selecting = {
@@ -79,19 +80,28 @@ const selecting = {
 };
 const timeline = new Timeline($('timeline'), $('timeline-description'), selecting);
 const strip = new MetricStrip($('metric-chart'), $('metric-description'), selecting);
-const heatmap = new Heatmap($('heatmap'), $('exemplars'), {
-  onpick: (one) => change({ ...fixedTimes(state.values, nowMs), profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
+const heatmap = onDemand('heatmap', ({ Heatmap }) => new Heatmap($('heatmap'), $('exemplars'), {
+  onpick: (one) => choosePart({ profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
+  onarea: (area) => choosePart(area && { sel: `${area.from}-${area.until}`, band: `${area.least}-${area.most ?? ''}` }),
   ontell: (text) => { $('timeline-value').textContent = text; },
-});
+}));
 const legend = new Legend($('legend'), {
   onhighlight: (index) => timeline.highlight(index),
   onopen: (value) => lookAt(groupQuery(state.values, value), { group: '' }),
   difference: (a, b) => diffAddress(comparison(state.values, nowMs, groupQuery(state.values, a), groupQuery(state.values, b))),
 });
-const history = new FunctionHistory($('history').firstElementChild);
+const historyHost = $('history').firstElementChild;
+const functionView = onDemand('functionView', (view) => ({ ...view, history: new view.FunctionHistory(historyHost) }));
+const sideBySide = onDemand('sideBySide', ({ SideBySide }) => new SideBySide($('across'), {
+  state, onselect: (name) => panel.openSandwich(name),
+  graphIn: (host, onframe) => panel.graphIn(host, onframe), difference: (a, b) => diffAddress(comparison(state.values, nowMs, a, b)),
+}));
 const panel = new GraphPanel(state, {
   onsteps: deepen, onfunction: showFunction, onaction: act, wantsTop: () => answers.get('top')?.functions,
+  onacross: () => sideBySide().then((view) => view.show(graphParameters(state.values, nowMs)), (error) => setNotices('across', [failure('Could not open the view', error)])),
 });
+offerOrigins($('origins'), { state, change, question: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
+explainWidth($('flame'));
 shares($('share'), () => linkTo(null));
 exportMenu($('export'), { parameters: () => graphParameters(state.values, nowMs), canvas: () => panel.flame.canvas, onfail: (error) => setNotices('export', [failure('Export failed', error)]) });
 new Completion($('query-text'), $('suggestions'), async (label) => (
@@ -106,6 +116,9 @@ function change(changes) {
   load();
 }
 
+/** Show only some profiles of the heatmap, or all for null. Its times are fixed, or its cells would move on. */
+const choosePart = (part) => change({ ...(part && fixedTimes(state.values, nowMs)), sel: '', band: '', profile: '', span: '', ...part });
+
 /** Show another query, in the profile type there is now unless its service lacks it. */
 const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), metric: '', ...more });
 
@@ -117,13 +130,19 @@ function setNotices(part, list) {
   showNotices([...notices.values(), failed].flat());
 }
 
-/** Load and show one part. Errors become notices with a retry. @returns the data, undefined when there is none */
-async function loadPart(part, path, parameters, show) {
+/**
+ * Load and show one part. Errors become notices with a retry.
+ * @param {Function} [script] of on_demand.js; `show` is given its view after the answer @returns the data, undefined when there is none
+ */
+async function loadPart(part, path, parameters, show, script) {
+  const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
   try {
+    const view = script && await script();
+    if (turns.get(part) !== turn) return undefined;
     const answer = await fetchPart(loaders[part], path, parameters);
     if (answer === undefined) return undefined;
     answers.set(part, answer);
-    await show(answer);
+    await show(answer, view);
     failures.delete(part);
     return answer;
   } catch (error) {
@@ -174,7 +193,8 @@ async function load() {
     graph = loadGraph();
   }
   showMetric();
-  const line = loadPart('timeline', ...chartQuestion(state.values, nowMs), showChart);
+  const [path, parameters] = chartQuestion(state.values, nowMs);
+  const line = loadPart('timeline', path, parameters, showChart, parameters.counted && heatmap);
   const done = await Promise.all([listed, graph, line]);
   if (!values.query && done[1]?.profiles === 0 && await openRecent(values)) return;
   if (done.every(Boolean)) {
@@ -223,7 +243,7 @@ function showServices(answer) {
   controls();
 }
 
-function showChart(answer) {
+function showChart(answer, heat) {
   const { from, until } = range();
   const isHeat = 'slots' in answer;
   $('timeline').hidden = isHeat;
@@ -231,7 +251,8 @@ function showChart(answer) {
   $('resolution').textContent = resolutionText(answer.step_ms);
   if (isHeat) {
     legend.host.hidden = true;
-    heatmap.show({ ...answer, slots: slotsAfter(answer.slots, from) }, { from, until, picked: state.values.span || state.values.profile });
+    const { values } = state, area = (bandOf(values) || selectedRange(values.sel)) && { ...countedRange(values, nowMs), least: 0, most: null, ...bandOf(values) };
+    heat.show({ ...answer, slots: slotsAfter(answer.slots, from) }, { from, until, picked: values.span || values.profile, area });
     return;
   }
   timeline.stacked = state.values.chart !== 'lines';
@@ -272,6 +293,7 @@ function showGraph(answer) {
     if (answer.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
   } else panel.restore();
   $('facts').textContent = panel.facts();
+  tellChoice();
   setNotices('facts', [hiddenNotice(answer), pickedNotice(), answer.total || !answer.sources.complete ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
@@ -285,6 +307,13 @@ function pickedNotice() {
   const { profile, span } = state.values;
   return (profile || span) && ['info', profile ? `Showing a single profile: ${profile}` : `Showing a single span: ${span}`,
     element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles')];
+}
+
+/** Say at the graph which area of the heatmap and which libraries it has. Above the heatmap that would move it. */
+function tellChoice() {
+  const { values } = state, band = bandOf(values);
+  const area = band && ['info', bandText(band, values.chart, panel.answer?.unit), element('button', { onclick: () => choosePart(null) }, 'Show all profiles')];
+  showNotices([...(area && panel.answer ? [area] : []), ...originsNotices(values, change)], $('graph-notices'));
 }
 
 function showLabels(answer) {
@@ -339,7 +368,8 @@ async function showPlaces() {
 }
 
 /** Load what is told of the function that the sandwich view is about. */
-function showFunction(name) {
+function showFunction(chosen) {
+  const name = state.values.frames ? '' : chosen; // a library or a file is no function
   if (name !== functionName) { // a refresh keeps what is there until others are
     fill('lines');
     loaders.where.cancel();
@@ -347,13 +377,14 @@ function showFunction(name) {
   }
   functionName = name;
   showHistory(name);
-  if (name) loadPart('source', '/api/v1/function', functionParameters(state.values, nowMs, name), (answer) => fill('lines', lineTable(answer, panel.isPart)));
+  if (name) loadPart('source', '/api/v1/function', functionParameters(state.values, nowMs, name), (answer, { lineTable }) => (
+    fill('lines', lineTable(answer, panel.isPart || Boolean(originsText(state.values))))), functionView);
   else loaders.source.cancel();
 }
 
 /** List the services that have a function. */
-const showWhere = (name) => loadPart('where', '/api/v1/occurrences', { function: name, profile_type: state.values.type }, (found) => (
-  fill('where', serviceTable(found, (one) => state.link(lastHour(one))))));
+const showWhere = (name) => loadPart('where', '/api/v1/occurrences', { function: name, profile_type: state.values.type }, (found, { serviceTable }) => (
+  fill('where', serviceTable(found, (one) => state.link(lastHour(one))))), functionView);
 
 const fill = (id, content) => $(id).replaceChildren(...(content ? [content] : []));
 
@@ -363,13 +394,13 @@ async function showHistory(name) {
   const key = JSON.stringify(parameters);
   if (key === historyKey) return;
   historyKey = key;
-  history.host.hidden = true;
+  historyHost.hidden = true;
   fill('function-releases');
   for (const part of ['history', 'shares']) { failures.delete(part); loaders[part].cancel(); }
-  const answer = parameters && await loadPart('history', '/api/v1/history', parameters, (found) => history.show(found, name));
+  const answer = parameters && await loadPart('history', '/api/v1/history', parameters, (found, { history }) => history.show(found, name), functionView);
   if (historyKey !== key || !parameters) return;
   if (!answer) historyKey = null;
-  else if (answer.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found) => fill('function-releases', releaseTable(found)));
+  else if (answer.series.length) loadPart('shares', '/api/v1/history', { ...parameters, group_by: 'version' }, (found, { releaseTable }) => fill('function-releases', releaseTable(found)), functionView);
 }
 
 /** A link to what is shown, or to a frame of it; its times are fixed, so that it shows the same tomorrow. */
@@ -406,6 +437,7 @@ function controls() {
   for (const chart of [timeline, strip]) chart.select(inner);
   $('inner').hidden = !selected;
   $('inner-text').textContent = selected ? `${inner ? '' : 'Not on the timeline: '}${rangeText(selected)}` : '';
+  tellChoice();
   if (values.query) keepInMenu(values);
   document.title = `${serviceOf(values.query) || 'Explore'} · phlareweb`;
 }
@@ -426,10 +458,13 @@ function repeatRefresh() {
 
 const move = (step) => change({ ...movedRange(state.values, serverNow(), step), sel: '' });
 
-const CHANGES = { type: () => ({ type: $('type').value, profile: '', span: '' }), group: () => ({ group: $('group').value }), 'chart-kind': () => ({ chart: $('chart-kind').value }) };
+const CHANGES = {
+  type: () => ({ type: $('type').value, profile: '', span: '', band: '' }), group: () => ({ group: $('group').value }),
+  'chart-kind': () => ({ chart: $('chart-kind').value, band: '' }),
+};
 const CLICKS = {
   refresh, earlier: () => move(-1), later: () => move(1), wider: () => move(0),
-  'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)), 'inner-clear': () => change({ sel: '' }),
+  'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)), 'inner-clear': () => change({ sel: '', band: '' }),
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);

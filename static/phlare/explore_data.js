@@ -89,6 +89,12 @@ export function pointsAfter(series, fromMs) {
 /** Slots of a heatmap without the one at the start of the range: the graph has none of its profiles. */
 export const slotsAfter = (slots, fromMs) => slots.filter(({ timestamp_ms: time }) => time > fromMs);
 
+/** Which profiles or spans the selected area of a heatmap has. */
+export function bandText({ least, most }, chart, unit) {
+  const [low, high] = [least, most + 1].map((value) => quantity(value, unit));
+  return `Showing the ${chart} of the selected area${most === null ? (least ? `: ${low} or more each` : '') : `: ${least ? `${low} to` : 'below'} ${high} each`}.`;
+}
+
 /** The resolution of a timeline. */
 export const resolutionText = (stepMs) => `${quantity(stepMs * 1e6, 'nanoseconds')} per bar`;
 

@@ -1,6 +1,7 @@
 // API parameters of the explore page, as pure functions of its state and the current time.
 import { queryOf, serviceOf } from './explore_data.js';
 import { literally } from './flame_data.js';
+import { ALL_ORIGINS, originsOf } from './origins.js';
 import { formatSelector, including, parseSelector } from './selector.js';
 import { isRelative, resolve, selectedRange } from './time_range.js';
 
@@ -16,7 +17,8 @@ const REFRESHES = ['10', '30', '60', '300']; // seconds, as the page offers them
 
 export const DEFAULTS = {
   query: '', type: '', from: 'now-1h', until: 'now', sel: '', group: '', chart: 'bars', view: 'both', q: '', fn: '', steps: '',
-  direction: 'icicle', colour: 'package', profile: '', span: '', nodes: '', refresh: '', metric: '',
+  direction: 'icicle', colour: 'package', profile: '', span: '', nodes: '', refresh: '', metric: '', band: '', ...ALL_ORIGINS,
+  across: '', columns: [], measure: 'total',
 };
 
 /** The outer range, {from, until} in milliseconds. */
@@ -45,11 +47,22 @@ export const selectionOf = (values) => ({ query: values.query || '{}', profile_t
 /** Seconds after which the page asks again; 0 = never, as for a range that does not move. */
 export const refreshSeconds = (values) => (REFRESHES.includes(values.refresh) && isRelative(values) ? Number(values.refresh) : 0);
 
-/** Parameters of the graph: one profile or one span where one was picked. */
+/** What the heatmap counts; empty where the chart is none. */
+const countedBy = ({ chart }) => (chart === 'spans' ? 'span' : chart === 'profiles' ? 'individual' : '');
+
+/** The values that are selected in the heatmap, both ends included, `most` null for no end. Null without any, or without a heatmap. */
+export function bandOf(values) {
+  const [, least, most] = /^(\d+)-(\d*)$/.exec(values.band) ?? [];
+  return least && countedBy(values) ? { least: Number(least), most: most ? Number(most) : null } : null;
+}
+
+/** Parameters of the graph: one profile or one span where one was picked, or those of an area of the heatmap. */
 export function graphParameters(values, nowMs) {
+  const band = bandOf(values);
   return {
     ...countedRange(values, nowMs), ...selectionOf(values), max_nodes: values.nodes === 'all' ? ALL_NODES : FIRST_NODES,
-    profile_id: values.profile, span: values.span,
+    profile_id: values.profile, span: values.span, ...originsOf(values),
+    ...(band && { min_value: band.least, max_value: band.most, counted: countedBy(values) }),
   };
 }
 
@@ -57,7 +70,7 @@ export function graphParameters(values, nowMs) {
 export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_FUNCTIONS });
 
 /** Parameters of the lines of a function in the same profiles. */
-export const functionParameters = (values, nowMs, name) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MOST_LINES, function: name });
+export const functionParameters = (values, nowMs, name) => ({ ...graphParameters(values, nowMs), ...ALL_ORIGINS, max_nodes: '', limit: MOST_LINES, function: name });
 
 /** Parameters of the files and lines of functions: those of the last hour, for they are seldom others, and long ranges take long. */
 export function placesParameters(values, nowMs) {
@@ -78,15 +91,13 @@ export function historyParameters({ query, type }, nowMs, name) {
 /** State of the page that shows the last hour of an occurrence, as /api/v1/occurrences has it. */
 export function lastHour({ labels, until_ms: until }) {
   const query = formatSelector(Object.entries(labels).map(([name, value]) => ({ name, op: '=', value })));
-  return { query, from: String(until - HOUR_MS), until: String(until), sel: '', refresh: '', profile: '', span: '' };
+  return { query, from: String(until - HOUR_MS), until: String(until), sel: '', refresh: '', profile: '', span: '', band: '' };
 }
 
 /** What the chart shows, as [path, parameters]. */
 export function chartQuestion(values, nowMs) {
   const common = { ...rangeOf(values, nowMs), ...selectionOf(values) };
-  if (values.chart === 'profiles' || values.chart === 'spans') {
-    return ['/api/v1/heatmap', { ...common, counted: values.chart === 'spans' ? 'span' : 'individual' }];
-  }
+  if (countedBy(values)) return ['/api/v1/heatmap', { ...common, counted: countedBy(values) }];
   return ['/api/v1/timeline', { ...common, group_by: values.group, limit: values.group ? MOST_GROUPS : '' }];
 }
 
@@ -105,7 +116,7 @@ export function groupQuery(values, value) {
 /** State of the diff page that compares two queries over what is selected; its timeline has the whole range. */
 export function comparison(values, nowMs, left, right) {
   const { from, until } = countedRange(values, nowMs);
-  return { type: values.type, ...rangeOf(values, nowMs), left_query: left, left_from: from, left_until: until, right_query: right, right_from: from, right_until: until };
+  return { type: values.type, ...originsOf(values), ...rangeOf(values, nowMs), left_query: left, left_from: from, left_until: until, right_query: right, right_from: from, right_until: until };
 }
 
 /** State of the diff page that compares what is shown with the same time before it; `name` is searched for. */

@@ -15,17 +15,17 @@ function table(caption, heads, rows) {
 }
 
 /**
- * The lines of an answer of /api/v1/function below their files, null where no file is known. A line links to its page; its bars are
+ * The lines of an answer of /api/v1/function below their files, or why there are none. A line links to its page; its bars are
  * parts of the function, its percentages of all profiles. `isPart`: what is beside it is of a part of the calls only.
  */
 export function lineTable({ lines, revision, unit, whole, total_value: all }, isPart = false) {
-  const known = lines.filter(({ file }) => file);
-  if (!known.length) return null;
+  const known = lines.filter(({ file, line }) => file || line);
+  if (!known.length) return element('p', { class: 'dim' }, all ? 'These profiles do not say where in the source this function is.' : 'This function is not in these profiles.');
   const value = (part) => element('td', { style: `--share: ${part / all}` }, quantity(part, unit), ' ', element('small', {}, percent(part / whole)));
   const rows = known.flatMap(({ file, line, url, self_value: self, total_value: total }, at) => {
     const text = line ? `Line ${line}` : 'Unknown line';
     const link = url ? element('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, text) : text;
-    return [file !== known[at - 1]?.file && row(element('th', { scope: 'rowgroup', colspan: 3, class: 'file' }, visible(file))), row(named('row', link), value(self), value(total))];
+    return [file !== known[at - 1]?.file && row(element('th', { scope: 'rowgroup', colspan: 3, class: 'file' }, file ? visible(file) : 'Unknown file')), row(named('row', link), value(self), value(total))];
   });
   const commit = revision.replace(/^([0-9a-f]{10})[0-9a-f]{30,}$/, '$1');
   return table(`Source lines${commit ? ` at ${visible(commit)}` : ''}${isPart ? ', all calls' : ''}`, ['Line', 'Self', 'Total'], rows);

@@ -11,7 +11,7 @@ import { Sandwich, functionIn, written as writtenName } from './sandwich.js';
 import { opens } from './menu.js';
 import { $, element } from './page.js';
 
-const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], sandwich: ['function', 'sandwich'], tree: ['call-tree'] };
+const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], sandwich: ['function', 'sandwich'], tree: ['call-tree'], across: ['across'] };
 const KEYS = Object.keys(VIEWS);
 const MOST_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
 
@@ -19,11 +19,11 @@ export class GraphPanel {
   /**
    * @param state the PageState; this panel owns view, q, fn, steps, direction and colour
    * @param callbacks {onsteps(flame): the steps changed, onfunction(name): its sandwich is shown, onaction(action, frame): diff, link, help, wantsTop(): rows of the table that the server
-   *   summed up, null while there are none}
+   *   summed up, null while there are none, onacross(): values of a label are to be shown side by side}
    */
-  constructor(state, { onsteps, onfunction, onaction, wantsTop = () => null }) {
-    Object.assign(this, { state, onsteps, onfunction, wantsTop, answer: null, ready: false, restoring: false });
-    const menu = (action, frame) => this.act(action, frame, onaction);
+  constructor(state, { onsteps, onfunction, onaction, onacross, wantsTop = () => null }) {
+    Object.assign(this, { state, onsteps, onfunction, onacross, wantsTop, answer: null, ready: false, restoring: false });
+    const menu = this.menu = (action, frame) => this.act(action, frame, onaction);
     this.flame = new FlameGraph($('flame'), {
       onframe: (frame) => this.table?.hover(frame && frame.frames === 1 ? frame.name : null),
       onmenu: menu,
@@ -36,6 +36,9 @@ export class GraphPanel {
     this.ready = true;
     this.controls();
   }
+
+  /** One more flame graph, with the menu of the others. */
+  graphIn(host, onframe) { return new FlameGraph(host, { onframe, onmenu: this.menu }); }
 
   controls() {
     for (const button of document.querySelectorAll('#views [data-view]')) button.addEventListener('click', () => this.setView(button.dataset.view));
@@ -130,6 +133,7 @@ export class GraphPanel {
     const { name: found, names } = this.flame.part.profile;
     if (!found.includes(names.indexOf(name))) this.flame.zoom(0);
     this.setView('sandwich', { fn: writtenName(name) });
+    if ($('graph-views').getBoundingClientRect().top < 0) $('graph-views').scrollIntoView(); // on a phone the table was far below
   }
 
   /** The state that leads to a frame: zoomed on it, or its sandwich where that is in view; by its name if the way is too long. */
@@ -165,11 +169,15 @@ export class GraphPanel {
       this.table.show(this.rows(profile), whole, unit);
     }
     if (view === 'sandwich') this.showSandwich(profile, this.sandwichFunction(profile));
+    this.across();
     if (view === 'tree' && this.treeGraph !== drawn) {
       this.treeGraph = drawn;
       this.tree.show(drawn, { unit, whole, rows: drawn.inverted ? this.rows(profile) : [] });
     }
   }
+
+  /** Have the view side by side follow the state, if it is in view. */
+  across() { if (this.answer && this.state.values.view === 'across') this.onacross(); }
 
   /** Show a function between its callers and its callees. */
   showSandwich(graph, name) {
@@ -196,6 +204,7 @@ export class GraphPanel {
     this.table.filter(text);
     this.tree.search(text);
     this.sandwich.search(text);
+    this.across();
   }
 
   toggleDirection() {
@@ -210,6 +219,7 @@ export class GraphPanel {
     $('colour').value = scheme;
     if (this.flame.view !== view || this.flame.options.scheme !== scheme) this.flame.set({ view, scheme });
     this.sandwich.set({ scheme });
+    this.across();
   }
 
   act(action, frame, onaction) {

@@ -1,31 +1,35 @@
-// Individual profiles or spans by time and value: a heatmap, and a list of the largest values, which is accessible by
-// keyboard and screen reader.
+// Individual profiles or spans by time and value: a heatmap in which an area is selected by pointer or keyboard, and a list of
+// the largest values.
 import { counted, quantity } from './format.js';
+import { areaOf, bucketOf } from './heatmap_area.js';
 import { element, refill } from './page.js';
-import { TOP, TimeChart } from './time_chart.js';
+import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { dateTime } from './time_range.js';
 
 const LARGEST = 12;
 const NAMED = 5; // buckets to one that the axis names
+const DRAG = 4; // pixels up or down; less is a click
+const MOVES = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowDown: [0, -1], ArrowUp: [0, 1] };
 
 /** The exemplars of all slots, the largest value first. */
 export const exemplarsOf = (slots) => slots.flatMap((slot) => slot.exemplars).sort((a, b) => b.value - a.value || a.time_ms - b.time_ms);
 
-/** Where a value lies among the buckets; the last one has no upper end. */
-export const bucketOf = (floors, value) => Math.max(0, floors.findLastIndex((floor) => floor <= value));
+const within = (value, least, most) => Math.min(most, Math.max(least, value));
 
 export class Heatmap extends TimeChart {
-  /** `onpick(exemplar)`: this one is to be shown alone. `ontell(text)`: what the pointer is on. */
+  /** `onpick(exemplar)`: this one is to be shown alone. `onarea(area | null)`: those of an area are. `ontell(text)`: what the pointer is on. */
   constructor(host, list, callbacks) {
     super(host);
-    Object.assign(this, { list, ...callbacks, slots: [], floors: [] });
+    Object.assign(this, { list, ...callbacks, slots: [], floors: [], area: null, cursor: null, anchor: null });
+    this.canvas.addEventListener('pointerdown', (event) => { this.startY = this.y = event.offsetY; });
+    this.canvas.addEventListener('blur', () => { this.cursor = null; this.queue(); });
   }
 
-  /** `answer` of /api/v1/heatmap; `picked` is the id of the profile or span that is shown. */
-  show({ slots, floors, step_ms: step, unit }, { from, until, picked }) {
+  /** `answer` of /api/v1/heatmap; `picked` is the id of the profile or span that is shown, `area` what is selected or null. */
+  show({ slots, floors, step_ms: step, unit }, { from, until, picked, area }) {
     const counts = slots.flatMap((slot) => slot.counts);
     const most = counts.reduce((a, b) => Math.max(a, b), 1);
-    Object.assign(this, { slots, floors, step, unit, from, until, picked, most });
+    Object.assign(this, { slots, floors, step, unit, from, until, picked, area, most, columns: Math.ceil((until - from) / step) });
     this.canvas.ariaLabel = `Heatmap of ${counted(counts.reduce((a, b) => a + b, 0), 'value')} from ${dateTime(from)} to ${dateTime(until)}. The largest values are listed below.`;
     this.queue();
     const largest = exemplarsOf(slots).slice(0, LARGEST).map((one) => this.row(one));
@@ -40,15 +44,42 @@ export class Heatmap extends TimeChart {
       one.span_id ? ` · span ${one.span_id}` : '', ' ', element('span', { class: 'dim' }, labels)));
   }
 
+  isDrag() { return super.isDrag() || (this.start !== null && Math.abs(this.y - this.startY) >= DRAG); }
+
   moved(x, y) {
-    const cell = x === null ? null : this.at(x, y);
-    this.canvas.style.cursor = cell?.exemplar ? 'pointer' : 'default';
-    this.ontell(cell ? `${dateTime(cell.slot.timestamp_ms)} · ${counted(cell.count, 'value')} of about ${quantity(this.floors[cell.bucket], this.unit)}` : '');
+    this.y = y;
+    const cell = x === null || !this.floors.length ? null : this.cellAt(x, y), { count, exemplar } = cell ? this.content(cell) : {};
+    this.canvas.style.cursor = exemplar && !this.isDrag() ? 'pointer' : 'crosshair';
+    this.ontell(count ? this.cellText(cell) : '');
   }
 
-  clicked(x, y) {
-    const one = this.at(x, y)?.exemplar;
-    if (one) this.onpick(one);
+  clicked(x, y) { this.open(this.cellAt(x, y)); }
+
+  dragged() { this.choose(this.drawn()); }
+
+  open(cell) {
+    const { exemplar } = this.content(cell);
+    if (exemplar) this.onpick(exemplar);
+  }
+
+  choose(area) { if (area && this.floors.length) this.onarea(area); }
+
+  /** The area as the drag has it now. */
+  drawn() { return areaOf(this, this.cellAt(this.start, this.startY), this.cellAt(this.x, this.y)); }
+
+  key({ key, shiftKey }) {
+    const last = { column: this.columns, bucket: this.floors.length - 1 }, at = this.cursor ?? last;
+    if (key === 'Escape') this.onarea(null);
+    else if (key === 'Enter') this.open(at);
+    else if (MOVES[key] && this.floors.length) {
+      const [right, up] = this.cursor || shiftKey ? MOVES[key] : [0, 0];
+      this.anchor = shiftKey ? this.anchor ?? at : null;
+      this.cursor = { column: within(at.column + right, 1, last.column), bucket: within(at.bucket + up, 0, last.bucket) };
+      this.ontell(this.cellText(this.cursor));
+      if (shiftKey) this.choose(areaOf(this, this.anchor, this.cursor));
+      this.queue();
+    } else return false;
+    return true;
   }
 
   /** The upper edge of a bucket; the lower one of a bucket is the upper one of the bucket before it. */
@@ -56,24 +87,50 @@ export class Heatmap extends TimeChart {
 
   levels() { return this.floors.flatMap((floor, bucket) => (bucket % NAMED ? [] : [[floor, this.edge(bucket - 1) - 1]])); }
 
-  /** The cell at a point; null where nothing was counted. */
-  at(x, y) {
-    const { slots, floors, step } = this;
-    const slot = slots.find(({ timestamp_ms: time }) => this.px(time - step) < x && x <= this.px(time));
-    const bucket = floors.findIndex((_, index) => this.edge(index) <= y && y < this.edge(index - 1));
-    const count = slot?.counts[bucket];
-    return count ? { slot, bucket, count, exemplar: slot.exemplars.find((one) => bucketOf(floors, one.value) === bucket) } : null;
+  /** The cell at a point, or the nearest. */
+  cellAt(x, y) {
+    const { length } = this.floors;
+    return { column: within(Math.ceil((this.time(x) - this.from) / this.step), 1, this.columns), bucket: within(Math.floor((1 - (y - TOP) / this.tall) * length), 0, length - 1) };
+  }
+
+  /** How many values a cell has, and its largest. */
+  content({ column, bucket }) {
+    const slot = this.slots.find(({ timestamp_ms: time }) => time === this.from + column * this.step);
+    return { count: slot?.counts[bucket] ?? 0, exemplar: slot?.exemplars.find((one) => bucketOf(this.floors, one.value) === bucket) };
+  }
+
+  cellText(cell) {
+    return `${dateTime(this.from + cell.column * this.step)} · ${counted(this.content(cell).count, 'value')} of about ${quantity(this.floors[cell.bucket], this.unit)}`;
   }
 
   paint() {
-    const { step, slots, context, most } = this, tall = this.tall / this.floors.length - 1;
+    const { step, slots, context, most, cursor } = this, tall = this.tall / this.floors.length - 1;
     context.fillStyle = this.token('--accent');
     for (const { timestamp_ms: time, counts } of slots) {
-      const left = this.px(time - step), wide = Math.max(1, this.px(time) - left - 1);
+      const left = this.px(time - step), room = this.px(time) - left, wide = Math.max(1, room > 4 ? room - 1 : room);
       counts.forEach((count, bucket) => {
         context.globalAlpha = count && 0.2 + 0.8 * (Math.log1p(count) / Math.log1p(most));
         context.fillRect(left, this.edge(bucket), wide, tall);
       });
     }
+    context.globalAlpha = 1;
+    const area = this.isDrag() ? this.drawn() : this.area;
+    if (area && this.floors.length) this.frame(area);
+    context.strokeStyle = this.token('--fg');
+    if (cursor) context.strokeRect(this.px(this.from + (cursor.column - 1) * step), this.edge(cursor.bucket), this.px(this.from + step) - LEFT, tall + 1);
+  }
+
+  /** Veil all but an area. */
+  frame({ from, until, least, most }) {
+    const { floors, wide, tall, context } = this;
+    const [left, right] = [from, until].map((time) => within(this.px(time), LEFT + 1, LEFT + wide - 1));
+    const top = this.edge(most === null ? floors.length - 1 : bucketOf(floors, most)), bottom = this.edge(bucketOf(floors, least) - 1);
+    const veil = new Path2D();
+    veil.rect(LEFT, TOP, wide, tall);
+    veil.rect(left, top, right - left, bottom - top);
+    Object.assign(context, { globalAlpha: 0.6, fillStyle: this.token('--panel'), strokeStyle: this.token('--fg') });
+    context.fill(veil, 'evenodd');
+    context.globalAlpha = 1;
+    context.strokeRect(left, top, right - left, bottom - top);
   }
 }

@@ -9,24 +9,28 @@ import { counted, percent, quantity } from './format.js';
 import { FunctionTable } from './function_table.js';
 import { Loader } from './loader.js';
 import { step } from './menu.js';
+import { onDemand } from './on_demand.js';
 import { $, complain, element, failure, getJson, noticeElement, sendJson, showNotices, showStatus, withParameters } from './page.js';
 import { Sandwich } from './sandwich.js';
 import { PageState } from './state.js';
+import { explainWidth } from './width_hint.js';
 import { noCount } from './written_numbers.js';
 
 const MAX_NODES = 65536;
 const MAX_FILES = 2;
 const ALERT = { role: 'alert' };
 
-const state = new PageState({ tab: '', ...VIEW_DEFAULTS }, () => draw());
+const state = new PageState({ tab: '', order: '', ...VIEW_DEFAULTS }, () => draw());
 const loader = new Loader($('files'), { what: 'Loading files', skeleton: null });
 let files = []; // of {file, answer, error}
 let maxBytes = Infinity;
 let tabs = [];
 let tab = null; // what is drawn
 let sandwich = null; // of a function of one file
+let times = null; // the view in the order of time, while it is shown
 
 const flame = new FlameGraph($('flame'), { onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null), onmenu: act, onchange: ({ trail }) => { $('back').disabled = !trail.length; } });
+const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, (action, frame) => { if (action === 'search') act(action, frame); }));
 const table = new FunctionTable($('functions'), { onhover: (name) => flame.hover(name), onselect: (name) => search(literally(name)) });
 const compare = new DiffView($('compare'), { onset: (changes) => state.set(changes, { replace: true }) });
 
@@ -49,6 +53,7 @@ function search(text) {
   $('search').value = text;
   const found = flame.search(text);
   table.filter(text);
+  times?.search(text);
   $('found').textContent = found ? `${counted(found.functions, 'function')}, ${percent(found.share)}` : '';
 }
 
@@ -157,11 +162,31 @@ const kinds = (answer) => [...new Set(tabsOf(answer).map(({ label }) => label))]
 function showOne({ graph, unit }) {
   const decoded = decode(graph);
   $('between').hidden = true;
-  const named = files.find(({ answer }) => answer).file.name;
-  flame.show(decoded, { unit, title: named });
+  const { file, answer } = files.find((one) => one.answer);
+  flame.show(decoded, { unit, title: file.name });
   table.show(functions(decoded), graph.total, unit);
   $('single-total').textContent = `${quantity(graph.total, unit)} in ${counted(graph.samples, 'unique stack')}`;
   search(state.values.q);
+  showOrder(file, answer.may_have_times);
+}
+
+/** Show the sums of a file, or its calls in the order of time. */
+async function showOrder(file, hasTimes) {
+  const order = hasTimes && state.values.order === 'time' ? 'time' : '';
+  $('orders').hidden = !hasTimes;
+  for (const button of $('orders').children) button.ariaPressed = button.value === order;
+  $('single').dataset.order = order;
+  $('time-order').hidden = !order;
+  times = null;
+  if (!order) return;
+  try {
+    const view = await timeOrder();
+    if ($('time-order').hidden) return;
+    times = view;
+    $('back').disabled = false;
+    view.search(state.values.q);
+    view.show(file);
+  } catch (error) { showNotices([failure('Could not open the view', error)]); }
 }
 
 function showPair({ graphs, unit }) {
@@ -211,7 +236,8 @@ $('choose').addEventListener('click', () => $('picker').click());
 $('picker').addEventListener('change', () => { take($('picker').files); $('picker').value = ''; });
 $('search').addEventListener('input', () => search($('search').value));
 $('swap').addEventListener('click', () => { files.reverse(); drawFiles(); draw(); });
-$('back').addEventListener('click', () => flame.undo());
+$('back').addEventListener('click', () => (times ?? flame).undo());
+for (const button of $('orders').children) button.addEventListener('click', () => { state.set({ order: button.value }); draw(); });
 for (const name of ['kind', 'rate']) $(name).addEventListener('change', () => {
   const wrong = noCount($('rate').value);
   if (wrong) { complain($('rate'), wrong); return; }
@@ -229,4 +255,5 @@ for (const kind of ['dragenter', 'dragover']) addEventListener(kind, (event) => 
 for (const kind of ['dragleave', 'drop']) addEventListener(kind, (event) => { event.preventDefault(); if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over'); });
 addEventListener('drop', (event) => take(event.dataTransfer.files));
 searchBySlash();
+explainWidth($('flame'));
 readLimit();

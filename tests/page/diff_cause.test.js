@@ -1,7 +1,7 @@
 // What the page makes of the server's judgement of single functions.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { judgement } from '../phlare/diff_cause.js';
+import { aroundNames, judgement } from '../phlare/diff_cause.js';
 import { runtimeAmong } from '../phlare/flame_transforms.js';
 
 const finding = (name, more) => ({ function: name, is_certain: true, is_cause: false, ...more });
@@ -20,4 +20,10 @@ test('functions of run times are told by their names, those of the JVM beside Ja
   const isRuntime = runtimeAmong(['Thread.run', 'shop::cart::add']);
   assert.deepEqual(['Thread.run', 'runtime.mallocgc', 'shop::cart::add', 'place_order'].map(isRuntime), [true, true, false, false]);
   assert.ok(runtimeAmong(['java/lang/Thread.run'])('CompileBroker::compile_method'));
+});
+
+test('the functions of a sentence are found where it names them, also short ones', () => {
+  assert.deepEqual(aroundNames('e is new: 4 % of CPU, called from f; 2 more functions changed.', ['e', 'f']), ['', 'e', ' is new: 4 % of CPU, called from ', 'f', '; 2 more functions changed.']);
+  assert.deepEqual(aroundNames('a took the place of t and costs as much.', ['a', 't']), ['', 'a', ' took the place of ', 't', ' and costs as much.']);
+  assert.deepEqual(aroundNames('There is too little to compare.', []), ['There is too little to compare.']);
 });

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { initialState, failureTexts, hiddenText, missingNotice, pointsAfter, preferredType, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, typeOf, typesOf } from '../phlare/explore_data.js';
-import { bucketOf, exemplarsOf } from '../phlare/heatmap.js';
+import { exemplarsOf } from '../phlare/heatmap.js';
+import { bucketOf } from '../phlare/heatmap_area.js';
 import { countValues } from '../phlare/labels.js';
 import { namedTypes } from '../phlare/profile_types.js';
 import { sortServices } from '../phlare/favourites.js';

@@ -2,13 +2,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULTS, FIRST_NODES, aroundSelection, chartQuestion, comparison, comparisonWithBefore, fixedTimes, graphParameters, groupQuery, lastHour, linesParameters, movedRange, refreshSeconds, topParameters } from '../phlare/explore_query.js';
+import { ALL_ORIGINS } from '../phlare/origins.js';
 
 const NOW = 1_700_000_000_000, HOUR = 3_600_000;
 const values = (more = {}) => ({ ...DEFAULTS, query: '{a="1"}', type: 't', ...more });
 
 test('the graph is of the inner selection, the chart of the whole range', () => {
   const chosen = values({ sel: `${NOW - 1000}-${NOW - 500}` });
-  assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '' });
+  assert.deepEqual(graphParameters(chosen, NOW), { from: NOW - 1000, until: NOW - 500, query: '{a="1"}', profile_type: 't', max_nodes: FIRST_NODES, profile_id: '', span: '', ...ALL_ORIGINS });
   const [path, parameters] = chartQuestion(chosen, NOW);
   assert.equal(path, '/api/v1/timeline');
   assert.deepEqual([parameters.from, parameters.until, parameters.group_by, parameters.limit], [NOW - HOUR, NOW, '', '']);
@@ -58,7 +59,7 @@ test('a group is asked for by one more condition', () => assert.equal(groupQuery
 
 test('two groups are compared over what is selected', () => {
   const state = comparison(values({ sel: `${NOW - 1000}-${NOW}` }), NOW, '{l="1"}', '{r="1"}');
-  assert.deepEqual(state, { type: 't', from: NOW - HOUR, until: NOW, left_query: '{l="1"}', left_from: NOW - 1000, left_until: NOW, right_query: '{r="1"}', right_from: NOW - 1000, right_until: NOW });
+  assert.deepEqual(state, { type: 't', ...ALL_ORIGINS, from: NOW - HOUR, until: NOW, left_query: '{l="1"}', left_from: NOW - 1000, left_until: NOW, right_query: '{r="1"}', right_from: NOW - 1000, right_until: NOW });
 });
 
 test('what is shown is compared with as long a time before it', () => {

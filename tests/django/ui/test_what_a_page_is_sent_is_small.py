@@ -7,19 +7,36 @@ import re
 from functools import cache
 from pathlib import Path
 
-from phlareweb.bundling import bundled
-from phlareweb.static_files import BUNDLES
+from phlareweb.bundling import Form, bundled
+from phlareweb.static_files import BUNDLES, ON_DEMAND
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 MOST_BYTES = 70_000
+#: Of each view that is loaded when it is first opened.
+MOST_BYTES_ON_DEMAND = {
+    "phlare/heatmap.js": 4_700,
+    "phlare/function_view.js": 6_600,
+    "phlare/origins_menu.js": 3_600,
+    "phlare/side_by_side.js": 6_900,
+    "phlare/time_order.js": 4_400,
+}
+
+
+def bundles(forms: dict[str, Form]) -> dict[str, bytes]:
+    found = {name: bundled(SCRIPTS.parent / name, form) for name, form in forms.items()}
+    assert None not in found.values()
+    return {name: content for name, content in found.items() if content is not None}
 
 
 @cache
 def sent() -> dict[str, bytes]:
     """The scripts a template names, as browsers get them."""
-    found = {name: bundled(SCRIPTS.parent / name, form) for name, form in BUNDLES.items()}
-    assert None not in found.values()
-    return {name: content for name, content in found.items() if content is not None}
+    return bundles(BUNDLES)
+
+
+@cache
+def sent_on_demand() -> dict[str, bytes]:
+    return bundles(ON_DEMAND)
 
 
 def test_all_scripts_together_are_at_most_70_kb_gzipped() -> None:
@@ -27,15 +44,26 @@ def test_all_scripts_together_are_at_most_70_kb_gzipped() -> None:
     assert sum(sizes.values()) <= MOST_BYTES, sizes
 
 
-def test_what_is_sent_imports_nothing() -> None:
-    for name, content in sent().items():
-        assert not re.findall(rb"\bimport\b|\bfrom\s*['\"]\.", content), name
+def test_each_view_that_is_loaded_on_demand_is_small() -> None:
+    sizes = {name: len(gzip.compress(content)) for name, content in sent_on_demand().items()}
+    assert {name: size for name, size in sizes.items() if size > MOST_BYTES_ON_DEMAND[name]} == {}
+
+
+def test_what_is_sent_imports_nothing_but_views_on_demand() -> None:
+    for name, content in (sent() | sent_on_demand()).items():
+        others = re.sub(rb'import\([\w$]+\("on-demand"\)\.dataset', b"", content)
+        assert not re.findall(rb"\bimport\b|\bfrom\s*['\"]\.", others), name
+
+
+def test_pages_know_the_address_of_each_view_on_demand() -> None:
+    template = (SCRIPTS.parents[1] / "templates" / "ingest" / "on_demand.html").read_text("utf-8")
+    assert set(re.findall(r"static '([^']+)'", template)) == ON_DEMAND.keys()
 
 
 def test_every_module_is_sent_with_one_of_the_scripts_that_pages_name() -> None:
     modules = {path.name: path.read_text("utf-8") for path in SCRIPTS.glob("*.js")}
     reached: set[str] = set()
-    waiting = {Path(one).name for one in BUNDLES}
+    waiting = {Path(one).name for one in BUNDLES | ON_DEMAND}
     while waiting:
         name = waiting.pop()
         reached.add(name)

@@ -1,0 +1,31 @@
+// What is told of the function of a sandwich view. Loaded when one is first opened.
+import { lineTable } from './function_facts.js';
+import { element, failure, getPartial, noticeElement } from './page.js';
+
+export { lineTable, releaseTable, serviceTable } from './function_facts.js';
+export { FunctionHistory } from './function_history.js';
+
+const MOST_LINES = 40;
+
+/** The source lines of a function on both sides of a comparison. Each has its table: lines move between revisions. */
+export class SideLines {
+  constructor(host) { this.host = host; }
+
+  /** @param moment state of the diff page with fixed times @param {boolean} isPart the graphs beside it leave something out */
+  async show(moment, name, isPart) {
+    this.running?.abort();
+    const { signal } = this.running = new AbortController();
+    this.host.replaceChildren();
+    if (!name) return;
+    const ask = (side) => getPartial('/api/v1/function', {
+      query: moment[`${side}_query`], from: moment[`${side}_from`], until: moment[`${side}_until`], profile_type: moment.type, function: name, limit: MOST_LINES,
+    }, signal);
+    try {
+      const answers = await Promise.all(['left', 'right'].map(ask));
+      if (signal.aborted) return;
+      this.host.replaceChildren(...answers.map((answer, at) => element('div', { class: `side-${at}` }, element('strong', {}, 'AB'[at]), lineTable(answer, isPart))));
+    } catch (error) {
+      if (!signal.aborted) this.host.replaceChildren(noticeElement(failure('Could not load source lines', error, () => this.show(moment, name, isPart))));
+    }
+  }
+}

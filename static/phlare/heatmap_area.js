@@ -1,0 +1,18 @@
+// An area of the heatmap: its cells, and the times and values that they stand for.
+
+/** A cell is {column, bucket}; column 1 is the step that ends one step after the start of the range. */
+
+/** Where a value lies among the buckets; the last one has no upper end. */
+export const bucketOf = (floors, value) => Math.max(0, floors.findLastIndex((floor) => floor <= value));
+
+/**
+ * The times and values, both ends included, of the cells between two corners. The lowest and the highest bucket are open, as
+ * they are when values are counted.
+ * @returns {{from: number, until: number, least: number, most: ?number}} null for no values: with few different ones, buckets are empty
+ */
+export function areaOf({ from, until, step, floors }, one, other) {
+  const [first, last] = [Math.min(one.column, other.column), Math.max(one.column, other.column)];
+  const [low, high] = [Math.min(one.bucket, other.bucket), Math.max(one.bucket, other.bucket)];
+  const least = low ? floors[low] : 0, most = high + 1 < floors.length ? floors[high + 1] - 1 : null;
+  return most !== null && most < least ? null : { from: from + (first - 1) * step + 1, until: Math.min(until, from + last * step), least, most };
+}

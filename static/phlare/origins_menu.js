@@ -1,0 +1,71 @@
+// The list of the libraries or files of a profile, each with its share and buttons to hide it or focus on it.
+import { counted, percent } from './format.js';
+import { visible } from './frame_name.js';
+import { $, element, failure, getPartial, noticeElement, refill } from './page.js';
+
+const MOST_ROWS = 100;
+const MOST_LISTED = 10_000; // by the API
+
+/** Names with their shares, one a side, the largest first. @param answer of /api/v1/top or /api/v1/diff/top */
+export function originRows(answer) {
+  const sides = 'total' in answer ? ['total'] : ['left_total', 'right_total'];
+  return answer.functions.map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (answer[side] || 1)) }))
+    .sort((a, b) => Math.max(...b.shares) - Math.max(...a.shares));
+}
+
+/** The change of state by a click on Hide or Focus: a second one takes it back. */
+export function toggled({ hide, focus }, action, origin) {
+  if (action === 'focus') return { focus: focus === origin ? '' : origin };
+  return { hide: hide.includes(origin) ? hide.filter((one) => one !== origin) : [...hide, origin] };
+}
+
+export class OriginsMenu {
+  /** @param page `state`: its PageState; `change(changes)`; `question()`: path and parameters of its table of functions */
+  constructor(host, page) {
+    host.append($('origins-menu').content.cloneNode(true));
+    const [kind, grouping, filter] = host.querySelectorAll('select, input');
+    Object.assign(this, { page, kind, grouping, filter, list: host.querySelector('ul'), note: host.querySelector('[role="status"]'), rows: [] });
+    const { frames } = page.state.values;
+    kind.value = frames === 'file' ? 'file' : 'library';
+    grouping.checked = Boolean(frames);
+    const group = () => page.change({ frames: grouping.checked ? kind.value : '', steps: '', fn: '' }); // these name frames
+    grouping.onchange = group;
+    kind.onchange = () => { if (grouping.checked) group(); this.load(); };
+    filter.oninput = () => this.draw();
+    filter.focus();
+    this.load();
+  }
+
+  async load() {
+    const kind = this.kind.value, [path, parameters] = this.page.question();
+    this.running?.abort();
+    const { signal } = this.running = new AbortController();
+    this.rows = null;
+    this.list.replaceChildren();
+    this.note.textContent = 'Loading…';
+    try {
+      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', frames: kind, limit: MOST_LISTED }, signal));
+      this.draw();
+    } catch (error) {
+      if (!signal.aborted) this.note.replaceChildren(noticeElement(failure('Could not load the list', error, () => this.load())));
+    }
+  }
+
+  draw() {
+    if (!this.rows) return;
+    const typed = this.filter.value.trim().toLowerCase();
+    const found = this.rows.filter(({ name }) => name.toLowerCase().includes(typed));
+    refill(this.list, ...found.slice(0, MOST_ROWS).map((row) => this.row(row)));
+    const all = this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
+    this.note.textContent = `${found.length > MOST_ROWS ? `${MOST_ROWS} of ` : ''}${all}. Shares include what each calls.`;
+  }
+
+  row({ name, shares }) {
+    const { state, change } = this.page, origin = `${this.kind.value}:${name}`, called = visible(name);
+    const button = (text, action, isOn) => element('button', {
+      'aria-label': `${text} ${called}`, 'aria-pressed': isOn, onclick: () => { change(toggled(state.values, action, origin)); this.draw(); },
+    }, text);
+    return element('li', {}, element('span', { class: 'origin' }, called), element('span', { class: 'number dim' }, shares.map(percent).join(' → ')),
+      button('Hide', 'hide', state.values.hide.includes(origin)), button('Focus', 'focus', state.values.focus === origin));
+  }
+}

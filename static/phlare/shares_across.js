@@ -1,0 +1,41 @@
+// Several values of a label side by side, without a page: which are compared, and the shares of functions in each.
+import { formatSelector } from './selector.js';
+
+export const MOST_COLUMNS = 12;
+const FIRST_COLUMNS = 6;
+const PREFERRED = ['version', 'release', 'pod', 'instance'];
+
+/** In the order in which people count: 1.9.0 before 1.10.0. */
+export const inOrder = (values) => [...values].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
+
+/** The labels of some series that have several values, those of releases and instances first. */
+export function labelsToCompare(series) {
+  const names = new Set(series.flatMap(Object.keys).filter((name) => !name.startsWith('__')));
+  const several = [...names].filter((name) => new Set(series.map((one) => one[name]).filter(Boolean)).size > 1).sort();
+  return [...PREFERRED.filter((name) => several.includes(name)), ...several.filter((name) => !PREFERRED.includes(name))];
+}
+
+/** A query with one more condition. It is added to the text, which may have more than pages can take apart. */
+export function narrowed(query, name, value) {
+  const before = query.includes('{') ? query.replace(/[\s,]*\}\s*$/, '') : `${query}{`;
+  return `${before}${before.endsWith('{') ? '' : ', '}${formatSelector([{ name, op: '=', value }]).slice(1)}`;
+}
+
+/** The values that get a column: those that were chosen, else the first of those there are, which are the largest. */
+export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MOST_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
+
+/**
+ * The share of each function in each column, those that differ most first. A share is null where it is not known: the column
+ * has no profiles, or more functions than were listed.
+ * @param {{total: number, rows: {name: string, self: number, total: number}[], isCut: boolean}[]} columns @param {'self' | 'total'} measure
+ * @returns {{name: string, values: ?number[], shares: ?number[], spread: number}[]}
+ */
+export function sharesAcross(columns, measure) {
+  const byName = columns.map(({ rows }) => new Map(rows.map((row) => [row.name, row[measure]])));
+  return [...new Set(byName.flatMap((one) => [...one.keys()]))].map((name) => {
+    const values = columns.map(({ total, isCut }, at) => byName[at].get(name) ?? (total && !isCut ? 0 : null));
+    const shares = values.map((value, at) => (value === null ? null : value / columns[at].total));
+    const known = shares.filter((share) => share !== null);
+    return { name, values, shares, spread: Math.max(...known) - Math.min(...known) };
+  }).filter(({ values }) => values.some(Boolean)).sort((a, b) => b.spread - a.spread || (a.name < b.name ? -1 : 1));
+}

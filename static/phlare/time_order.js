@@ -1,0 +1,121 @@
+// A file in the order of time: a chart for each thread below one axis, which are zoomed and moved together. Static parts are in
+// templates/ingest/upload.html.
+import { counted, percent, quantity } from './format.js';
+import { visible } from './frame_name.js';
+import { element, failure, sendJson, showNotices } from './page.js';
+
+const THREADS = 8; // shown at first, and more each time
+const TICK_ROOM = 90; // pixels
+const UNITS = [[1e9, 's'], [1e6, 'ms'], [1e3, 'µs'], [1, 'ns']];
+const NANOSECONDS = 'nanoseconds';
+
+/** A time since the start with the digits that tell it from one `step` later. */
+export function sinceStart(time, step) {
+  const [size, unit] = UNITS.find(([least]) => Math.max(time, step) >= least) ?? UNITS.at(-1);
+  return `${(time / size).toFixed(Math.max(0, Math.round(Math.log10(size)) - Math.floor(Math.log10(Math.max(1, step)))))} ${unit}`;
+}
+
+/** At most so many round times within a range, and their distance. */
+export function ticksOf(from, until, most) {
+  const least = Math.max(1, (until - from) / most), power = 10 ** Math.floor(Math.log10(least));
+  const step = power * [1, 2, 5, 10].find((factor) => power * factor >= least), first = Math.ceil(from / step);
+  return { step, ticks: Array.from({ length: Math.ceil(until / step) - first }, (_, at) => (first + at) * step) };
+}
+
+/** What a reader has to know of an answer of /api/v1/inspect/time-order. */
+export function caveats({ threads, has_pauses: hasPauses, left_out_threads: others, left_out_ns: shortest }) {
+  return [
+    !threads.length && 'This file does not say when its samples were taken.',
+    !hasPauses && 'This file has the order of its samples, but not their times. Pauses are missing, and threads do not line up.',
+    shortest && `The file has too many calls: those of ${quantity(shortest, NANOSECONDS)} or less are not drawn.`,
+    others && `${counted(others, 'thread')} with less work ${others === 1 ? 'is' : 'are'} not drawn.`,
+  ].filter(Boolean);
+}
+
+/** The class of a thread's chart. A function has many bars beside each other, so a zoom is a range of time and not a path of names. */
+const chartClass = (FlameGraph, view) => class extends FlameGraph {
+  zoom(node) { view.showRange(this.graph.x[node], this.graph.x[node] + this.graph.total[node]); }
+
+  showRange(from, until) { view.showRange(from, until); }
+
+  moveTo(from, until) { super.showRange(from, until); }
+
+  undo() { this.zoom(0); }
+
+  /** Transforms merge calls, which have no time then. */
+  apply() {}
+
+  openMenu() {}
+
+  extent() { return 'in the order of time'; }
+};
+
+export class TimeOrder {
+  /** @param FlameGraph the class, which the page has already @param {Function} onmenu as that takes it */
+  constructor(host, FlameGraph, onmenu) {
+    const part = (selector) => host.querySelector(selector);
+    Object.assign(this, { host, onmenu, Chart: chartClass(FlameGraph, this), charts: [], answer: null, text: '' });
+    Object.assign(this, { axis: part('.time-axis'), list: part('.threads'), told: part('output'), more: part('.more'), notices: part('[role="alert"]') });
+    this.more.onclick = () => this.drawThreads(this.list.childElementCount + THREADS);
+    new ResizeObserver(() => this.drawAxis()).observe(this.axis);
+  }
+
+  /** Show a file, which is sent once more: few who open one ask for this. */
+  async show(file) {
+    if (file === this.file) return;
+    this.running?.abort();
+    const { signal } = this.running = new AbortController();
+    Object.assign(this, { file, answer: null });
+    this.drawThreads(0);
+    this.axis.replaceChildren();
+    showNotices([['info', 'Reading the times of the file…']], this.notices);
+    try {
+      this.answer = await sendJson('POST', '/api/v1/inspect/time-order', { body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
+      showNotices(caveats(this.answer).map((text) => ['info', text]), this.notices);
+      Object.assign(this, { from: 0, until: this.answer.duration_ns });
+      this.drawThreads(THREADS);
+    } catch (error) {
+      if (!signal.aborted) showNotices([failure('Could not read the times of this file', error, () => { this.file = null; this.show(file); })], this.notices);
+    }
+  }
+
+  drawThreads(count) {
+    const { threads = [], names, duration_ns: duration } = this.answer ?? {};
+    this.list.replaceChildren(...threads.slice(0, count).map(({ name, busy_ns: busy, levels }, at) => {
+      const chart = this.charts[at] ??= new this.Chart(element('div'), { onframe: (frame) => this.tell(this.charts[at], frame), onmenu: this.onmenu });
+      const called = name ? visible(name) : 'Thread';
+      chart.show({ names: [called, ...names.slice(1)], levels }, { unit: NANOSECONDS, title: called });
+      chart.search(this.text);
+      return element('figure', {}, element('figcaption', {}, called, ' ', element('span', { class: 'dim' }, `${quantity(busy, NANOSECONDS)} with a stack, ${percent(busy / duration)}`)), chart.host);
+    }));
+    this.more.hidden = threads.length <= count;
+    this.more.textContent = `Show more threads (${threads.length - count} left)`;
+    if (this.list.childElementCount) this.showRange(this.from, this.until);
+  }
+
+  showRange(from, until) {
+    for (const chart of this.charts.slice(0, this.list.childElementCount)) chart.moveTo(from, until);
+    ({ from: this.from, until: this.until } = this.charts[0]);
+    this.drawAxis();
+  }
+
+  /** Show the whole time. */
+  undo() { if (this.list.childElementCount) this.showRange(0, this.answer.duration_ns); }
+
+  drawAxis() {
+    if (!this.list.childElementCount) return;
+    const { from, until } = this, { step, ticks } = ticksOf(from, until, Math.max(2, this.axis.clientWidth / TICK_ROOM));
+    this.axis.replaceChildren(...ticks.map((tick) => element('span', { style: `left: ${(100 * (tick - from)) / (until - from)}%` }, sinceStart(tick, step))));
+  }
+
+  tell(chart, frame) {
+    const isCall = frame?.node > 0 && frame.frames === 1;
+    this.told.textContent = isCall ? `At ${sinceStart(chart.graph.x[frame.node], frame.total / 10)} for ${quantity(frame.total, NANOSECONDS)}: ${visible(frame.name)}` : '';
+    for (const other of this.charts) if (other !== chart) other.hover(isCall ? frame.name : null);
+  }
+
+  search(text) {
+    this.text = text;
+    for (const chart of this.charts) chart.search(text);
+  }
+}
