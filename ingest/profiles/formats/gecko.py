@@ -56,8 +56,8 @@ class _Samples(msgspec.Struct, rename="camel"):
     weight: list[int | float] | None = None
     weight_type: str | None = _SAMPLES
     #: Milliseconds since the start of the profile, or since the sample before. Read only for the order of time.
-    time: msgspec.Raw = msgspec.Raw(b"null")
-    time_deltas: msgspec.Raw = msgspec.Raw(b"null")
+    time: msgspec.Raw = msgspec.Raw(b"[]")
+    time_deltas: msgspec.Raw = msgspec.Raw(b"[]")
 
 
 class _StackTable(msgspec.Struct, rename="camel"):
@@ -188,8 +188,8 @@ def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit:
 
 def _times_ns(samples: _Samples) -> list[int]:
     """Return the time of each sample, nothing if the thread has none."""
-    times, deltas = (decode_json(bytes(column), list[float] | None) for column in (samples.time, samples.time_deltas))
-    times = times or list(accumulate(deltas or ()))
+    times, deltas = (decode_json(bytes(column), list[float]) for column in (samples.time, samples.time_deltas))
+    times = times or list(accumulate(deltas))
     if times and len(times) != len(samples.stack):
         raise malformed(f"{len(samples.stack)} samples have {len(times)} times")
     if not all(abs(one) < _MAX_TIME_MS for one in times):

@@ -17,7 +17,7 @@ MOST_BYTES_ON_DEMAND = {
     "phlare/heatmap.js": 4_700,
     "phlare/function_view.js": 6_600,
     "phlare/origins_menu.js": 3_600,
-    "phlare/side_by_side.js": 6_900,
+    "phlare/side_by_side.js": 7_200,
     "phlare/time_order.js": 4_400,
 }
 

@@ -137,7 +137,7 @@ def _roots(
 ) -> list[tuple[int, Track | None]]:
     """Return the root of each thread's stacks, below its name when there are several threads, and its track."""
     if len(threads) == 1:
-        return [(ROOT, tracks and tracks.track("", tree, ROOT))]
+        return [(ROOT, tracks.track("", tree, ROOT) if tracks else None)]
     names = {
         (event.pid, event.tid): decode_json(bytes(event.args), _Named).name
         for event in trace.trace_events
@@ -145,7 +145,9 @@ def _roots(
     }
     called = [names.get((pid, tid)) or f"thread {tid}" for pid, tid in threads]
     roots = [tree.named_child(ROOT, name) for name in called]
-    return [(root, tracks and tracks.track(name, tree, root)) for name, root in zip(called, roots, strict=True)]
+    return [
+        (root, tracks.track(name, tree, root) if tracks else None) for name, root in zip(called, roots, strict=True)
+    ]
 
 
 def _missing_nodes(thread: _Thread) -> list[Node]:

@@ -62,7 +62,7 @@ def convert_cpuprofile(
     if profile.samples:
         moments = profile.timestamps
         deltas = profile.time_deltas or ([0, *(after - one for one, after in pairwise(moments))] if moments else [])
-        add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks and tracks.track("", tree, ROOT))
+        add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
     else:
         _add_hits(tree, nodes, duration_us)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), round(duration_us * MICROSECOND_NS))
