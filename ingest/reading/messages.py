@@ -223,6 +223,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     present: bytes = b""  #: the same: when there are profiles, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
     levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
     costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
+    in_band: bool = False  #: MERGE: the choice has a band, and it was applied; older versions merge all
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

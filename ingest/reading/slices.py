@@ -72,6 +72,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         present=_together(replies),
         levels=_all(reply.levels for reply in replies),
         costs=_all(reply.costs for reply in replies),
+        in_band=all(reply.in_band for reply in replies),
     )
 
 
