@@ -120,9 +120,6 @@ class IngestConfig:
     weekly_report: bool = True
     """Whether that address also gets the report of each week."""
 
-    core_hour_price: float = 0.0
-    """Price of a core for an hour; 0 = no costs are shown."""
-
     alert_webhook: str = field(default="", repr=False)
     """Address that is told when alerts begin and end; a secret."""
 

@@ -25,7 +25,7 @@ from ingest.reports.report_document import report_document
 from ingest.reports.usage import WEEK_MS, Period, UsageReader
 from ingest.reports.weekly import last_monday_ms
 from ingest.reports.wording import Style, moment, visible
-from ingest.ui.tenant import tenants_of_page
+from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
 from ingest.wiring.reports import get_explanation, get_report, get_style
 
