@@ -223,7 +223,7 @@ def _worker() -> Process:
 
 
 def _alertmanagers() -> Process:
-    rules = Rules("alertmanagers", _STAGE_SERVE, _STOP_INGESTERS, is_needed=False)
+    rules = Rules("alertmanagers", _STAGE_STORE, _STOP_INGESTERS, is_needed=False)
     return Process(rules, (sys.executable, "manage.py", "alertmanagers"))
 
 
