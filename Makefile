@@ -10,7 +10,7 @@ PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-code test-alone check lint kernels pictures integration profilecli chaos chaos-hosts collector bench bench-ui soak replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-code test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector bench bench-ui soak replay fuzz browser clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -87,6 +87,9 @@ collector: kernels  ## Build the OpenTelemetry Collector with Go and run it agai
 profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make profilecli PROFILECLI=/path/of/the/program
 	@test -x "$(PROFILECLI)" || { echo "make: PROFILECLI=$(PROFILECLI) is no program" >&2; exit 1; }
 	PHLARE_PROFILECLI=$(abspath $(PROFILECLI)) $(PYTEST) tests/integration/clients/test_profilecli.py $(ARGS)
+
+clients: kernels  ## Run the newest release of each profiler against a real server, and write docs/versions.md
+	PHLARE_NEWEST_CLIENTS=1 $(PYTEST) tests/integration/clients/newest $(ARGS)
 
 bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line a figure
 	@$(BIN)/python -m tests.bench $(ARGS)

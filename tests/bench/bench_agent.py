@@ -163,9 +163,9 @@ def measure(name: str, profiles_to: str) -> None:
         dearer = 100 * (statistics.median(profiled.costs[2:]) / statistics.median(plain.costs[2:]) - 1)
         rate = statistics.median(plain.rates[2:])
     figures = [
-        {"metric": f"{name}_fewer_requests_when_profiled", "value": round(fewer, 2), "unit": "%", "goal": GOAL},
-        {"metric": f"{name}_more_cpu_when_profiled", "value": round(dearer, 2), "unit": "%"},
-        {"metric": f"{name}_requests_without_profiler", "value": round(rate), "unit": "1/s"},
+        {"name": f"{name}_fewer_requests_when_profiled", "value": round(fewer, 2), "unit": "%", "goal": GOAL},
+        {"name": f"{name}_more_cpu_when_profiled", "value": round(dearer, 2), "unit": "%"},
+        {"name": f"{name}_requests_without_profiler", "value": round(rate), "unit": "1/s"},
     ]
     for figure in figures:
         print(json.dumps(figure), flush=True)
