@@ -108,7 +108,9 @@ _ACCESS = [
 ]
 
 urlpatterns = [
+    # Django tries one after the other: those that dashboards ask many times a second come first.
     *_CONNECT,
+    *_PROMETHEUS,
     *_UNIMPLEMENTED,
     path(debuginfo.UPLOAD_PATH, debuginfo.upload),
     *(path(address, ingest.view) for address in ingest.PATHS),
@@ -169,7 +171,6 @@ urlpatterns = [
     path("api/v1/status/buildinfo", operations.buildinfo, name="buildinfo"),
     path("api/v1/openapi.json", documentation.openapi, name="openapi"),
     path("api/docs", documentation.page, name="api-docs"),
-    *_PROMETHEUS,
     *_ALERTMANAGER,
     path(_RULES, rules.NamespacesView.as_view(), name="rules"),
     path(f"{_RULES}/<str:namespace>", rules.NamespaceView.as_view(), name="rule-namespace"),
