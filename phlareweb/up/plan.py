@@ -223,7 +223,7 @@ def _worker() -> Process:
 
 
 def _alertmanagers() -> Process:
-    rules = Rules("alertmanagers", _STAGE_STORE, _STOP_INGESTERS, is_needed=False)
+    rules = Rules("alertmanagers", _STAGE_PERIODIC, _STOP_INGESTERS)
     return Process(rules, (sys.executable, "manage.py", "alertmanagers"))
 
 

@@ -10,12 +10,13 @@ import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
 import pytest
 
-from tests.support.cluster.cluster import ROOT, free_port
+from tests.support.cluster.cluster import ROOT, free_port, wait_for
 from tests.support.cluster.launcher import Launched, clean_environment, launch
 from tests.support.cluster.prepared import prepare
 
@@ -133,7 +134,13 @@ def test_a_killed_web_server_comes_back_on_its_port(start):
     psutil.Process(min(granian, key=lambda process: process.create_time()).pid).kill()
     up.wait_for("web was killed by signal 9")
     up.wait_for("Started worker-1", times=2)
-    assert up.get("/healthz") == 200
+
+    def answers() -> bool:
+        with suppress(OSError):  # a worker says that it has started before it listens
+            return up.get("/healthz") == 200
+        return False
+
+    wait_for(answers, 30, "the port answers again")
 
 
 def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continues(start):

@@ -6,7 +6,7 @@ from django.db import migrations, models
 class Migration(migrations.Migration):
 
     dependencies = [
-        ('ingest', '0025_attention'),
+        ('ingest', '0026_alertmanagers'),
     ]
 
     operations = [
