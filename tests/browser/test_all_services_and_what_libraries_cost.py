@@ -8,6 +8,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import fits_its_width, picture, screens
 from tests.support.browser.axe import violations
+from tests.support.browser.explore_page import has_state
 
 
 def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:
@@ -40,7 +41,7 @@ def test_services_are_filtered_by_typing_and_stay_so_in_another_order(page: Page
     expect(page.get_by_role("row", name="catalog").locator("path")).to_have_count(2)
     page.get_by_label("Filter").press_sequentially("C")
     page.get_by_label("Order").select_option("Name")
-    expect(page).to_have_url(re.compile("q=C.*sort=name"))
+    has_state(page, q="C", sort="name")
     expect(page.get_by_label("Order")).to_be_focused()
     expect(page.get_by_role("rowheader")).to_have_text(["catalog", "checkout"])
     page.get_by_label("Filter").fill("nobody")
