@@ -1,5 +1,5 @@
 """How soon the pages about all services are there with 1 000 of them and a month of profiles:
-``python -m tests.bench first_page``; ``--services 50`` takes a minute.
+``python -m tests.bench first_page``; ``--services 10`` is a short trial.
 
 On the last day some services take twice the CPU time, so that the page has something to say. The server, its workers
 and the browser share the machine.
