@@ -32,6 +32,8 @@ MODULES = (
     "tenants",
     "large_tenant",
     "end_to_end",
+    "redises",
+    "backup",
     "access",
     "large_files",
     "compare",

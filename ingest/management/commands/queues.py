@@ -62,7 +62,7 @@ class Command(CommandWithExamples):
             f"Redis {name} is not in PHLARE_QUEUE_REDIS_URLS of this command, so its queues are missing."
             for name in sorted({one.queue_redis for one in members} - everywhere.keys())
         ]
-        rows = [("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING", "REDIS")]
+        rows: list[tuple[str, ...]] = [("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING", "REDIS")]
         for name, waiting in everywhere.items():
             try:
                 infos = waiting.infos({one.id for one in members if one.queue_redis == name} | waiting.instances())
