@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from ring.core.availability import Extent, read_extent, write_shares
-from ring.core.desc import Instance
+from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.findings import Weight, placement_findings
 from ring.core.hashring import Snapshot
 from ring.core.states import READ, REPORTING, UNHEALTHY, WRITE, InstanceState
@@ -21,7 +21,6 @@ class InstanceStatus:
 
     id: str
     addr: str
-    queue_redis: str  #: name of the Redis with its queue of pushes
     zone: str
     state: str  #: as stored
     healthy: bool  #: its heartbeat is fresh
@@ -35,6 +34,7 @@ class InstanceStatus:
     read_only: bool
     read_only_updated_at: float | None  #: seconds since the epoch; None = never
     versions: tuple[tuple[str, int], ...]
+    queue_redis: str = MAIN_REDIS  #: name of the Redis with its queue of pushes
 
 
 @dataclass(frozen=True, slots=True)
