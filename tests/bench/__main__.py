@@ -35,6 +35,8 @@ MODULES = (
     "tenants",
     "large_tenant",
     "end_to_end",
+    "redises",
+    "backup",
     "access",
     "large_files",
     "compare",
