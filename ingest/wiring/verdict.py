@@ -39,7 +39,7 @@ START_SECONDS = 60.0
 #: Rounds that may be missed before scheduler or worker count as away, and what a round may take.
 _ROUNDS, _ROUND_SECONDS = 3, 15.0
 _LOADING = "The numeric kernels are being loaded."
-_COMPILING = "The numeric kernels are being compiled, which takes about a minute, once for each version."
+_COMPILING = "The numeric kernels are being compiled, which takes a minute or two, once for each version."
 
 
 def uptime_seconds() -> float:
