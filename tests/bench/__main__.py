@@ -25,6 +25,7 @@ MODULES = (
     "compaction",
     "blocks",
     "storage",
+    "histograms",
     "ring",
     "ring_traffic",
     "scale",
