@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 EXPRESSIONS = """
 H
 H[5m]
-H offset 7s
+H offset 7s or H
 rate(H[8s])
 increase(H[8s])
 sum(H)
@@ -67,14 +67,14 @@ def result(api: Api, address: str, **parameters: object) -> list[dict[str, Any]]
 @pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus 2 on this machine; PHLARE_PROMETHEUS may name one")
 def test_answers_are_the_same_from_heads_and_from_blocks(shared_cluster: Cluster, tmp_path: Path) -> None:
     address, port = f"http://127.0.0.1:{shared_cluster.port}", free_port()
-    ours, scrapes = Api(f"{address}/prometheus"), 'count_over_time(up{job="native"}[5m])'
+    ours, steady = Api(f"{address}/prometheus"), 'native_wait_seconds{kind="steady"}[5m]'
     with (
         closing(NativeExporter(port)),
         prometheus(tmp_path, {"native": port}, f"{address}/api/v1/push", are_native=True) as theirs,
     ):
-        wait_for(lambda: ours.value(scrapes) >= 13, 120, "some scrapes have arrived")
-        [line] = result(theirs, "query", query='up{job="native"}[5m]')
-        moment = round(line["values"][10][0] + 0.5, 3)
+        wait_for(lambda: ours.value(f"count_over_time({steady})") >= 13, 120, "some scrapes have arrived")
+        [line] = result(theirs, "query", query=steady)
+        moment = round(line["histograms"][10][0] + 0.5, 3)
         questions: list[dict[str, Any]] = [{"address": "query", "query": one, "time": moment} for one in EXPRESSIONS]
         over_time = {"address": "query_range", "start": moment - 4, "end": moment, "step": 1}
         questions += [{**over_time, "query": one} for one in EXPRESSIONS if not one.endswith("]")]

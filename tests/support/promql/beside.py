@@ -96,7 +96,7 @@ def prometheus(
 ) -> Iterator[Api]:
     """Run a Prometheus that scrapes itself and the ports of these jobs every second, and sends it all there.
 
-    With ``are_native`` it takes the native histograms of these jobs, and does not scrape itself.
+    With ``are_native`` it sends the native histograms of these jobs, and nothing that other tests would find.
     """
     port = free_port()
     jobs = targets if are_native else {"prometheus": port, **targets}
@@ -108,12 +108,16 @@ def prometheus(
         "capacity": 20_000,
         "batch_send_deadline": "1s",
     }
+    native = {
+        "send_native_histograms": True,
+        "write_relabel_configs": [{"source_labels": ["__name__"], "regex": "up|scrape_.*", "action": "drop"}],
+    }
     document = {
         "global": {"scrape_interval": "1s", "scrape_timeout": "1s"},
         "scrape_configs": [
             {"job_name": job, "static_configs": [{"targets": [f"127.0.0.1:{number}"]}]} for job, number in jobs.items()
         ],
-        "remote_write": [{"url": remote_write, "queue_config": queue, "send_native_histograms": are_native}],
+        "remote_write": [{"url": remote_write, "queue_config": queue, **(native if are_native else {})}],
     }
     with _running(folder, document, port, *["--enable-feature=native-histograms"] * are_native) as api:
         yield api
