@@ -206,7 +206,7 @@ def replace_all(pattern: Any, replacement: Any, text: Any) -> str:
             value = "$" if name is None else found.group(group) if group is not None and group <= regex.groups else ""
             made = bounded(made + (value or "") + written)
         made, end = bounded(made), found.end()
-    return made + text[max(0, end) :]
+    return f"{made}{text[max(0, end) :]}"
 
 
 def strip_port(address: Any) -> str:

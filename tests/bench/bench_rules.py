@@ -27,7 +27,7 @@ GROUP_RULES = 8
 GOAL = "<= 6"
 MISSED_MINUTES = 20
 _IN_WORKER = """
-import json, time
+import dataclasses, json, time
 from msgspec import msgpack, structs
 from ingest.adapters import rule_records
 from ingest.models import RuleGroup
@@ -37,15 +37,15 @@ take = rule_records.take
 rules.once("rules_started", lambda: 0.0)  # as a worker that has run for long
 
 def timed(minutes):
-    # The last minutes are due again, and the round ends when each group has had its turn.
-    groups = rules.groups_of(["anonymous"])
+    # The last minutes are due again. The clock stands still, so that a slow round has no more work than a quick one.
+    groups, now_ms = rules.groups_of(["anonymous"]), time.time_ns() // 10**6
     for kept in groups:
         assert not [one.error for one in kept.states().values() if one.error], kept.states()
-        until_ms = (int(time.time()) // 60 - 1 - minutes) * 60_000
+        until_ms = (now_ms // 60_000 - 1 - minutes) * 60_000
         earlier = {{key: structs.replace(one, until_ms=until_ms) for key, one in kept.states().items()}}
         RuleGroup.objects.filter(id=kept.id).update(state=msgpack.encode(earlier), due_ms=0)
     turns = iter(groups)
-    rule_records.take = lambda busy: next(turns, None) and take(busy)
+    rule_records.take = lambda busy: next(turns, None) and dataclasses.replace(take(busy), now_ms=now_ms)
     began, cpu = time.perf_counter(), time.process_time()
     rules.evaluate_due()
     return time.perf_counter() - began, time.process_time() - cpu
