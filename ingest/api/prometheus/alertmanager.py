@@ -112,9 +112,10 @@ class ConfigView(_AlertmanagerView):
         return HttpResponse()
 
 
-@extend_schema(exclude=True)
 class StatusView(_AlertmanagerView):
     """The state of a tenant's Alertmanager."""
+
+    schema: Any = None  # Alertmanager describes its API itself
 
     def get(self, request: Request) -> HttpResponse:
         """Return the status. Its configuration has the addresses of webhooks, which are as good as passwords."""
@@ -126,16 +127,16 @@ class StatusView(_AlertmanagerView):
         return json_response({**msgspec.json.decode(response.content), "config": {"original": _WITHHELD}})
 
 
-@extend_schema(exclude=True)
 class ListView(_AlertmanagerView):
     """Receivers, or groups of alerts."""
+
+    schema: Any = None  # Alertmanager describes its API itself
 
     def get(self, request: Request, path: str) -> HttpResponse:
         """List them."""
         return self.passed_on(request, path, [])
 
 
-@extend_schema(exclude=True)
 class ListAndAddView(ListView):
     """Silences or alerts."""
 
@@ -144,9 +145,10 @@ class ListAndAddView(ListView):
         return self.passed_on(request, path)
 
 
-@extend_schema(exclude=True)
 class SilenceView(_AlertmanagerView):
     """One silence."""
+
+    schema: Any = None  # Alertmanager describes its API itself
 
     def get(self, request: Request, silence: UUID) -> HttpResponse:
         """Return it."""

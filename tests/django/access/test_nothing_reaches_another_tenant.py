@@ -7,9 +7,11 @@ from __future__ import annotations
 import base64
 import json
 import re
+import shutil
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from io import BytesIO
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
@@ -23,6 +25,7 @@ from django.test import Client
 from ingest.access.types import Role
 from ingest.adapters.orm_page_settings import OrmPageSettings
 from ingest.adapters.rule_records import save_groups
+from ingest.alertmanager.config import parse_config
 from ingest.api.documentation import document
 from ingest.api.push_application import PushApplication
 from ingest.api.rpc.codec import Codec
@@ -31,12 +34,13 @@ from ingest.api.rpc.method import Incoming, perform
 from ingest.api.services import RPCS
 from ingest.debuginfo.uploads import Offer
 from ingest.inbox.types import Cause
-from ingest.models import Membership
+from ingest.models import AlertmanagerRecord, Membership
 from ingest.profiles.elf import MAGIC
 from ingest.rules.groups import parse_group
 from ingest.saved_items import Setting
 from ingest.wiring import processes
 from tests.django.access.conftest import BY, Site
+from tests.support.clients.scripted_server import Answer, Script, serving
 from tests.support.profiles.pprof import pprof
 from tests.support.site.routes import ROWS, RULES, Kind, Persona, Row
 
@@ -44,6 +48,7 @@ JSON = "application/json"
 DEBUGINFO = "debuginfo.v1alpha1.DebuginfoService"
 RULE = "{name: y, rules: [{record: x, expr: up}]}"
 PROFILE = base64.b64encode(pprof()).decode()
+ALERTMANAGER_CONFIG = "alertmanager_config: 'route: {}'"
 #: What a route has to be sent to change something, where less is refused before it is known whose it is.
 CHANGES: dict[tuple[str, str], dict[str, Any]] = {
     ("POST", "settings.v1.SettingsService/Set"): {"body": json.dumps({"setting": {"name": "new", "value": "1"}})},
@@ -51,6 +56,7 @@ CHANGES: dict[tuple[str, str], dict[str, Any]] = {
     ("POST", "adhocprofiles.v1.AdHocProfileService/Upload"): {"body": json.dumps({"name": "x", "profile": PROFILE})},
     ("POST", f"{DEBUGINFO}/Upload/<str:build_id>"): {"body": MAGIC},
     ("POST", f"{RULES}/<str:namespace>"): {"body": RULE.replace("up", "down")},
+    ("POST", "api/v1/alerts"): {"body": ALERTMANAGER_CONFIG},
     ("POST", "api/v1/tokens"): {"query": {"name": "x", "scopes": "push"}},
     ("POST", "api/v1/deletions"): {"query": {"query": "{}", "from": "now-1h"}},
 }
@@ -81,6 +87,7 @@ class World:
 
     site: Site
     ada: User
+    alertmanager: Script
     uploads: NotedUploads = field(default_factory=NotedUploads)
     noted: list[Cause] = field(default_factory=list)
 
@@ -97,20 +104,26 @@ class World:
         tenants = [*pushes, *self.site.distributor.samples.tenants, *self.uploads.tenants]
         found["pushes"] = tenants.count("theirs") + [cause.tenant for cause in self.noted].count("theirs")
         found["tests of receivers"] = [tenant for tenant, _ in self.site.receivers.tests].count("theirs")
+        found["calls of its Alertmanager"] = len(self.alertmanager.requests)
         found["questions"] = [asked for asked in self.site.querier.asked if "theirs" in repr(asked)]
         return found
 
 
 @pytest.fixture
-def world(site: Site) -> Iterator[World]:
+def world(site: Site, settings, tmp_path: Path) -> Iterator[World]:
     ada = User.objects.create_user("ada", password="right")
     for tenant, role in (("ours", Role.MEMBER), ("theirs", Role.ADMIN)):
         Membership.objects.create(user=ada, tenant=tenant, role=role.value)
     OrmPageSettings().put("theirs", Setting("x", "1", 1))
     save_groups("theirs", "x", [parse_group(RULE)], BY)
-    made = World(site, ada)
-    with processes.override(debug_uploads=made.uploads):
-        yield made
+    (tmp_path / "amtool").symlink_to(str(shutil.which("true")))  # takes every configuration
+    settings.INGEST = replace(settings.INGEST, alertmanager_program=str(tmp_path / "alertmanager"))
+    with serving(Answer(200)) as alertmanager:
+        running = parse_config(ALERTMANAGER_CONFIG).digest  # so that nobody waits until it is in force
+        AlertmanagerRecord.objects.create(tenant="theirs", running=running, address=alertmanager.url)
+        made = World(site, ada, alertmanager)
+        with processes.override(debug_uploads=made.uploads):
+            yield made
 
 
 @dataclass(frozen=True)
