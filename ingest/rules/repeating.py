@@ -20,6 +20,8 @@ log = structlog.get_logger(__name__)
 
 #: Time between two looks at the alerts that fire.
 LOOK_SECONDS: Final = 30.0
+#: Seconds after each of the first looks: an Alertmanager that starts with the server may not listen yet.
+START_PAUSES: Final = (2.0, 3.0, 5.0, 10.0)
 
 
 class FiringRecords(Protocol):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import threading
 import time
 from collections.abc import Sequence
@@ -28,7 +27,7 @@ from ingest.querier.types import QueryRefused, Unavailable
 from ingest.rules import notices
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import NotNow
-from ingest.rules.repeating import LOOK_SECONDS, repeat
+from ingest.rules.repeating import LOOK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
 from ingest.rules.telling import About, Messenger, Receiver, ReceiverAway
 from ingest.rules.worker import LANES, RuleWorker
@@ -84,8 +83,11 @@ def repeat_alerts() -> None:
     """Have this process tell Alertmanagers of alerts that fire, at once and for as long as it lives."""
 
     def run() -> None:
-        for look in itertools.count():
-            repeat(rule_records, _messengers(), _about, is_start=not look)
+        for pause_seconds in START_PAUSES:
+            repeat(rule_records, _messengers(), _about, is_start=True)
+            time.sleep(pause_seconds)
+        while True:
+            repeat(rule_records, _messengers(), _about)
             time.sleep(LOOK_SECONDS)
 
     def start() -> threading.Thread:
