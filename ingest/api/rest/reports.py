@@ -54,11 +54,13 @@ class ReportQuery(RangeQuery):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         until_ms = min(attrs.get("until", _now_ms()), _now_ms())
-        length_ms = until_ms - attrs.get("from", max(1, until_ms - WEEK_MS))
+        length_ms = until_ms - attrs.get("from", until_ms - WEEK_MS)
         # `now-7d` and `now` are read one after the other, which must not make a week longer.
         length_ms = round(length_ms, -3)
-        if not 0 < length_ms <= _MOST_DAYS * DAY_MS:
-            message = f"A report begins in the past, before its end, and is {_MOST_DAYS} days long at most."
+        if not 0 < length_ms <= min(_MOST_DAYS * DAY_MS, until_ms - DAY_MS):
+            message = (
+                f"A report begins in the past, after 1970 and before its end, and is {_MOST_DAYS} days long at most."
+            )
             raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)
         return {**attrs, "period": Period.of(until_ms - length_ms, until_ms)}
 

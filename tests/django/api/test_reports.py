@@ -102,6 +102,7 @@ def test_money_is_there_with_a_price(shop: Site, settings) -> None:  # type: ign
         ({"from": "now-1y"}, "92 days"),
         ({"from": "2024-01-08", "until": "2024-01-01"}, "before its end"),
         ({"from": "2199-01-01", "until": "2199-01-08"}, "in the past"),
+        ({"until": "1970-01-02"}, "after 1970"),
         ({"until": "Tuesday"}, "Tuesday"),
         ({"format": "pdf"}, "html, markdown"),
     ],
