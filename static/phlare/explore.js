@@ -294,7 +294,8 @@ function showGraph(answer) {
   } else panel.restore();
   $('facts').textContent = panel.facts();
   tellChoice();
-  setNotices('facts', [hiddenNotice(answer), pickedNotice(), answer.total || !answer.sources.complete ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  const isNarrowed = bandOf(state.values) || state.values.focus; // then it is not the query that has nothing
+  setNotices('facts', [hiddenNotice(answer), pickedNotice(), answer.total || !answer.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
 }
 
 function hiddenNotice(answer) {

@@ -134,7 +134,7 @@ def test_width_is_explained_until_that_is_closed_and_the_pointer_moves_nothing(o
     chart, graph = page.locator("#timeline canvas"), page.locator("#flame")
     chart.scroll_into_view_if_needed()
     before = chart.bounding_box(), graph.bounding_box()
-    point(page, chart, 0.6, 0.5)
+    point(page, chart, 0.3, 0.5)
     expect(page.locator("#timeline-value")).not_to_be_empty()
     assert (chart.bounding_box(), graph.bounding_box()) == before
     expect(page.get_by_text("the wider it is")).to_be_visible()

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import msgspec
+import numpy as np
 import pytest
 
 from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
 from ingest.querier.types import Selection, Unavailable
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.slices import joined
+from ingest.storage.block.reader import Block
+from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
-from tests.support.storage.pushes import Group, Sample, read_names, samples
+from tests.support.storage.pushes import ALWAYS, Group, Sample, push, read_names, samples
 from tests.unit.querier.test_levels import HEAP, asked
 from tests.unit.querier.test_service import selection
 
@@ -57,6 +61,22 @@ def test_a_span_counts_by_what_it_has_in_each_profile() -> None:
     sources.add("a", Group((sample("e", 9, 3),), 3, ago(1)), Group(samples(without_spans=(7, 7)), 4, ago(4)))
     merged = sources.querier().merge_by_name(within(HOUR, 7, 8, ExemplarKind.SPAN), None)
     assert (read_names(merged.value), merged.profiles) == ({("a",): 3, ("b",): 4, ("d",): 8}, 2)
+
+
+def test_spans_of_some_rows_of_a_block_are_chosen_as_those_of_its_head(tmp_path: Path) -> None:
+    part_id = "01J0000000000000000000PART"
+    head = Head(part_id, "team-a", "ingester-1", 0)
+    for number in range(1, 7):
+        own = tuple(
+            Sample(plain(f"{name}{number}"), (number, 0), span) for name, span in zip("abc", (1, 1, 2), strict=True)
+        )
+        head.append(push(Group(own, number, number)))
+    write_block(head.snapshot().content(), BlockIdentity(part_id, "team-a", "ingester-1", 0), tmp_path)
+    for part in (head.snapshot(), Block.open(tmp_path / part_id)):
+        rows = part.rows(part.select_series(()), *ALWAYS)
+        even = rows.row_index[np.flatnonzero(rows.time_ns % 2 == 0)]
+        merged = part.merge(even, True, SampleChoice(band=Band(4, 6, ExemplarKind.SPAN)))
+        assert read_names(merged) == {("a2",): 2, ("b2",): 2, ("c4",): 4, ("c6",): 6}
 
 
 def test_of_memory_in_use_a_spike_is_as_high_as_it_was() -> None:
