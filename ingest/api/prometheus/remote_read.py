@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 from django.http import HttpResponse
-from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.api.http.body import read_body
@@ -23,7 +23,8 @@ _MAX_BYTES = 1 << 20
 class ReadView(PrometheusView):
     """Samples as they are stored."""
 
-    @extend_schema(exclude=True)  # generated clients know no protobuf
+    schema: Any = None  # generated clients know no protobuf
+
     def post(self, request: Request) -> HttpResponse:
         """Return the samples of the series that each query of the request selects."""
         body = read_body(request.META, _MAX_BYTES)
