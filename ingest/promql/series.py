@@ -115,7 +115,9 @@ class Series:
         starts, counts = self.offsets[rows], np.diff(self.offsets)[rows]
         offsets = np.concatenate(([0], np.cumsum(counts)))
         places = np.arange(offsets[-1]) + np.repeat(starts - offsets[:-1], counts)
-        return Series([self.labels[row] for row in rows.tolist()], offsets, self.times_ms[places], self.values[places])
+        labels = [self.labels[row] for row in rows.tolist()]
+        histograms = self.histograms and self.histograms[places].in_order()
+        return Series(labels, offsets, self.times_ms[places], self.values[places], histograms)
 
     def without_stale(self) -> Series:
         """Return the series without the samples that say that there are none."""

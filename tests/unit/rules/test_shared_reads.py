@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 import numpy as np
 import pytest
 
+from ingest.profiles.histograms import HEAD_NUMBERS, Histograms
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels, selector_text
-from ingest.promql.series import Series, TooManySamples
+from ingest.promql.series import Placed, Series, TooManySamples
 from ingest.rules.shared_reads import SharedReads
 
 LABELS = [
@@ -97,3 +98,14 @@ def test_what_does_not_fit_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None
     for end_ms in (1, 2, 2, 1):
         check(reads, "a", end_ms=end_ms)
     assert len(source.asked) == 3
+
+
+def test_series_that_are_taken_from_a_shared_read_keep_their_histograms() -> None:
+    heads = np.repeat(np.arange(3.0), HEAD_NUMBERS).reshape(3, HEAD_NUMBERS)
+    table = Histograms(heads, np.zeros(4, np.int64), np.zeros(0), np.zeros(0))
+    placed = Placed.of(np.array([True, False, True, True]), table)
+    read = Series(LABELS[:3], np.array([0, 1, 2, 4]), np.arange(4), np.full(4, np.nan), placed)
+
+    taken = read.selected(np.array([1, 2])).histograms
+    assert (taken.flags.tolist(), taken.table.heads[:, 0].tolist()) == ([False, True, True], [1, 2])
+    assert read.selected(np.array([1])).histograms is None
