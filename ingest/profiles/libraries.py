@@ -11,10 +11,11 @@ from typing import Final
 
 #: The library of frames whose name, file and binary tell nothing.
 UNKNOWN: Final = ""
+UNKNOWN_NAME: Final = "(unknown)"
 #: The languages as people write them.
 LANGUAGES: Final = {
     "dotnet": ".NET", "go": "Go", "java": "Java", "native": "native", "node": "Node", "python": "Python",
-    "ruby": "Ruby", "rust": "Rust",
+    "php": "PHP", "ruby": "Ruby", "rust": "Rust",
 }  # fmt: skip
 #: No more of a text is looked at: a library is at the start of a name, and near the end of a path.
 _MOST_CHARS: Final = 512
@@ -35,6 +36,7 @@ _V8: Final = re.compile(r":?\((?:garbage collector|program)\)|Garbage Collection
 _NODE_MODULE: Final = re.compile(r".*node_modules/((?:@[^/]+/)?[^/]+)/")
 _SCRIPT: Final = re.compile(r"\.[cm]?[jt]sx?$")
 _GEM: Final = re.compile(r"(?:.*/)?gems/([^/]+?)-\d[^/]*/")
+_COMPOSER: Final = re.compile(r"(?:.*/)?vendor/([^/]+/[^/]+)/")
 #: Without a file Go shows in a path before the package, a receiver, or a package that no other language has.
 _GO_NAME: Final = re.compile(r"(?:[\w.~%-]+/)+[a-z][\w%-]*\.[\w(]|[a-z]\w*\.\(\*|(?:runtime|main|syscall)\.\w")
 #: Some functions in the assembler files of Go's own packages have no package in their names.
@@ -60,7 +62,7 @@ def library_of(name: str, file: str = "", binary: str = "") -> str:
 def language_and_name(library: str) -> tuple[str, str]:
     """Return the two parts of a library as people read them."""
     language, _, name = library.partition(":")
-    return (LANGUAGES.get(language, language), name) if library else ("", "(unknown)")
+    return (LANGUAGES.get(language, language), name) if library else ("", UNKNOWN_NAME)
 
 
 def _by_file(name: str, file: str) -> str:
@@ -74,6 +76,8 @@ def _by_file(name: str, file: str) -> str:
         return f"node:{found[1] if (found := _NODE_MODULE.match(file)) else _folder(file)}"
     if file.endswith(".rb"):
         return f"ruby:{found[1] if (found := _GEM.match(file)) else _folder(file)}"
+    if file.endswith(".php"):
+        return f"php:{found[1] if (found := _COMPOSER.match(file)) else _folder(file)}"
     if file.endswith(".rs") or _RUST_HASH.search(name):
         return f"rust:{found[1]}" if (found := _RUST_CRATE.search(name)) else ""
     if file.endswith(".go"):

@@ -14,10 +14,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.libraries import UNKNOWN_NAME, language_and_name, library_of
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
-from ingest.profiles.stacks.origins import file_of, library_of
 from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
 from ingest.profiles.stacks.symbols import writable
 
@@ -82,8 +82,8 @@ def _origins(symbols: Symbols) -> dict[OriginKind, list[str]]:
     columns = (symbols.function_name, symbols.function_filename, binary)
     functions = list(zip(*([strings[at] for at in column.tolist()] for column in columns), strict=True))
     return {
-        OriginKind.LIBRARY: [library_of(*function) for function in functions],
-        OriginKind.FILE: [file_of(*function[1:]) for function in functions],
+        OriginKind.LIBRARY: [language_and_name(library_of(*function))[1] for function in functions],
+        OriginKind.FILE: [file or binary or UNKNOWN_NAME for _, file, binary in functions],
     }
 
 

@@ -21,6 +21,7 @@ from ingest.profiles.libraries import language_and_name, library_of
         ("werkzeug/routing/map.py:-1 - match", "werkzeug/routing/map.py", "", "python:werkzeug"),
         ("socket.py:12 - makefile", "", "", "python:socket"),
         ("dumps (json/__init__.py:231)", "", "", "python:json"),
+        ("run", "/srv/vendor/symfony/console/Application.php", "", "php:symfony/console"),
         ("runtime.mallocgc", "/usr/local/go/src/runtime/malloc.go", "/app", "go:runtime"),
         ("aeshashbody", "/usr/local/go/src/runtime/asm_amd64.s", "/app", "go:runtime"),
         ("indexbytebody", "/usr/local/go/src/internal/bytealg/indexbyte_amd64.s", "/app", "go:internal/bytealg"),
