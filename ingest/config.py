@@ -117,8 +117,8 @@ class IngestConfig:
     release_webhook: str = field(default="", repr=False)
     """Address that is told what new releases did; a secret."""
 
-    weekly_report: bool = True
-    """Whether that address also gets the report of each week."""
+    weekly_report: bool = False
+    """Whether that address also gets the report of each week. Programs that receive there expect releases."""
 
     alert_webhook: str = field(default="", repr=False)
     """Address that is told when alerts begin and end; a secret."""

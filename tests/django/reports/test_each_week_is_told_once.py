@@ -52,7 +52,8 @@ def chat(settings: Any, *answers: Answer, **more: object) -> Iterator[tuple[Scri
     querier = MemoryQuerier(rows, END_MS)
     parts = {"querier": querier, "tenant_settings": default_settings(), "receiver_records": NoRecords()}
     with serving(*answers) as script, processes.override(**parts):
-        settings.INGEST = replace(current.INGEST, release_webhook=script.url, multitenancy_enabled=True, **more)
+        chosen = {"weekly_report": True, **more}
+        settings.INGEST = replace(current.INGEST, release_webhook=script.url, multitenancy_enabled=True, **chosen)
         yield script, querier
 
 
