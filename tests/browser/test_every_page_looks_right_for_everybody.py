@@ -32,7 +32,7 @@ PAGES = [
 ]
 SCREENS = (390, 844), (1440, 900)
 #: Pages whose first heading is for screen readers alone.
-WITHOUT_TITLE = {"explore", "diff", "overview"}
+WITHOUT_TITLE = {"explore", "diff"}
 #: The texts of cells that end beyond the window, or have more than three lines in less than a third of it.
 MISPLACED = """cells => cells.filter((one) => {
   const { right, width, height } = one.getBoundingClientRect();
