@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import lru_cache
 
 import msgspec
@@ -41,7 +41,8 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
     """Return the groups of some tenants in their order. Raises Unavailable."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
     with database(Unavailable):
-        return [_kept(row) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
+        now_ms = database_now_ns() // _MS_NS
+        return [_kept(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
 
 
 def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
@@ -105,12 +106,12 @@ def _changes(sql: str, *values: int | bytes) -> bool:
 
 def _now_ms() -> int:
     """Return the time of the database, which is asked once a second."""
-    return (_database_ahead_ns(int(time.monotonic())) + time.monotonic_ns()) // _MS_NS
+    return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // _MS_NS
 
 
 @lru_cache(1)
-def _database_ahead_ns(_second: int) -> int:
-    return database_now_ns() - time.monotonic_ns()
+def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
+    return clock() - time.monotonic_ns()
 
 
 def hold(kept: Kept, after_ms: int) -> bool:
@@ -170,7 +171,7 @@ def decoded(row: RuleGroup) -> Group:
     return msgspec.json.decode(row.definition, type=Group) if row.definition else Group(row.name, ())
 
 
-def _kept(row: RuleGroup, now_ms: int = 0) -> Kept:
+def _kept(row: RuleGroup, now_ms: int) -> Kept:
     return Kept(
         row.id, row.token, row.tenant, row.namespace, decoded(row), not row.definition, bytes(row.state), now_ms
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -62,7 +61,7 @@ class RulesView(PrometheusView):
         chosen = _chosen(given.getlist("rule_name[]"))
         in_group, in_file = _chosen(given.getlist("rule_group[]")), _chosen(given.getlist("file[]"))
         with_alerts = given.get("exclude_alerts", "") not in ("true", "1")
-        groups, now_ms = [], time.time_ns() // 1_000_000
+        groups = []
         for kept in groups_of(self.tenants()):
             if not (in_group(kept.group.name) and in_file(kept.namespace)):
                 continue
@@ -74,7 +73,7 @@ class RulesView(PrometheusView):
                 if chosen(rule.name) and kind in ("", "alert" if rule.is_alert else "record")
             ]
             if rules:
-                groups.append(_group(kept.group, kept.namespace, rules, lag_ms(kept.group, states, now_ms)))
+                groups.append(_group(kept.group, kept.namespace, rules, lag_ms(kept.group, states, kept.now_ms)))
         return answers.success({"groups": groups})
 
     post = both(get)
