@@ -43,6 +43,7 @@ _SYMBOLS = {
     "home": "today",
     "explore": "local_fire_department",
     "overview": "lists",
+    "libraries": "library_books",
     "report": "summarize",
     "alerts": "notifications_active",
     "diff": "compare_arrows",
