@@ -32,6 +32,7 @@ ROUTES = [
     ("PUT", f"{ONE}/unregister-on-shutdown?value=false"),
     ("DELETE", f"{ONE}/unregister-on-shutdown"),
     ("POST", f"{ONE}/shutdown"),
+    ("POST", f"{ONE}/restart"),
     ("POST", f"{ONE}/forget?force=true"),
     ("POST", "/ring"),
 ]
