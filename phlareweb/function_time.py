@@ -94,14 +94,14 @@ class Stopwatch:
                     self.seconds += time.process_time() - self._since
 
     def _call(self, function: FunctionType, /, *args: Any, **kwargs: Any) -> Any:
-        self._let_recur(function.__code__)
+        self._let_recur(function)
         return self.run(function, *args, **kwargs)
 
     def _steps(self, function: FunctionType, /, *args: Any, **kwargs: Any) -> _Steps:
-        self._let_recur(function.__code__)
+        self._let_recur(function)
         return _Steps(self, function(*args, **kwargs))
 
-    def _let_recur(self, usual: CodeType) -> None:
+    def _let_recur(self, called: FunctionType) -> None:
         """Give a function that was called from within itself its usual code until the first call ends.
 
         Measured, each call would take longer and more of the stack.
@@ -109,12 +109,19 @@ class Stopwatch:
         if threading.get_ident() not in self._threads or len(self._recursive) >= _MOST_RECURSIVE:
             return
         started = time.thread_time()
+        usual = called.__code__
         measuring = self._measuring[id(usual)]
-        for function in _functions():
-            if function.__code__ is measuring:
-                function.__code__ = usual
-                self._recursive.append((function, usual, measuring))
-        self._since += time.thread_time() - started
+        # Most are found by their name. A look at all objects leaves cold caches, which would count as their time.
+        named = called.__globals__.get(usual.co_name)
+        is_named = type(named) is FunctionType and (named.__code__ is measuring or named.__code__ is usual)
+        functions: list[Any] = [named] if is_named else _functions()
+        with self._lock:
+            for function in functions:
+                if function.__code__ is measuring:
+                    function.__code__ = usual
+                    self._recursive.append((function, usual, measuring))
+            del functions
+            self._since += time.thread_time() - started
 
 
 class _Steps:
