@@ -28,6 +28,7 @@ def test_every_hop_of_a_cluster_that_is_well_is_ok(cluster: Cluster, phlare: Run
     assert ended.returncode == 0, ended.stdout + ended.stderr
     found = verdicts(ended.stdout)
     found.pop("this machine", None)  # other programs run here
+    found.pop("agents", None)  # notes on what other tests have pushed, which come with time
     assert set(found.values()) == {"ok"}
     assert "bucket" in found
 

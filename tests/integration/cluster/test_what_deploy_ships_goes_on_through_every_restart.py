@@ -67,7 +67,7 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
 
 def test_each_version_of_web_serves_the_files_of_all_pages_of_the_other(deployment: Deployment) -> None:
     pages = ["/", "/explore", "/overview", "/alerts", "/diff", "/upload", "/ring", "/inbox", "/start", "/status"]
-    pages += ["/limits", "/api/docs", "/accounts/login/"]
+    pages += ["/libraries", "/report", "/limits", "/api/docs", "/accounts/login/"]
     assert len(pages) == len(NAVIGATION)
     named: dict[str, set[str]] = {web: set() for web in WEBS}
     for web in WEBS:
