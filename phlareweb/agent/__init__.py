@@ -17,7 +17,7 @@ from inspect import iscoroutinefunction
 from types import TracebackType
 from typing import Any, TypeVar
 
-from phlareweb.agent.installed import sampler
+from phlareweb.agent import installed
 from phlareweb.agent.process import profile_program
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -39,7 +39,7 @@ class labelled:
         self._entered: AbstractContextManager[None] | None = None
 
     def __enter__(self) -> None:
-        if (profiler := sampler()) is not None:
+        if (profiler := installed.sampler()) is not None:
             self._entered = profiler.labelled(self._labels)
             self._entered.__enter__()
 

@@ -122,8 +122,10 @@ def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> No
 
 
 def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> None:
-    profiled(cluster, "run-region", PYTHON, "work.py", "region", str(SECONDS)).communicate(timeout=120)
+    program = profiled(cluster, "run-region", PYTHON, "work.py", "region", str(SECONDS))
+    _, told = program.communicate(timeout=120)
 
+    assert program.returncode == 0, told
     halves = [total(cluster, f'{{service_name="run-region", step="{step}"}}') for step in ("import", "export")]
     assert halves == pytest.approx([SECONDS / 2] * 2, rel=0.15)
 
