@@ -5,14 +5,14 @@ What a framework lacks, because its version is another one, is left as it is.
 
 from __future__ import annotations
 
-from asyncio import Task, _get_running_loop, current_task
+from asyncio import _get_running_loop, current_task
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from importlib import import_module
 from typing import Any
 
-from phlareweb.agent.labels import current
+from phlareweb.agent.labels import Labels, current
 from phlareweb.agent.profiler import Profiler
 
 MIDDLEWARE = "phlareweb.agent.middleware.AgentMiddleware"
@@ -29,53 +29,70 @@ def label_routes(profiler: Profiler) -> None:
 
         _wrap(module.Flask, "dispatch_request", dispatch)
 
-    def starlette(module: Any) -> None:
-        async def labelled(task: Task[Any], pattern: str, handling: Awaitable[None]) -> None:
-            # As `profiler.labelled` does, for one case only: this is a part of each request.
-            labels = {"route": pattern}
+    # What follows is a part of each request, where every call costs a small application a third of a per cent.
+    @cache
+    def labels_and_text(pattern: str) -> tuple[Labels, str]:
+        return {"route": pattern}, profiler.text({"route": pattern})
+
+    def labelling(original: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
+        """Return ``handle`` of a route, which does what ``profiler.labelled`` does for a task."""
+
+        async def handle(route: Any, scope: Any, receive: Any, send: Any, pattern: str = "") -> None:
+            if (loop := _get_running_loop()) is None or (task := current_task(loop)) is None:  # under Trio
+                return await original(route, scope, receive, send)
+            labels, text = labels_and_text(pattern or route.path)
             name = task.get_name()
             before = current.set(labels)
-            task.set_name(profiler.text(labels) or name)
+            task.set_name(text or name)
             try:
-                await handling
+                await original(route, scope, receive, send)
             finally:
                 task.set_name(name)
                 current.reset(before)
 
-        def handle(original: Callable[..., Any], route: Any, scope: Any, *arguments: Any) -> Awaitable[None]:
-            # FastAPI has the whole pattern of a route of an included router here.
-            whole = scope.get("fastapi", {}).get("effective_route_context")
-            pattern = getattr(whole, "path_format", None) or route.path
-            handling: Awaitable[None] = original(route, scope, *arguments)
-            task = current_task() if _get_running_loop() is not None else None  # None under Trio
-            # FastAPI's method calls the one of Starlette.
-            is_labelled = current.get().get("route") == pattern
-            return handling if task is None or is_labelled else labelled(task, pattern, handling)
+        return wraps(original)(handle)
 
-        _wrap(module.APIRoute if hasattr(module, "APIRoute") else module.Route, "handle", handle)
+    def starlette(module: Any) -> None:
+        module.Route.handle = labelling(module.Route.handle)
+
+    def fastapi(module: Any) -> None:
+        original = vars(module.APIRoute).get("handle")
+        if original is None:  # it has that of Starlette
+            return
+        labelled = labelling(original)
+
+        @wraps(original)
+        def handle(route: Any, scope: Any, receive: Any, send: Any) -> Awaitable[None]:
+            # A route of an included router has its whole pattern here. Others go on to the method of Starlette.
+            whole = scope["fastapi"].get("effective_route_context") if "fastapi" in scope else None
+            if whole is None:
+                handling: Awaitable[None] = original(route, scope, receive, send)
+                return handling
+            return labelled(route, scope, receive, send, getattr(whole, "path_format", ""))
+
+        module.APIRoute.handle = handle
+
+    def in_thread(function: Callable[..., Any], arguments: Any, named: Any) -> Any:
+        """Call a function with the labels of its request, which the thread knows from its context."""
+        unmark = profiler.mark(current.get())
+        try:
+            return function(*arguments, **named)
+        finally:
+            unmark()
 
     def threads_of_starlette(module: Any) -> None:
         original = module.run_in_threadpool
 
         @wraps(original)
         async def run_in_threadpool(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-            def run() -> Any:
-                with profiler.labelled({}):  # those of the request, which this thread knows from its context
-                    return function(*arguments, **named)
-
-            return await original(run)
+            return await original(in_thread, function, arguments, named)
 
         module.run_in_threadpool = run_in_threadpool
 
     def threads_of_django(module: Any) -> None:
         def thread_handler(original: Callable[..., Any], call: Any, /, *arguments: Any, **named: Any) -> Any:
             *others, child = arguments
-
-            def run() -> Any:
-                with profiler.labelled({}):
-                    return child()
-
-            return original(call, *others, run, **named)
+            return original(call, *others, partial(in_thread, child, (), {}), **named)
 
         _wrap(module.SyncToAsync, "thread_handler", thread_handler)
 
@@ -96,7 +113,7 @@ def label_routes(profiler: Profiler) -> None:
         "flask.app": flask,
         "starlette.concurrency": threads_of_starlette,
         "starlette.routing": starlette,
-        "fastapi.routing": starlette,
+        "fastapi.routing": fastapi,
         "asgiref.sync": threads_of_django,
         "django.core.handlers.base": django,
         "celery": celery,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from typing import Protocol
 
@@ -27,6 +27,10 @@ class ProcessProfiler(Protocol):
 
     def labelled(self, labels: Mapping[str, str]) -> AbstractContextManager[None]:
         """Give samples of what runs here these labels for as long as the block lasts."""
+        ...
+
+    def prepared(self, labels: Mapping[str, str]) -> Callable[[], Callable[[], object]]:
+        """Return a function that enters such a block, and returns the function that leaves it."""
         ...
 
 

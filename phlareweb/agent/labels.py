@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
+from functools import partial
 
 Labels = Mapping[str, str]
+NO_LABELS: Labels = {}
 
 #: Of the running request, task or region. What runs for it, in threads too, starts with a copy.
-current: ContextVar[Labels] = ContextVar("phlare_labels", default={})  # noqa: B039  never changed in place
+current: ContextVar[Labels] = ContextVar("phlare_labels", default=NO_LABELS)
+
+
+def entered(block: AbstractContextManager[None]) -> Callable[[], object]:
+    """Enter a block with labels; returns the function that leaves it."""
+    block.__enter__()
+    return partial(block.__exit__, None, None, None)
 
 
 class LabelTexts:

@@ -10,7 +10,8 @@ from django.http import HttpRequest, HttpResponseBase
 
 from phlareweb.agent.installed import sampler
 
-_KEY = "_phlare_agent_labels"
+#: Attribute of a request: the function that ends its labels.
+_KEY = "_phlare_agent_end"
 
 GetResponse = Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]
 
@@ -23,6 +24,9 @@ class AgentMiddleware:
 
     def __init__(self, get_response: GetResponse) -> None:
         self._get_response = get_response
+        self._profiler = sampler()
+        #: What labels the requests of a route and view; as many as the project has.
+        self._begins: dict[tuple[str | None, str], Callable[[], Callable[[], object]]] = {}
         self._is_async = iscoroutinefunction(get_response)
         if self._is_async:
             markcoroutinefunction(self)
@@ -31,42 +35,38 @@ class AgentMiddleware:
 
     def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
         """Answer a request, and take its labels from the thread that answered it."""
-        one = sampler()
-        if one is not None:
-            one.ensure_started()
+        if (profiler := self._profiler or sampler()) is not None:  # a fork may get one later
+            self._profiler = profiler
+            profiler.ensure_started()
         if self._is_async:
             return self._answer(request)
         try:
             return self._get_response(request)
         finally:
-            _end(request)
+            if (end := getattr(request, _KEY, None)) is not None:
+                end()
 
     async def _answer(self, request: HttpRequest) -> HttpResponseBase:
         try:
             response: HttpResponseBase = await self._get_response(request)
             return response
         finally:
-            _end(request)
+            if (end := getattr(request, _KEY, None)) is not None:
+                end()
 
     async def _process_view_in_task(self, request: HttpRequest, view: Callable[..., Any], *_arguments: Any) -> None:
         AgentMiddleware.process_view(self, request, view)
 
     def process_view(self, request: HttpRequest, view: Callable[..., Any], *_arguments: Any) -> None:
         """Label the thread or task: the route is known from here on."""
-        one = sampler()
-        if one is None or (self._is_async and not one.knows_tasks):
-            return
         match = request.resolver_match
-        view_name = (match.view_name if match is not None else "") or _name_of(view)
-        labels = one.labelled({"view": view_name, "route": f"/{match.route}" if match is not None else ""})
-        labels.__enter__()
-        setattr(request, _KEY, labels)
-
-
-def _end(request: HttpRequest) -> None:
-    labels = getattr(request, _KEY, None)
-    if labels is not None:
-        labels.__exit__(None, None, None)
+        key = (match.route, match.view_name) if match is not None else (None, _name_of(view))
+        if (begin := self._begins.get(key)) is None:
+            if self._profiler is None or (self._is_async and not self._profiler.knows_tasks):
+                return
+            labels = {"view": key[1] or _name_of(view), "route": "" if match is None else f"/{match.route}"}
+            begin = self._begins[key] = self._profiler.prepared(labels)
+        setattr(request, _KEY, begin())
 
 
 def _name_of(view: Callable[..., Any]) -> str:

@@ -23,7 +23,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, NoReturn
 
 from phlareweb.agent.config import DEFAULT_SAMPLE_RATE_HZ, AgentConfig
-from phlareweb.agent.labels import Labels, LabelTexts, current
+from phlareweb.agent.labels import NO_LABELS, Labels, LabelTexts, current, entered
 from phlareweb.agent.sender import TIMEOUT_SECONDS, Profile, Sender
 
 _SETTINGS = {
@@ -39,8 +39,8 @@ _SETTINGS = {
     "DD_PROFILING_STACK_MAX_THREADS": "0",
     "DD_PROFILING_MAX_FRAMES": "256",
 }
-#: Packages that take locks of their own several times for each request: watching those would cost more than all else.
-_BUSY_LOCKS = frozenset({"asgiref", "django"})
+#: Modules that take locks of their own several times for each request: watching those would cost more than all else.
+_BUSY_LOCKS = frozenset({"asgiref", "django", "queue"})
 #: The sampler writes files, which here are in memory where that is possible.
 _MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 
@@ -112,6 +112,30 @@ class Profiler:
         if not self._is_running:
             self.ensure_started()
         return _Labelled(self, labels)
+
+    def prepared(self, labels: Labels) -> Callable[[], Callable[[], object]]:
+        """Return a function that does what entering :meth:`labelled` does, and returns the function that ends it.
+
+        For the labels of requests: on a thread that has no others, all is worked out beforehand.
+        """
+        text = self._texts.text(labels)
+        number = self._numbers.setdefault(text, len(self._numbers) + 1) if text else 0
+        thread, link, clear, modules = self._thread, self._stack.link_span, self._stack.clear_span, sys.modules
+
+        def end() -> None:
+            thread.number = 0
+            clear()
+            current.set(NO_LABELS)
+
+        def begin() -> Callable[[], object]:
+            if current.get() or not number or _running_loop() is not None or "gevent" in modules:
+                return entered(self.labelled(labels))
+            current.set(labels)
+            thread.number = number
+            link(number, number, None)
+            return end
+
+        return begin
 
     def when_imported(self, module: str, hook: Callable[[Any], None]) -> None:
         """Call ``hook`` with a module as soon as the program has imported it."""

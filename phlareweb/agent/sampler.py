@@ -12,11 +12,12 @@ import atexit
 import os
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Protocol
 
 from phlareweb.agent.config import AgentConfig, Clock
+from phlareweb.agent.labels import entered
 
 #: Label of profiles whose samples count threads that wait: the sampler names all it sends after the processor.
 CLOCK_LABEL = "__clock__"
@@ -92,6 +93,10 @@ class Sampler:
         finally:
             for name, value in labels.items():
                 self._backend.remove_thread_tag(name, value)
+
+    def prepared(self, labels: Mapping[str, str]) -> Callable[[], Callable[[], object]]:
+        """Return a function that enters :meth:`labelled`, and returns the function that leaves it."""
+        return lambda: entered(self.labelled(labels))
 
     def _start(self) -> bool:
         config = self._config

@@ -1,5 +1,6 @@
 """What `phlare run` costs a program: requests per second of a small FastAPI and a small Django application, profiled
-with the defaults, beside the same applications without a profiler.
+with the defaults, beside the same applications without a profiler. Each has a route that lists a hundred rows of a
+database, and one that does nothing, where the labels of a request weigh most.
 
 Run as a script: one JSON line a figure. Both servers run all the time and get short bursts in turns, so that whatever
 else the machine does slows both. The CPU time that a server takes for a request tells more on a busy machine.
@@ -7,7 +8,6 @@ else the machine does slows both. The CPU time that a server takes for a request
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 import statistics
@@ -24,13 +24,25 @@ from pathlib import Path
 
 import psutil
 
+from tests.bench.bench_end_to_end import show
 from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "60"))
-BURST_SECONDS = 0.5
+ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "150"))
+#: Rounds before those that count: the first still load code.
+WARMING = 15
+BURST_SECONDS = 0.06
+PATHS = {"list": "/items", "empty": "/items/7"}
 GOAL = "<= 3"
 
+DATABASE = """
+import sqlite3
+
+database = sqlite3.connect("file:shop?mode=memory&cache=shared", uri=True, check_same_thread=False)
+database.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, name TEXT, price REAL)")
+database.executemany("INSERT INTO item VALUES (?, ?, ?)", [(n, f"item {n}", n / 4) for n in range(100)])
+database.commit()
+"""
 APPLICATIONS = {
     "fastapi": """
 from fastapi import FastAPI
@@ -40,7 +52,17 @@ class Item(BaseModel):
     id: int
     tags: list[str]
 
+class Row(BaseModel):
+    id: int
+    name: str
+    price: float
+
 app = FastAPI()
+
+@app.get("/items")
+def items() -> dict[str, list[Row]]:
+    rows = database.execute("SELECT id, name, price FROM item")
+    return {"items": [Row(id=id, name=name, price=price) for id, name, price in rows]}
 
 @app.get("/items/{item_id}")
 async def item(item_id: int) -> Item:
@@ -49,17 +71,42 @@ async def item(item_id: int) -> Item:
     "django": """
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
+from django.db import models
 from django.http import JsonResponse
 from django.urls import path
 
 settings.configure(ROOT_URLCONF=__name__, SECRET_KEY="one", ALLOWED_HOSTS=["*"],
+                   DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3",
+                                          "NAME": "file:shop?mode=memory&cache=shared"}},
                    MIDDLEWARE=["django.middleware.common.CommonMiddleware"])
 urlpatterns = [path("items/<int:item_id>", lambda _request, item_id: JsonResponse({"id": item_id, "tags": ["a", "b"]}))]
 app = get_wsgi_application()
+
+class Item(models.Model):
+    name = models.TextField()
+    price = models.FloatField()
+
+    class Meta:
+        app_label, db_table = "shop", "item"
+
+def items(_request):
+    return JsonResponse({"items": [{"id": one.id, "name": one.name, "price": one.price} for one in Item.objects.all()]})
+
+urlpatterns.append(path("items", items))
 """,
 }
 SERVERS = {
-    "fastapi": ["-m", "uvicorn", "--log-level", "warning", "--no-access-log", "program:app", "--port"],
+    "fastapi": [
+        "-m",
+        "uvicorn",
+        "--log-level",
+        "warning",
+        "--no-access-log",
+        "--timeout-keep-alive",
+        "60",
+        "program:app",
+        "--port",
+    ],
     "django": [
         "-m",
         "gunicorn",
@@ -86,14 +133,14 @@ class Server:
     rates: list[float] = field(default_factory=list)  #: requests a second
     costs: list[float] = field(default_factory=list)  #: CPU seconds a request
 
-    def burst(self) -> None:
+    def burst(self, path: str) -> None:
         """Ask for as long as a burst lasts, one request after the other."""
-        request = b"GET /items/7 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
         answered, cpu, began = 0, self._cpu_seconds(), time.perf_counter()
         while (took := time.perf_counter() - began) < BURST_SECONDS:
             self.connection.sendall(request)
             answer = self.connection.recv(65536)
-            while not answer.endswith(b"}"):
+            while not answer.endswith(b"]}"):
                 answer += (more := self.connection.recv(65536))
                 assert more, answer
             assert answer.startswith(b"HTTP/1.1 200"), answer
@@ -152,23 +199,21 @@ def measure(name: str, profiles_to: str) -> None:
     """Print the figures of one application."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
         folder = Path(made)
-        (folder / "program.py").write_text(APPLICATIONS[name], encoding="utf-8")
+        (folder / "program.py").write_text(DATABASE + APPLICATIONS[name], encoding="utf-8")
         plain, profiled = (running.enter_context(served(name, folder, to)) for to in ("", profiles_to))
-        for turn in range(ROUNDS + 2):
-            for server in (plain, profiled) if turn % 2 else (profiled, plain):
-                server.burst()
-        # The first bursts still load code.
-        pairs = list(zip(plain.rates[2:], profiled.rates[2:], strict=True))
-        fewer = 100 * (1 - statistics.median(after / before for before, after in pairs))
-        dearer = 100 * (statistics.median(profiled.costs[2:]) / statistics.median(plain.costs[2:]) - 1)
-        rate = statistics.median(plain.rates[2:])
-    figures = [
-        {"name": f"{name}_fewer_requests_when_profiled", "value": round(fewer, 2), "unit": "%", "goal": GOAL},
-        {"name": f"{name}_more_cpu_when_profiled", "value": round(dearer, 2), "unit": "%"},
-        {"name": f"{name}_requests_without_profiler", "value": round(rate), "unit": "1/s"},
-    ]
-    for figure in figures:
-        print(json.dumps(figure), flush=True)
+        for route, path in PATHS.items():
+            for turn in range(WARMING + ROUNDS):
+                for server in (plain, profiled) if turn % 2 else (profiled, plain):
+                    server.burst(path)
+            fewer = 100 * (1 - _ratio(profiled.rates, plain.rates))
+            show(f"{name}, {route}: fewer requests when profiled", fewer, "%", GOAL)
+            show(f"{name}, {route}: more CPU when profiled", 100 * (_ratio(profiled.costs, plain.costs) - 1), "%")
+            show(f"{name}, {route}: requests without a profiler", statistics.median(plain.rates[-ROUNDS:]), "1/s")
+
+
+def _ratio(ones: list[float], others: list[float]) -> float:
+    """Return the median ratio of the last bursts, each to the one beside it."""
+    return statistics.median(one / other for one, other in zip(ones[-ROUNDS:], others[-ROUNDS:], strict=True))
 
 
 def main() -> None:
