@@ -27,6 +27,8 @@ PROGRAMS = Path(__file__).parent / "programs"
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SECONDS = 1.0
 PYTHON = sys.executable
+#: For shares of one second: by default the sampler may take no more than ten samples in it.
+MANY_SAMPLES = {"PHLARE_AGENT_SAMPLE_RATE": "500"}
 
 
 @pytest.fixture(scope="module")
@@ -77,8 +79,12 @@ def test_a_program_is_seen_with_its_children_and_last_seconds(cluster: Cluster, 
     assert total(cluster, f'{{service_name="{service}"}}') == pytest.approx(SECONDS, rel=0.1)
     [line] = told.splitlines()  # the program says nothing, and the profiler one line
     assert service in line
-    if kind == "asyncio":
-        assert total(cluster, f'{{service_name="{service}", task="much"}}') == pytest.approx(0.75 * SECONDS, rel=0.15)
+
+
+def test_asyncio_tasks_have_their_shares(cluster: Cluster) -> None:
+    profiled(cluster, "run-tasks", PYTHON, "work.py", "asyncio", str(SECONDS), **MANY_SAMPLES).communicate(timeout=120)
+
+    assert total(cluster, '{service_name="run-tasks", task="much"}') == pytest.approx(0.75 * SECONDS, rel=0.15)
 
 
 @pytest.mark.parametrize("command", [("-m", "pytest", "-q", "-c", os.devnull, "web.py"), ("notebook.py",)])
@@ -122,7 +128,7 @@ def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> No
 
 
 def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> None:
-    program = profiled(cluster, "run-region", PYTHON, "work.py", "region", str(SECONDS))
+    program = profiled(cluster, "run-region", PYTHON, "work.py", "region", str(SECONDS), **MANY_SAMPLES)
     _, told = program.communicate(timeout=120)
 
     assert program.returncode == 0, told
