@@ -1,0 +1,39 @@
+"""The demo's releases follow the clock: its report names the regression at whatever minute somebody tries it."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.demo.library import load_recordings
+from ingest.demo.schedule import DAY_SECONDS, STREAMS, schedule
+from ingest.profiles.limits import Limits
+from ingest.profiles.prepare import prepare_profile
+from ingest.profiles.record.record import PushRecord
+from ingest.reports.report import Reporter
+from ingest.reports.usage import Period
+from ingest.storage.head.head import Head
+from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
+
+CHECKOUT = STREAMS[:2]
+
+
+def hour_until(end_ms: int) -> MemorySources:
+    head = Head("head", TENANT, "a", 0)
+    for push in schedule(load_recordings(), (end_ms - HOUR_MS) * 10**6, end_ms * 10**6, 60, CHECKOUT):
+        prepared = prepare_profile(push.recording.restamped(push.time_ns), TENANT, push.labels, Limits(), push.time_ns)
+        head.append(PushRecord(TENANT, 0, prepared.symbols, prepared.groups))
+    return MemorySources({"a": head})
+
+
+@pytest.mark.parametrize("minute", range(0, DAY_SECONDS // 60, 4))
+def test_the_cause_is_named_and_drawn(minute: int) -> None:
+    pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
+    reporter = Reporter(hour_until(pushed_ms).querier(), TENANT, "version", (), lambda: True)
+    for asked_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
+        first, *_ = reporter.report("checkout", Period.of(asked_ms - 7 * 24 * HOUR_MS, asked_ms)).events
+        assert first.added_cores is not None
+        cause = first.explanation.functions[0]
+        assert (first.of.release.value, cause.function, cause.change) == ("1.5.0", "load_tax_rate", "new")
+        assert cause.callers[0] == "price_items"
+        assert 0.3 < cause.right_share < 0.6
+        assert first.explanation.graphs is not None
