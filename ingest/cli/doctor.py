@@ -114,7 +114,7 @@ def examine(server: Server, admin_token: str) -> Iterator[Finding]:
         try:
             finding = step()
         except (Refusal, Unreachable) as error:
-            finding = Finding(hop, Verdict.FAILED, error.message, _advice(server, error))
+            finding = Finding(hop, Verdict.FAILED, error.message, _advice(server, error, hop))
         milliseconds = round((time.perf_counter() - started) * 1000)
         yield Finding(finding.hop, finding.verdict, finding.message, finding.advice, milliseconds)
         if finding.verdict is Verdict.FAILED:
@@ -196,12 +196,14 @@ def _ready(server: Server) -> Finding:
     return Finding("ready", Verdict.OK, "takes pushes")
 
 
-def _advice(server: Server, error: Refusal | Unreachable) -> str:
+def _advice(server: Server, error: Refusal | Unreachable, hop: str) -> str:
     """Return the advice for a hop that failed: what the reason means, and what the server finds wrong."""
     if not isinstance(error, Refusal):
         return ""
-    found = _ready(server)
-    return " ".join(filter(None, (_ADVICE_BY_REASON.get(error.reason, ""), found.advice)))
+    # Queries have this reason whatever is away, the database too; their message names it.
+    is_of_query = error.reason == "ingester_unavailable" and not hop.endswith("push")
+    meaning = "" if is_of_query else _ADVICE_BY_REASON.get(error.reason, "")
+    return " ".join(filter(None, (meaning, _ready(server).advice)))
 
 
 def _access(server: Server) -> Finding:
