@@ -12,7 +12,7 @@ from functools import cache, partial, wraps
 from importlib import import_module
 from typing import Any
 
-from phlareweb.agent.labels import Labels, current
+from phlareweb.agent.labels import LabelSet, current
 from phlareweb.agent.profiler import Profiler
 
 MIDDLEWARE = "phlareweb.agent.middleware.AgentMiddleware"
@@ -31,8 +31,8 @@ def label_routes(profiler: Profiler) -> None:
 
     # What follows is a part of each request, where every call costs a small application a third of a per cent.
     @cache
-    def labels_and_text(pattern: str) -> tuple[Labels, str]:
-        return {"route": pattern}, profiler.text({"route": pattern})
+    def labels_of(pattern: str) -> LabelSet:
+        return profiler.sets.of({"route": pattern})
 
     def labelling(original: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
         """Return ``handle`` of a route, which does what ``profiler.labelled`` does for a task."""
@@ -40,10 +40,10 @@ def label_routes(profiler: Profiler) -> None:
         async def handle(route: Any, scope: Any, receive: Any, send: Any, pattern: str = "") -> None:
             if (loop := _get_running_loop()) is None or (task := current_task(loop)) is None:  # under Trio
                 return await original(route, scope, receive, send)
-            labels, text = labels_and_text(pattern or route.path)
+            labels = labels_of(pattern or route.path)
             name = task.get_name()
             before = current.set(labels)
-            task.set_name(text or name)
+            task.set_name(labels.text or name)
             try:
                 await original(route, scope, receive, send)
             finally:
@@ -72,27 +72,27 @@ def label_routes(profiler: Profiler) -> None:
 
         module.APIRoute.handle = handle
 
-    def in_thread(function: Callable[..., Any], arguments: Any, named: Any) -> Any:
-        """Call a function with the labels of its request, which the thread knows from its context."""
-        unmark = profiler.mark(current.get())
-        try:
-            return function(*arguments, **named)
-        finally:
-            unmark()
-
     def threads_of_starlette(module: Any) -> None:
         original = module.run_in_threadpool
 
         @wraps(original)
         async def run_in_threadpool(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-            return await original(in_thread, function, arguments, named)
+            return await original(profiler.in_worker_thread, function, arguments, named)
 
         module.run_in_threadpool = run_in_threadpool
 
     def threads_of_django(module: Any) -> None:
+        def in_thread(child: Callable[[], Any], of_thread: LabelSet) -> Any:
+            """Run in the context of the request. The thread may be one that waits for it, with labels of its own."""
+            unmark = profiler.mark(current.get(), of_thread)
+            try:
+                return child()
+            finally:
+                unmark()
+
         def thread_handler(original: Callable[..., Any], call: Any, /, *arguments: Any, **named: Any) -> Any:
             *others, child = arguments
-            return original(call, *others, partial(in_thread, child, (), {}), **named)
+            return original(call, *others, partial(in_thread, child, current.get()), **named)
 
         _wrap(module.SyncToAsync, "thread_handler", thread_handler)
 

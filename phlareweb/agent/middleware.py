@@ -2,71 +2,71 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any
 
-from asgiref.sync import iscoroutinefunction, markcoroutinefunction
-from django.http import HttpRequest, HttpResponseBase
+from asgiref.sync import iscoroutinefunction
+from django.http import HttpRequest
+from django.utils.decorators import sync_and_async_middleware
 
 from phlareweb.agent.installed import sampler
 
-#: Attribute of a request: the function that ends its labels.
-_KEY = "_phlare_agent_end"
-
-GetResponse = Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]
+#: Begins labels, and returns the function that ends them.
+Begin = Callable[[], Callable[[], object]]
 
 
-class AgentMiddleware:
-    """The first middleware of a profiled project; ``phlareweb.agent`` puts it there by itself."""
+@sync_and_async_middleware
+def AgentMiddleware(get_response: Callable[[HttpRequest], Any]) -> Callable[[HttpRequest], Any]:
+    """The first middleware of a profiled project; ``phlareweb.agent`` puts it there by itself.
 
-    sync_capable = True
-    async_capable = True
+    Plain functions, since each call of a method would cost a small application a third of a per cent.
+    """
+    is_async = iscoroutinefunction(get_response)
+    begins: dict[tuple[str | None, str], Begin] = {}  # by route and view: as many as the project has
 
-    def __init__(self, get_response: GetResponse) -> None:
-        self._get_response = get_response
-        self._profiler = sampler()
-        #: What labels the requests of a route and view; as many as the project has.
-        self._begins: dict[tuple[str | None, str], Callable[[], Callable[[], object]]] = {}
-        self._is_async = iscoroutinefunction(get_response)
-        if self._is_async:
-            markcoroutinefunction(self)
-            # Django would call the other one on a thread, and not in the task of the request.
-            setattr(self, "process_view", self._process_view_in_task)  # noqa: B010  a method for mypy
-
-    def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
-        """Answer a request, and take its labels from the thread that answered it."""
-        if (profiler := self._profiler or sampler()) is not None:  # a fork may get one later
-            self._profiler = profiler
-            profiler.ensure_started()
-        if self._is_async:
-            return self._answer(request)
-        try:
-            return self._get_response(request)
-        finally:
-            if (end := getattr(request, _KEY, None)) is not None:
-                end()
-
-    async def _answer(self, request: HttpRequest) -> HttpResponseBase:
-        try:
-            response: HttpResponseBase = await self._get_response(request)
-            return response
-        finally:
-            if (end := getattr(request, _KEY, None)) is not None:
-                end()
-
-    async def _process_view_in_task(self, request: HttpRequest, view: Callable[..., Any], *_arguments: Any) -> None:
-        AgentMiddleware.process_view(self, request, view)
-
-    def process_view(self, request: HttpRequest, view: Callable[..., Any], *_arguments: Any) -> None:
+    def process_view(request: Any, view: Callable[..., Any], _arguments: Any, _named: Any) -> None:
         """Label the thread or task: the route is known from here on."""
         match = request.resolver_match
         key = (match.route, match.view_name) if match is not None else (None, _name_of(view))
-        if (begin := self._begins.get(key)) is None:
-            if self._profiler is None or (self._is_async and not self._profiler.knows_tasks):
+        if (begin := begins.get(key)) is None:
+            if (begin := _prepared(key[0], key[1] or _name_of(view), is_async)) is None:
                 return
-            labels = {"view": key[1] or _name_of(view), "route": "" if match is None else f"/{match.route}"}
-            begin = self._begins[key] = self._profiler.prepared(labels)
-        setattr(request, _KEY, begin())
+            begins[key] = begin
+        request._phlare_agent_end = begin()
+
+    def answer(request: Any) -> Any:
+        request._phlare_agent_end = None
+        try:
+            return get_response(request)
+        finally:
+            if request._phlare_agent_end is not None:
+                request._phlare_agent_end()
+
+    async def process_view_in_task(*arguments: Any) -> None:
+        """Django would call the other one on a thread, and not in the task of the request."""
+        process_view(*arguments)
+
+    async def answer_in_task(request: Any) -> Any:
+        request._phlare_agent_end = None
+        try:
+            return await get_response(request)
+        finally:
+            if request._phlare_agent_end is not None:
+                request._phlare_agent_end()
+
+    middleware: Any = answer_in_task if is_async else answer
+    middleware.process_view = process_view_in_task if is_async else process_view
+    return middleware
+
+
+def _prepared(route: str | None, view: str, is_async: bool) -> Begin | None:
+    """Start the profiler; returns what labels the requests of a route, or None where they cannot have labels."""
+    if (profiler := sampler()) is None:  # a fork may get one later
+        return None
+    profiler.ensure_started()
+    if is_async and not profiler.knows_tasks:
+        return None
+    return profiler.prepared({"view": view, "route": "" if route is None else f"/{route}"})
 
 
 def _name_of(view: Callable[..., Any]) -> str:

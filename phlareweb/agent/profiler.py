@@ -14,7 +14,7 @@ import threading
 import time
 from asyncio import AbstractEventLoop, current_task, events
 from asyncio import _get_running_loop as _running_loop
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from importlib import import_module
@@ -23,8 +23,9 @@ from tempfile import TemporaryDirectory
 from typing import Any, NoReturn
 
 from phlareweb.agent.config import DEFAULT_SAMPLE_RATE_HZ, AgentConfig
-from phlareweb.agent.labels import NO_LABELS, Labels, LabelTexts, current, entered
+from phlareweb.agent.labels import NO_LABELS, Labels, LabelSet, LabelSets, current, entered
 from phlareweb.agent.sender import TIMEOUT_SECONDS, Profile, Sender
+from phlareweb.agent.short_threads import ShortThreads
 
 _SETTINGS = {
     # Its tracer asks an agent for its state, even when it is off. A socket that cannot exist is asked here.
@@ -54,11 +55,9 @@ class Profiler:
         """Load the sampler, which takes half a second of a processor. Raises ImportError."""
         self._sender = Sender(config)
         self._rate_hz = config.sample_rate_hz
-        self._texts = LabelTexts()
-        self.text = self._texts.text
-        self._numbers: dict[str, int] = {}
+        self.sets = LabelSets()
+        self._short_threads = ShortThreads()
         self._lock = threading.Lock()
-        self._thread = threading.local()  #: ``number`` is that of its labels
         self._is_running = False
         self._since = 0.0
         with _settings({**_SETTINGS, "DD_PROFILING_UPLOAD_INTERVAL": str(config.upload_seconds)}):
@@ -99,6 +98,7 @@ class Profiler:
                 self._stack.set_adaptive_sampling(False)
                 self._stack.set_interval(1 / self._rate_hz)
             self._watch_locks()
+            self._short_threads.watch()
             self._is_running = True
             _stop_before_hard_exits(self.stop)
 
@@ -118,35 +118,42 @@ class Profiler:
 
         For the labels of requests: on a thread that has no others, all is worked out beforehand.
         """
-        text = self._texts.text(labels)
-        number = self._numbers.setdefault(text, len(self._numbers) + 1) if text else 0
-        thread, link, clear, modules = self._thread, self._stack.link_span, self._stack.clear_span, sys.modules
+        own = self.sets.of(labels)
+        number, link, clear, modules = own.number, self._stack.link_span, self._stack.clear_span, sys.modules
 
         def end() -> None:
-            thread.number = 0
             clear()
             current.set(NO_LABELS)
 
         def begin() -> Callable[[], object]:
-            if current.get() or not number or _running_loop() is not None or "gevent" in modules:
+            if current.get() is not NO_LABELS or not number or _running_loop() is not None or "gevent" in modules:
                 return entered(self.labelled(labels))
-            current.set(labels)
-            thread.number = number
+            current.set(own)
             link(number, number, None)
             return end
 
         return begin
 
+    def in_worker_thread(self, function: Callable[..., Any], arguments: Any, named: Any) -> Any:
+        """Call a function with the labels of its context, on a thread that has none of its own."""
+        if not (number := current.get().number):
+            return function(*arguments, **named)
+        self._stack.link_span(number, number, None)
+        try:
+            return function(*arguments, **named)
+        finally:
+            self._stack.clear_span()
+
     def when_imported(self, module: str, hook: Callable[[Any], None]) -> None:
         """Call ``hook`` with a module as soon as the program has imported it."""
         self._modules.register_module_hook(module, hook)
 
-    def mark(self, labels: Labels) -> Callable[[], None]:
-        """Have the sampler note ``labels`` with all samples of what runs here; returns what puts the former back.
+    def mark(self, labels: LabelSet, former: LabelSet) -> Callable[[], None]:
+        """Have the sampler note ``labels`` with all samples of what runs here; returns what puts the ``former`` back.
 
         It knows the names of tasks and greenlets, and one number for each thread.
         """
-        text = self._texts.text(labels)
+        text = labels.text
         if (loop := _running_loop()) is not None:
             if (task := current_task(loop)) is None:  # a callback
                 return _nothing
@@ -157,9 +164,8 @@ class Profiler:
             track = partial(self._stack.track_greenlet, gevent.thread.get_ident(greenlet))
             track(text or greenlet.name, None)  # None for a frame: it runs
             return partial(track, greenlet.name, None)
-        number = getattr(self._thread, "number", 0)
-        self._link(self._numbers.setdefault(text, len(self._numbers) + 1) if text else 0)
-        return partial(self._link, number)
+        self._link(labels.number)
+        return partial(self._link, former.number)
 
     def _watch_locks(self) -> None:
         """Watch those of ``threading.Lock`` and ``RLock``.
@@ -185,7 +191,6 @@ class Profiler:
         events._set_running_loop = follow
 
     def _link(self, number: int) -> None:
-        self._thread.number = number
         if number:
             self._stack.link_span(number, number, None)
         else:
@@ -195,17 +200,20 @@ class Profiler:
         """Send what was sampled since the last time. The sampler calls this on a thread of its own, and at the end."""
         self._before_flush()
         start, self._since = self._since, time.time()
+        threads = self._short_threads.take()
         with TemporaryDirectory(prefix="phlare-", dir=_MEMORY) as folder:
             self._exporter.config(output_filename=f"{folder}/profile")
-            self._exporter.upload(_Numbers(self._numbers), False)
+            self._exporter.upload(_Numbers(self.sets.all()), False)
             for file in Path(folder).glob("*.pprof"):
-                self._sender.send(Profile(start, self._since, file.read_bytes(), self._texts.known))
+                texts = {one.text: one.labels for one in self.sets.all()}
+                self._sender.send(Profile(start, self._since, file.read_bytes(), texts, threads))
 
     def _is_child(self) -> None:
         """In a fork: what the parent has not sent yet is the parent's."""
         self._lock = threading.Lock()
         self._since = time.time()
         self._sender.forget()
+        self._short_threads.take()
 
 
 def class_of_locks(make: Callable[[], Any], kinds: tuple[type, ...]) -> type:
@@ -226,13 +234,13 @@ class _Numbers:
 
     agent_trace_url = "http://127.0.0.1"  # asked for, and not used where a file is written
 
-    def __init__(self, numbers: Mapping[str, int]) -> None:
+    def __init__(self, sets: Sequence[LabelSet]) -> None:
         self._endpoint_call_counter_span_processor = self
-        self._numbers = numbers
+        self._sets = sets
 
     def reset(self) -> tuple[dict[str, int], dict[str, list[int]]]:
         """Return how often each was called, which is not counted, and its numbers."""
-        return {}, {text: [number] for text, number in list(self._numbers.items())}
+        return {}, {one.text: [one.number] for one in self._sets}
 
 
 class _Labelled:
@@ -246,9 +254,9 @@ class _Labelled:
 
     def __enter__(self) -> None:
         self._outer = outer = current.get()
-        labels = {**outer, **self._labels} if outer else self._labels
+        labels = self._profiler.sets.of({**outer.labels, **self._labels})
         current.set(labels)
-        self._unmark = self._profiler.mark(labels)
+        self._unmark = self._profiler.mark(labels, outer)
 
     def __exit__(self, *_error: object) -> None:
         self._unmark()

@@ -30,6 +30,7 @@ class Profile:
     end: float
     pprof: bytes
     texts: Mapping[str, Mapping[str, str]]
+    short_threads: Mapping[str, tuple[int, int]]  #: see :mod:`phlareweb.agent.short_threads`
 
 
 class Sender:
@@ -93,6 +94,7 @@ class Sender:
             "attachments": ["profile.pprof"],
             "tags_profiler": ",".join([f"{name}:{value.replace(',', ' ')}" for name, value in tags.items() if value]),
             "label_sets": profile.texts,
+            "short_threads": profile.short_threads,
         }
         parts = (("event", "event.json", json.dumps(event).encode()), ("profile.pprof", "profile.pprof", profile.pprof))
         lines = []

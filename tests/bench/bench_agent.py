@@ -28,9 +28,11 @@ from tests.bench.bench_end_to_end import show
 from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "150"))
+ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "40"))
+#: Two starts of one program differ by a few per cent, for where their memory lies. So each is started that often.
+STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
 #: Rounds before those that count: the first still load code.
-WARMING = 15
+WARMING = 10
 BURST_SECONDS = 0.06
 PATHS = {"list": "/items", "empty": "/items/7"}
 GOAL = "<= 3"
@@ -196,19 +198,31 @@ def _connected(port: int) -> socket.socket:
 
 
 def measure(name: str, profiles_to: str) -> None:
-    """Print the figures of one application."""
+    """Print the figures of one application: medians of its starts."""
+    starts = [list(_one_start(name, profiles_to)) for _ in range(STARTS)]
+    for route, figures in zip(PATHS, zip(*starts, strict=True), strict=True):
+        fewer, more, rates = zip(*figures, strict=True)
+        show(f"{name}, {route}: fewer requests when profiled", statistics.median(fewer), "%", GOAL)
+        show(f"{name}, {route}: standard deviation of that between starts", statistics.pstdev(fewer), "%")
+        show(f"{name}, {route}: more CPU when profiled", statistics.median(more), "%")
+        show(f"{name}, {route}: requests without a profiler", statistics.median(rates), "1/s")
+
+
+def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float, float]]:
+    """Yield for each route: per cent fewer requests, per cent more CPU, and requests a second without a profiler."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
         folder = Path(made)
         (folder / "program.py").write_text(DATABASE + APPLICATIONS[name], encoding="utf-8")
         plain, profiled = (running.enter_context(served(name, folder, to)) for to in ("", profiles_to))
-        for route, path in PATHS.items():
+        for path in PATHS.values():
             for turn in range(WARMING + ROUNDS):
                 for server in (plain, profiled) if turn % 2 else (profiled, plain):
                     server.burst(path)
-            fewer = 100 * (1 - _ratio(profiled.rates, plain.rates))
-            show(f"{name}, {route}: fewer requests when profiled", fewer, "%", GOAL)
-            show(f"{name}, {route}: more CPU when profiled", 100 * (_ratio(profiled.costs, plain.costs) - 1), "%")
-            show(f"{name}, {route}: requests without a profiler", statistics.median(plain.rates[-ROUNDS:]), "1/s")
+            yield (
+                100 * (1 - _ratio(profiled.rates, plain.rates)),
+                100 * (_ratio(profiled.costs, plain.costs) - 1),
+                statistics.median(plain.rates[-ROUNDS:]),
+            )
 
 
 def _ratio(ones: list[float], others: list[float]) -> float:

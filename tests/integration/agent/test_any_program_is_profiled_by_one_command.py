@@ -68,7 +68,18 @@ def total(cluster: Cluster, selector: str, function: str = "burn") -> float:
 
 
 @pytest.mark.parametrize(
-    "kind", ["script", "threads", "forked pool", "spawned pool", "fork", "terminated pool", "asyncio", "gevent"]
+    "kind",
+    [
+        "script",
+        "threads",
+        "short threads",
+        "forked pool",
+        "spawned pool",
+        "fork",
+        "terminated pool",
+        "asyncio",
+        "gevent",
+    ],
 )
 def test_a_program_is_seen_with_its_children_and_last_seconds(cluster: Cluster, kind: str) -> None:
     service = f"run-{kind.replace(' ', '-')}"

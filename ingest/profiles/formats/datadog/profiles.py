@@ -16,6 +16,7 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
+from ingest.profiles.formats.datadog.short_threads import with_short_threads
 from ingest.profiles.formats.datadog.upload import Upload
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
 from ingest.profiles.formats.refused import Refused, malformed
@@ -67,7 +68,7 @@ def convert_file(data: bytes, name: str, upload: Upload) -> list[tuple[Family, b
     if isinstance(decoded, Rejection):
         raise Refused(decoded)
     texts: dict[str, int] = {}
-    samples = _summed(decoded, *_label_rows(decoded, upload, texts))
+    samples = _summed(decoded, upload, *_label_rows(decoded, upload, texts))
     bare = without_samples(decoded.raw)
     if not decoded.header[wire.TIME_NANOS]:
         bare = with_time(bare, upload.start_ns)
@@ -178,7 +179,7 @@ def _value_of(name: str, text: str) -> str:
     return text
 
 
-def _summed(decoded: Decoded, labels: I64, counts: I64) -> _Samples:
+def _summed(decoded: Decoded, upload: Upload, labels: I64, counts: I64) -> _Samples:
     """Return the samples of a file, those with equal stacks and labels as one."""
     count, types = decoded.sample_count, decoded.type_count
     if (np.diff(decoded.samples[:, 1]) != types).any():
@@ -188,6 +189,7 @@ def _summed(decoded: Decoded, labels: I64, counts: I64) -> _Samples:
     values = decoded.values.reshape(count, types)
     if float(np.abs(values.astype(np.float64)).sum(axis=0, initial=0).max(initial=0)) >= float(1 << 63):
         raise malformed("malformed profile: the values are too large to be summed")
+    values = with_short_threads(decoded, values, upload.short_threads)
     stack, _ = _numbered(decoded.refs, decoded.samples[:, 0])
     label_set, sets = _numbered(labels, offsets_of(counts)[decoded.samples[:, 2]])
     found, sample = distinct(stack * max(1, len(sets)) + label_set)

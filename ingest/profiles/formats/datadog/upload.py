@@ -13,9 +13,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import PurePath
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -48,6 +48,9 @@ _OF_THE_PROFILER: Final = re.compile(
     r"_|runtime|profile|process|library|language$|format$|snapshot$|pgo$|go_execution|entrypoint|svc\.|pid$"
 )
 _SESSION_DIGITS: Final = 16
+#: Up to a day. As nanoseconds, a hundred thousand of them still fit into int64.
+_Microseconds = Annotated[int, msgspec.Meta(ge=0, le=86_400_000_000)]
+_Threads = Annotated[dict[str, tuple[_Microseconds, _Microseconds]], msgspec.Meta(max_length=100_000)]
 
 
 class _Event(msgspec.Struct):
@@ -57,6 +60,7 @@ class _Event(msgspec.Struct):
     family: str = ""
     custom_attributes: list[str] | None = None
     label_sets: dict[str, dict[str, str]] | None = None
+    short_threads: _Threads | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,8 @@ class Upload:
     #: The labels that a name of a task or endpoint stands for, from :mod:`phlareweb.agent`: its sampler knows only such
     #: names, and numbers threads where others have spans.
     label_sets: Mapping[str, Mapping[str, str]] | None = None
+    #: From that agent too: processor time and lifetime in microseconds of threads that began and ended, by name.
+    short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
 
 
 def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> Upload:
@@ -86,6 +92,7 @@ def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> Upload:
         own_labels=None if "go" in (said.family, tags.get("runtime")) else frozenset(said.custom_attributes or ()),
         files=tuple([one for one in files if PurePath(one[0]).suffix in _PROFILE_ENDINGS]),
         label_sets=said.label_sets,
+        short_threads=said.short_threads or {},
     )
 
 

@@ -27,6 +27,14 @@ def processes(method: str, seconds: float) -> None:
     spread(ProcessPoolExecutor(2, mp_context=multiprocessing.get_context(method)), seconds)
 
 
+def short_threads(seconds: float) -> None:
+    """A thread for each piece of work, as servers have one for each request: most end before any sample."""
+    for _ in range(200):
+        thread = threading.Thread(target=burn, args=[seconds / 200])
+        thread.start()
+        thread.join()
+
+
 def fork(seconds: float) -> None:
     """A child that leaves nothing to be run at its end."""
     if (child := os.fork()) == 0:
@@ -119,6 +127,7 @@ def locking(seconds: float) -> None:
 KINDS = {
     "script": burn,
     "threads": lambda seconds: spread(ThreadPoolExecutor(PARTS), seconds),
+    "short threads": short_threads,
     "forked pool": lambda seconds: processes("fork", seconds),
     "spawned pool": lambda seconds: processes("spawn", seconds),
     "fork": fork,

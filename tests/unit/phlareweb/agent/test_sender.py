@@ -59,7 +59,7 @@ def sender(server: Server) -> Sender:
 
 
 def profile(content: bytes) -> Profile:
-    return Profile(0.0, 10.0, content, {"route=/cart": {"route": "/cart"}})
+    return Profile(0.0, 10.0, content, {"route=/cart": {"route": "/cart"}}, {"Thread-1": (5, 9)})
 
 
 def test_the_server_learns_whose_profile_it_is_and_of_which_time(server: Server):
@@ -71,6 +71,7 @@ def test_the_server_learns_whose_profile_it_is_and_of_which_time(server: Server)
     assert (event["start"], event["end"]) == ("1970-01-01T00:00:00+00:00", "1970-01-01T00:00:10+00:00")
     assert {"service:shop", "release:1.2"} < set(event["tags_profiler"].split(","))
     assert event["label_sets"] == {"route=/cart": {"route": "/cart"}}
+    assert event["short_threads"] == {"Thread-1": [5, 9]}
     assert parts["profile.pprof"] == b"one"
 
 

@@ -120,6 +120,39 @@ def test_labels_of_samples(
     assert {text[label.key]: text[label.str] for label in sample.label} == expected
 
 
+PERIOD_NS = 10_000_000
+
+
+@pytest.mark.parametrize(
+    ("threads", "expected_ms"),
+    [
+        pytest.param({}, {"a": 1, "b": 1, "main": 1}, id="none is short"),
+        pytest.param({"a": (12_000, 15_000)}, {"a": 12, "b": 1, "main": 1}, id="the time after the last sample"),
+        pytest.param(
+            {"a": (2000, 2000), "b": (12_000, 15_000), "c": (2000, 2000), "d": (3000, 3000)},
+            {"a": 7, "b": 12, "main": 1},
+            id="a short one stands for those that no sample met",
+        ),
+        pytest.param(
+            {"a": (2000, 2000), "b": (1000, 2000), "c": (6000, 6000)},
+            {"a": 6, "b": 3, "main": 1},
+            id="for less if it mostly waits",
+        ),
+        pytest.param({"c": (2000, 2000)}, {"a": 1, "b": 1, "main": 1}, id="without a sample nothing is made up"),
+    ],
+)
+def test_short_threads_have_all_their_time(threads: dict[str, tuple[int, int]], expected_ms: dict[str, int]) -> None:
+    types = (("cpu-time", "nanoseconds"), ("wall-time", "nanoseconds"), ("wall-samples", "count"))
+    samples = [
+        Sample(((name, "a.py", 1),), (1_000_000, PERIOD_NS, 1), (("thread name", name),)) for name in expected_ms
+    ]
+
+    cpu, wall = converted(event(short_threads=threads), ("p.pprof", Profile(samples, types=types).encode()))
+
+    assert folded(cpu) == {name: ms * 1_000_000 for name, ms in expected_ms.items()}
+    assert folded(wall) == dict.fromkeys(expected_ms, PERIOD_NS)
+
+
 def test_equal_stacks_are_one_sample_whatever_their_times() -> None:
     samples = [Sample(STACK, (value, 0), (("end_timestamp_ns", value),)) for value in range(1, 1001)]
     file = Profile(samples, types=(("cpu-time", "nanoseconds"), ("wall-time", "nanoseconds"))).encode()
