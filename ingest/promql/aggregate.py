@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
 from typing import Final
 
@@ -20,13 +20,14 @@ from ingest.promql.series import F64, I64, Flags, Labels, Placed, QueryError, Sc
 Grouping = Callable[[Labels], Labels]
 
 _REDUCING: Final[Mapping[str, int]] = {
-    "sum": kernels.SUM,
     "avg": kernels.AVG,
     "min": kernels.MIN,
     "max": kernels.MAX,
     "stdvar": kernels.STDVAR,
     "stddev": kernels.STDVAR,
 }
+#: Aggregations that can be had from those of parts of their series, and by which one.
+FOLDED: Final[Mapping[str, str]] = {"sum": "sum", "min": "min", "max": "max", "count": "sum", "group": "group"}
 _MOST: Final = 2**62
 #: Aggregations that do not compute with values.
 _OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio", "limitk"})
@@ -45,9 +46,7 @@ class Members:
     """The values of a vector, those of one group at one step beside each other."""
 
     def __init__(self, vector: Vector, group_of: Grouping) -> None:
-        numbers: dict[Labels, int] = {}
-        groups = np.array([numbers.setdefault(group_of(one), len(numbers)) for one in vector.labels], np.int64)
-        self.labels = list(numbers)
+        self.labels, groups = _groups(vector, group_of)
         self.groups = groups  #: number of the group of each row of the vector
         self.order = np.argsort(groups, kind="stable")  #: rows of the vector by group
         present = vector.present[self.order].T
@@ -55,7 +54,7 @@ class Members:
         self._present = present
         # How many values come before each cell of (step, row), and where in a step each group begins.
         before = np.concatenate(([0], np.cumsum(present)))
-        starts = np.concatenate(([0], np.cumsum(np.bincount(groups, minlength=len(numbers)))))
+        starts = np.concatenate(([0], np.cumsum(np.bincount(groups, minlength=len(self.labels)))))
         cells = np.arange(present.shape[0]) * present.shape[1]
         self.low: I64 = before[cells[None, :] + starts[:-1, None]]
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
@@ -87,6 +86,29 @@ def aggregate(
     return floats
 
 
+def folded(
+    operation: str,
+    parts: Iterable[Vector],
+    group_of: Grouping,
+    notes: Notes,
+    stack: Callable[[Iterable[Vector]], Vector],
+) -> Vector:
+    """Return the aggregation of one part or more. Of each only its groups are kept, unless it has histograms.
+
+    Whether those can be added up depends on all members of a group.
+    """
+    kept: list[Vector] = []
+    is_done = False
+    for part in parts:
+        is_done = part.histograms is None or operation in _OF_ANY_VALUE
+        kept.append(_aggregate(operation, None, part, group_of) if is_done else part)
+        if len(kept) > 1 and kept[0].histograms is None and is_done:
+            kept[0] = _aggregate(FOLDED[operation], None, stack([kept[0], kept.pop()]), group_of)
+    if len(kept) == 1 and is_done:
+        return kept[0]
+    return aggregate(FOLDED[operation], None, stack(kept), group_of, notes)
+
+
 def _with_totals(
     floats: Vector, vector: Vector, placed: Placed, group_of: Grouping, notes: Notes, *, are_means: bool
 ) -> Vector:
@@ -115,6 +137,8 @@ def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, g
     if operation in ("topk", "bottomk", "limitk", "limit_ratio"):
         assert parameter is not None
         return _chosen(operation, parameter, vector, group_of)
+    if operation == "sum":
+        return _sums(vector, group_of)
     members = Members(vector, group_of)
     result = np.zeros(members.low.shape)
     if operation == "quantile":
@@ -128,6 +152,24 @@ def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, g
     else:
         raise QueryError(f"unknown aggregation {operation}")
     return members.result(result)
+
+
+def _sums(vector: Vector, group_of: Grouping) -> Vector:
+    """Return the most usual aggregation, without putting its members in order first."""
+    labels, groups = _groups(vector, group_of)
+    shape = len(labels), vector.values.shape[1]
+    sums, present = np.zeros(shape), np.zeros(shape, np.bool_)
+    # The kernel is compiled for arrays of its own kind alone, not for views that repeat a row.
+    values, flags = np.require(vector.values, np.float64, ["C", "W"]), np.require(vector.present, np.bool_, ["C", "W"])
+    kernels.sum_rows(values, flags, groups, sums, np.zeros(shape), present)
+    return Vector(labels, sums, present)
+
+
+def _groups(vector: Vector, group_of: Grouping) -> tuple[list[Labels], I64]:
+    """Return the labels of the groups, and the number of the group of each row."""
+    numbers: dict[Labels, int] = {}
+    groups = np.array([numbers.setdefault(group_of(one), len(numbers)) for one in vector.labels], np.int64)
+    return list(numbers), groups
 
 
 def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Grouping) -> Vector:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final
@@ -22,8 +22,9 @@ from ingest.promql import (
     range_functions,
     value_functions,
 )
-from ingest.promql.aggregate import aggregate, grouping, number_text
+from ingest.promql.aggregate import FOLDED, aggregate, folded, grouping, number_text
 from ingest.promql.notes import Notes
+from ingest.promql.pages import pages_of
 from ingest.promql.range_functions import Windows, windows_of
 from ingest.promql.series import (
     I64,
@@ -73,7 +74,7 @@ class Settings:
     lookback_ms: int = 300_000  #: how long a sample stands for its series
     subquery_step_ms: int = 60_000  #: of subqueries that name none
     max_values: int = 20_000_000  #: of one vector: its series times its steps
-    max_seconds: float = 120.0  #: for a range that is evaluated in parts, as long as Prometheus takes by default
+    max_seconds: float = 120.0  #: for a query that is evaluated in parts, as long as Prometheus takes by default
 
 
 DEFAULTS: Final = Settings()
@@ -97,6 +98,7 @@ class Evaluator:
         self._when = when
         self._settings = settings
         self._seconds = seconds
+        self._until = seconds() + settings.max_seconds
         self.notes = Notes()
 
     def evaluate(self, expression: ast.Expr) -> Value:
@@ -111,14 +113,9 @@ class Evaluator:
 
     def _in_parts(self, expression: ast.Expr, steps: I64) -> Iterator[Value]:
         """Yield the values of runs of steps, each of as many as the source has samples for at once."""
-        until = self._seconds() + self._settings.max_seconds
         at, size, may_grow = 0, max(1, len(steps) // _FIRST_PARTS), True
         while at < len(steps):
-            if self._seconds() > until:
-                limit = self._settings.max_seconds
-                raise QueryError(
-                    f"the query took longer than {limit:g} seconds; choose fewer series or a shorter range"
-                )
+            self._check_time()
             try:
                 value = self._at(expression, steps[at : at + size])
             except TooManySamples:
@@ -129,6 +126,11 @@ class Evaluator:
             yield value
             at += size
             size *= 2 if may_grow else 1
+
+    def _check_time(self) -> None:
+        if self._seconds() > self._until:
+            limit = self._settings.max_seconds
+            raise QueryError(f"the query took longer than {limit:g} seconds; choose fewer series or a shorter range")
 
     def _joined(self, parts: Sequence[Value]) -> Value:
         """Return the values of successive runs of steps as one."""
@@ -156,7 +158,7 @@ class Evaluator:
 
     def samples(self, expression: ast.Expr) -> Series:
         """Return the samples that a range, such as ``x[5m]`` or ``x[5m:30s]``, means at the end of the query."""
-        windows = self._windows(expression, self._when.steps[-1:])
+        [windows] = self._windows(expression, self._when.steps[-1:], at_once=True)
         low, high = windows.low[:, 0], windows.high[:, 0]
         chosen = [np.arange(start, stop) for start, stop in zip(low, high, strict=True)]
         places = np.concatenate(chosen) if chosen else np.zeros(0, np.int64)
@@ -175,7 +177,7 @@ class Evaluator:
             case ast.ParenExpr():
                 return self._at(node.expr, steps)
             case ast.VectorSelector():
-                return self._latest(node, steps)[0]
+                return self._stacked(self._latest(node, steps))
             case ast.UnaryExpr():
                 value = self._at(node.expr, steps)
                 assert not isinstance(value, str)
@@ -232,42 +234,76 @@ class Evaluator:
         by = node.modifier
         names = [] if by is None else list(by.labels)
         group_of = grouping(names, are_dropped=by is not None and by.type == ast.AggModifierType.Without)
+        if str(node.op) in FOLDED:
+            return folded(str(node.op), self._parts(node.expr, steps), group_of, self.notes, self._stacked)
         return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
+
+    def _parts(self, node: Any, steps: I64) -> Iterable[Vector]:
+        """Return the series of a vector in one part or more, each evaluated when its turn comes."""
+        node = bare(node)
+        if isinstance(node, ast.VectorSelector):
+            return self._latest(node, steps)
+        if isinstance(node, ast.Call) and node.func.name in range_functions.OF_ONE_RANGE:
+            name = node.func.name
+            return (_named(name, one) for one in self._of_range(name, node.args[0], steps))
+        return [self._vector(node, steps)]
+
+    def _stacked(self, parts: Iterable[Vector]) -> Vector:
+        """Return the series of one part or more together."""
+        found, series = [], 0
+        for part in parts:
+            found.append(part)
+            series += len(part.labels)
+            self._check_size(series, part.values.shape[1])
+        return found[0] if len(found) == 1 else stacked(found)
 
     # -------------------------------------------------------------------------------------------------- selectors
 
-    def _latest(self, node: ast.VectorSelector, steps: I64) -> tuple[Vector, Vector]:
-        """Return the last value of each series before each step, and when it was, in seconds."""
+    def _latest(self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False) -> Iterator[Vector]:
+        """Yield the last value of each series before each step, or when it was in seconds, page by page."""
         ends = self._moved(node, steps)
         lookback_ms = self._settings.lookback_ms
-        series = self._source.select(conditions(node), int(ends[0]) - lookback_ms, int(ends[-1]))
-        windows = self._found(series, ends, lookback_ms, steps)
-        values, times = np.zeros(windows.low.shape), np.zeros(windows.low.shape)
-        present = windows.filled
-        last = windows.high[present] - 1
-        values[present], times[present] = series.values[last], series.times_ms[last] / _MS_PER_SECOND
-        present &= values.view(np.uint64) != STALE
-        histograms = series.histograms and _without_resets(series.histograms.at(windows.high - 1, present))
-        return Vector(series.labels, values, present, histograms), Vector(series.labels, times, present)
+        for series in self._pages(node, ends, lookback_ms):
+            windows = windows_of(series, ends, lookback_ms, steps)
+            values, present = np.zeros(windows.low.shape), windows.filled
+            last = windows.high[present] - 1
+            values[present] = series.values[last]
+            is_there = present & (values.view(np.uint64) != STALE)
+            if are_times:
+                values[present] = series.times_ms[last] / _MS_PER_SECOND
+                yield Vector(series.labels, values, is_there)
+                continue
+            histograms = series.histograms and _without_resets(series.histograms.at(windows.high - 1, is_there))
+            yield Vector(series.labels, values, is_there, histograms)
 
-    def _windows(self, node: Any, steps: I64) -> Windows:
-        """Return the window of a range at each step."""
+    def _windows(self, node: Any, steps: I64, *, at_once: bool = False) -> Iterator[Windows]:
+        """Yield the window of a range at each step, page by page."""
         node = bare(node)
         if isinstance(node, ast.SubqueryExpr):
-            return self._subquery(node, steps)
+            yield self._subquery(node, steps)
+            return
         if not isinstance(node, ast.MatrixSelector):
             raise QueryError(f"expected a range such as x[5m], got {node}")
         selector, length_ms = node.vector_selector, milliseconds(node.range)
         ends = self._moved(selector, steps)
-        series = self._source.select(conditions(selector), int(ends[0]) - length_ms, int(ends[-1]))
-        return self._found(series.without_stale(), ends, length_ms, steps)
+        for series in self._pages(selector, ends, length_ms, at_once=at_once):
+            yield windows_of(series.without_stale(), ends, length_ms, steps)
 
-    def _float_windows(self, node: Any, steps: I64) -> Windows:
-        return histogram_ranges.floats_of(self._windows(node, steps), self.notes)
+    def _of_floats(self, node: Any, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
+        """Return a function of a range that knows no histograms."""
+        floats = (histogram_ranges.floats_of(one, self.notes) for one in self._windows(node, steps))
+        return self._stacked(map(function, floats)).unnamed()
 
-    def _found(self, series: Series, ends: I64, length_ms: int, steps: I64) -> Windows:
-        self._check_size(len(series.labels), len(ends))
-        return windows_of(series, ends, length_ms, steps)
+    def _pages(self, node: ast.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False) -> Iterator[Series]:
+        """Yield the series of a selector with the samples of its windows, in one page or more."""
+        asked = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
+        step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
+        pages = [self._source.select(*asked)] if at_once else pages_of(self._source, *asked, step_ms, length_ms)
+        for number, series in enumerate(pages):
+            if number:
+                self._check_time()
+            self._check_size(len(series.labels), len(ends))
+            yield series
 
     def _check_size(self, series: int, steps: int) -> None:
         if series * steps > self._settings.max_values:
@@ -302,14 +338,7 @@ class Evaluator:
 
     def _call(self, name: str, arguments: Sequence[Any], steps: I64) -> Value:
         if name in range_functions.OF_ONE_RANGE:
-            windows = self._windows(arguments[0], steps)
-            if name in ("rate", "increase") and windows.labels and windows.histograms is None:
-                self._check_counter(bare(arguments[0]))
-            with np.errstate(all="ignore"):
-                found = histogram_ranges.of_range(name, windows, self.notes)
-            if name not in range_functions.KEEPING_NAMES:
-                return found.unnamed()
-            return replace(found, histograms=found.histograms and _without_resets(found.histograms))
+            return _named(name, self._stacked(self._of_range(name, arguments[0], steps)))
         if name in value_functions.OF_VALUES:
             return self._of_values(name, arguments, steps)
         if name in value_functions.OF_TIMES:
@@ -322,6 +351,15 @@ class Evaluator:
             raise QueryError(f"the function {name} is not supported")
         with np.errstate(all="ignore"):
             return known(arguments, steps)
+
+    def _of_range(self, name: str, node: Any, steps: I64) -> Iterator[Vector]:
+        """Yield a function whose one argument is a range, page by page, under the names of the metrics."""
+        for windows in self._windows(node, steps):
+            if name in ("rate", "increase") and windows.labels and windows.histograms is None:
+                self._check_counter(bare(node))
+            with np.errstate(all="ignore"):
+                found = histogram_ranges.of_range(name, windows, self.notes)
+            yield found
 
     def _check_counter(self, node: Any) -> None:
         if isinstance(node, ast.MatrixSelector):
@@ -390,7 +428,7 @@ class Evaluator:
         node = arguments[0]
         node = bare(node)
         if isinstance(node, ast.VectorSelector):
-            return self._latest(node, steps)[1].unnamed()
+            return self._stacked(self._latest(node, steps, are_times=True)).unnamed()
         vector = self._vector(node, steps)
         times = np.broadcast_to(steps / _MS_PER_SECOND, vector.present.shape)
         return Vector(vector.labels, times, vector.present).unnamed()
@@ -399,21 +437,22 @@ class Evaluator:
         return _absence(fixed_labels(arguments[0]), self._vector(arguments[0], steps).present.any(axis=0))
 
     def _call_absent_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
-        return _absence(fixed_labels(arguments[0]), self._windows(arguments[0], steps).filled.any(axis=0))
+        filled = [windows.filled.any(axis=0) for windows in self._windows(arguments[0], steps)]
+        return _absence(fixed_labels(arguments[0]), np.logical_or.reduce(filled))
 
     def _call_quantile_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)
-        return range_functions.quantile_over_time(part, self._float_windows(arguments[1], steps)).unnamed()
+        return self._of_floats(arguments[1], steps, lambda one: range_functions.quantile_over_time(part, one))
 
     def _call_predict_linear(self, arguments: Sequence[Any], steps: I64) -> Value:
-        windows = self._float_windows(arguments[0], steps)
-        return range_functions.predict_linear(windows, self._scalar(arguments[1], steps)).unnamed()
+        seconds = self._scalar(arguments[1], steps)
+        return self._of_floats(arguments[0], steps, lambda one: range_functions.predict_linear(one, seconds))
 
     def _call_double_exponential_smoothing(self, arguments: Sequence[Any], steps: I64) -> Value:
         factors = [self._scalar(one, steps) for one in arguments[1:]]
-        return range_functions.double_exponential_smoothing(
-            self._float_windows(arguments[0], steps), *factors
-        ).unnamed()
+        return self._of_floats(
+            arguments[0], steps, lambda one: range_functions.double_exponential_smoothing(one, *factors)
+        )
 
     _call_holt_winters = _call_double_exponential_smoothing
 
@@ -484,6 +523,13 @@ def _negated(value: Vector | Scalar) -> Vector | Scalar:
     if placed := value.histograms:
         placed = Placed(placed.rows, histogram_math.multiplied(placed.table, np.full(len(placed.table), -1.0)))
     return Vector(value.labels, -value.values, value.present, placed).unnamed()
+
+
+def _named(function: str, found: Vector) -> Vector:
+    """Return the result of a function of a range under the names that it has."""
+    if function not in range_functions.KEEPING_NAMES:
+        return found.unnamed()
+    return replace(found, histograms=found.histograms and _without_resets(found.histograms))
 
 
 def _without_resets(placed: Placed) -> Placed:

@@ -186,6 +186,21 @@ def reduce_windows(operation: int, values: F64, low: I64, high: I64, result: F64
 
 
 @kernel
+def sum_rows(values: F64, present: Flags, groups: I64, sums: F64, lost: F64, has_any: Flags) -> None:
+    """Add the values of each row that are present to the row of its group. All that is set begins as zero."""
+    for row in range(values.shape[0]):
+        group = groups[row]
+        for step in range(values.shape[1]):
+            if present[row, step]:
+                sums[group, step], lost[group, step] = added(values[row, step], sums[group, step], lost[group, step])
+                has_any[group, step] = True
+    for group in range(sums.shape[0]):
+        for step in range(sums.shape[1]):
+            if not np.isinf(sums[group, step]):
+                sums[group, step] += lost[group, step]
+
+
+@kernel
 def quantiles(values: F64, low: I64, high: I64, parts: F64, result: F64) -> None:
     """Set the quantile of each window; ``parts`` has one for each step."""
     for row in range(low.shape[0]):
@@ -302,6 +317,7 @@ def warm_up() -> None:
     )
     find_windows(offsets, times, ends, 9, low.copy(), high.copy())
     reduce_windows(SUM, values, low, high, result)
+    sum_rows(result.copy(), flags.copy(), np.zeros(1, np.int64), result, result.copy(), flags)
     quantiles(values, low, high, scalar, result)
     increases(times, values, low, high, ends, 9, True, result, flags)
     regressions(times, values, low, high, low, result, result.copy(), flags)

@@ -106,7 +106,7 @@ class Gatherer:
         """Answer ``request`` (PROJECT, LABEL_NAMES or LABEL_VALUES) from every source; nothing has to be counted."""
         reading = Reading(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
-        replies = self._ask_ingesters(reading, request)
+        replies = self._ask_ingesters(reading, request.shared_by(len(reading.ingesters)))
         answered = {part_id for reply in replies.values() for part_id in reply.whole}
         blocks = [
             block

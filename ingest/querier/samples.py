@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
+from itertools import pairwise
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
+from ingest.promql.pages import Alternatives, PagedSource
 from ingest.promql.series import Labels, Placed, Series, TooManySamples, with_label
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.reading.messages import ReadOp, ReadReply, distinct_labels
-from ingest.reading.samples import MAX_SAMPLES, decoded
+from ingest.reading.messages import Page, ReadOp, ReadReply, distinct_labels, i64_column
+from ingest.reading.samples import MAX_SAMPLES, decoded, in_runs
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
+from ingest.storage.metrics.order import ALL_SERIES, Stretch
 from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind
 
 #: Says whose a series is when several tenants are asked together, as in Mimir.
 TENANT_LABEL: Final = "__tenant_id__"
 #: Names of series that are not for queries.
 _HIDDEN: Final = frozenset({METADATA, EXEMPLAR})
-Alternatives = Sequence[Sequence[Matcher]]
+#: Samples of a page, copies included. Below what a source sends at once, because the weights of series are estimates.
+PAGE_SAMPLES: Final = 2_000_000
+_ALL_AT_ONCE: Final = Page()
 
 #: Series whose labels are kept, because pages and rules ask for the same ones again and again: some 15 MiB. Those with
 #: longer labels are left out.
@@ -45,7 +51,7 @@ def _labels(identity: bytes) -> Labels:
     return _kept_labels(identity) if len(identity) <= _KEPT_BYTES else labels_of(identity)
 
 
-class StoredSamples:
+class StoredSamples(PagedSource):
     """A source of series for one request: see :class:`ingest.promql.series.SeriesSource`."""
 
     def __init__(self, querier: Callable[[], Querier], tenants: tuple[str, ...]) -> None:
@@ -58,14 +64,29 @@ class StoredSamples:
 
         Raises QueryError, QueryRefused and Unavailable.
         """
-        parts = []
+        return joined(
+            [self._series(one, self._samples(one, alternatives, start_ms + 1, end_ms)) for one in self._tenants]
+        )
+
+    def pages(
+        self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
+    ) -> Iterator[Series]:
+        """Yield the same in pages, each asked for when the one before it is done.
+
+        Sources answer the first question with their samples if these are few, which is the usual case. Otherwise they
+        say how many each run of series has, and are asked for one stretch of series after the other.
+        """
+        first = Page(ALL_SERIES, length_ms, step_ms, end_ms, most=PAGE_SAMPLES * 3 // 2)
         for tenant in self._tenants:
-            floats, *others = self._samples(tenant, alternatives, start_ms + 1, end_ms)
-            found = Series(self._labels_of(floats, tenant), floats.offsets, floats.times_ms, floats.values)
-            for one in others:
-                found = found.with_histograms(self._labels_of(one, tenant), one.offsets, one.times_ms, one.values)
-            parts.append(found)
-        return joined(parts)
+            asked = tenant, alternatives, start_ms + 1, end_ms, ReadOp.SAMPLES, ()
+            replies = self._asked(*asked, first)
+            if not any(reply.weights for reply in replies):
+                yield self._series(tenant, _merged(replies))
+                continue
+            stretches, replies = _stretches(replies), []
+            for stretch in stretches:
+                kinds = _merged(self._asked(*asked, msgspec.structs.replace(first, stretch=stretch, most=0)))
+                yield self._series(tenant, [_within(one, stretch) for one in kinds])
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
@@ -116,11 +137,14 @@ class StoredSamples:
 
     def _samples(self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Samples[Any]]:
         """Return the floats that all sources have together, and their histograms if there are any."""
-        replies = self._asked(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLES)
-        if _are_too_many(replies):
-            asked = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
-            raise TooManySamples(f"{asked}; choose fewer series or a shorter range")
-        return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
+        return _merged(self._asked(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLES))
+
+    def _series(self, tenant: str, kinds: Sequence[Samples[Any]]) -> Series:
+        floats, *others = kinds
+        found = Series(self._labels_of(floats, tenant), floats.offsets, floats.times_ms, floats.values)
+        for one in others:
+            found = found.with_histograms(self._labels_of(one, tenant), one.offsets, one.times_ms, one.values)
+        return found
 
     def _asked(
         self,
@@ -130,6 +154,7 @@ class StoredSamples:
         end_ms: int,
         op: ReadOp,
         names: Sequence[str] = (),
+        page: Page = _ALL_AT_ONCE,
     ) -> list[ReadReply]:
         """Return the replies of all sources; none where only profiles can have the series."""
         replies: list[ReadReply] = []
@@ -138,7 +163,7 @@ class StoredSamples:
             if start_ms <= end_ms and METRICS.keys().isdisjoint(named):
                 shown = () if _HIDDEN & {*named} else (Matcher(METRIC_NAME_LABEL, "!~", "|".join(_HIDDEN)),)
                 selection = Selection((tenant,), (*matchers, *shown), None, max(1, start_ms), max(1, end_ms))
-                found = whole(self._querier().samples(selection, op, names))
+                found = whole(self._querier().samples(selection, op, names, page))
                 replies.extend(found)
         return replies
 
@@ -150,10 +175,34 @@ class StoredSamples:
 
 
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:
-    return any(reply.rows and not reply.samples for reply in replies)
+    """Return whether a source has left out samples; that of the bucket may have done so for some of its blocks."""
+    return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
 
 
-class AllMetrics:
+def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
+    """Return the floats of all replies, and their histograms if there are any. Raises TooManySamples."""
+    if _are_too_many(replies):
+        asked = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
+        raise TooManySamples(f"{asked}; choose fewer series or a shorter range")
+    return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
+
+
+def _stretches(replies: Sequence[ReadReply]) -> list[Stretch]:
+    """Return all series that there can be, cut into pages by what sources have said or sent."""
+    weights = [one for reply in replies for one in reply.weights]
+    for found in (decoded(one) for reply in replies for one in reply.samples):
+        weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
+    lasts = [last for last, _ in in_runs(weights, PAGE_SAMPLES)]
+    return [Stretch(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
+
+
+def _within(samples: Samples[Any], stretch: Stretch) -> Samples[Any]:
+    """Return the series of a stretch: sources of older versions send all."""
+    rows = stretch.rows(samples.series)
+    return samples if len(rows) == len(samples.series) else samples.of(rows)
+
+
+class AllMetrics(PagedSource):
     """Stored metrics and those of profiles as one source."""
 
     def __init__(self, profiles: ProfileMetrics, stored: StoredSamples) -> None:
@@ -163,6 +212,14 @@ class AllMetrics:
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
         """Return the series that match, as each of the sources does."""
         return joined([one.select(alternatives, start_ms, end_ms) for one in (self._profiles, self.stored)])
+
+    def pages(
+        self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
+    ) -> Iterator[Series]:
+        """Yield the series of profiles, if there are any, and the pages of stored ones."""
+        if (found := self._profiles.select(alternatives, start_ms, end_ms)).labels:
+            yield found
+        yield from self.stored.pages(alternatives, start_ms, end_ms, step_ms, length_ms)
 
     def label_sets(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Labels]:
         """Return the labels of the series that match."""

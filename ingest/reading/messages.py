@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 from ingest.profiles.cost_choice import CostChoice
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
 from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.storage.metrics.order import ALL_SERIES, Stretch
 from ingest.storage.parts.deletions import Deletion
 
 T = TypeVar("T")
@@ -68,6 +69,17 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
     row_interval: bytes = b""  #: int64[m], the same for single rows
 
 
+class Page(msgspec.Struct, array_like=True, frozen=True):
+    """Which of the matching samples of metrics are needed now."""
+
+    stretch: Stretch = ALL_SERIES
+    #: Only those in windows of this length, which end whole steps from a time; all unless the steps are longer.
+    length_ms: int = 0
+    step_ms: int = 0
+    end_ms: int = 0
+    most: int = 0  #: a source with more says their weights in place of them; 0 = whatever it can send
+
+
 class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     """One question about one tenant's rows with ``start_ns <= time < end_ns``."""
 
@@ -95,6 +107,14 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     present: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
     costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
+    page: Page = Page()  #: SAMPLES; older versions answer with all samples
+
+    def shared_by(self, sources: int) -> ReadRequest:
+        """Return the request for one of so many sources, whose answers the asker holds at once."""
+        if not self.page.most or sources < 2:
+            return self
+        page = msgspec.structs.replace(self.page, most=-(-self.page.most // sources))
+        return msgspec.structs.replace(self, page=page)
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
@@ -224,6 +244,8 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
     costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
     in_band: bool = False  #: MERGE: the choice has a band, and it was applied; older versions merge all
+    #: SAMPLES, where they are more than the page's most: about the weight of runs of series, each with its last one.
+    weights: list[tuple[bytes, int]] = []
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

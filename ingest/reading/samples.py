@@ -7,6 +7,7 @@ be planned or compared first.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Any, Final, Protocol
 
 import numpy as np
@@ -25,6 +26,7 @@ from ingest.reading.messages import (
     i64_column,
 )
 from ingest.storage.files.errors import StorageError
+from ingest.storage.metrics.order import Stretch, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.interruption import check_wanted
 
@@ -34,6 +36,8 @@ OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
 MAX_SAMPLES: Final = 3_000_000
 #: Samples in memory before those that several blocks have are counted once.
 _MOST_HELD: Final = 4 * MAX_SAMPLES
+#: What a source says of weights is in runs of series of about this weight.
+_RUN_WEIGHT: Final = 20_000
 _MS_NS: Final = 1_000_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
@@ -60,8 +64,13 @@ class SamplePart(Protocol):
     def label_sets(self, matchers: Sequence[Matcher]) -> Iterator[Labels]:
         """Yield the labels of the series that satisfy all matchers."""
 
-    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples[Any]]:
+    def read(
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ...
+    ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
+
+    def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
+        """Yield about the weight of what :meth:`read` yields, for runs of series, each with its last one."""
 
 
 def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
@@ -69,46 +78,93 @@ def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: l
 
     Raises AskerTooOld.
     """
-    matchers = matchers_from_json(request.matchers)
-    start_ms, end_ms = -(-request.start_ns // _MS_NS), (request.end_ns - 1) // _MS_NS
-    keep = frozenset(request.labels)
+    wanted = (part for part in parts if part.min_time_ns < request.end_ns and part.max_time_ns >= request.start_ns)
+    return (_samples if request.op is ReadOp.SAMPLES else _series)(request, wanted, damaged)
+
+
+def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str]) -> ReadReply:
+    matchers, page = matchers_from_json(request.matchers), request.page
     found: list[Samples[Any]] = []
-    series: set[Labels] = set()
-    read: list[str] = []
+    read: list[SamplePart] = []
     held = 0
     for part in parts:
         check_wanted()
-        if part.min_time_ns >= request.end_ns or part.max_time_ns < request.start_ns:
-            continue
         deleted = [one for one in request.deleted if one.overlaps(part.min_time_ns, part.max_time_ns)]
         try:
-            if request.op is ReadOp.SAMPLES:
-                for one in part.read(matchers, start_ms, end_ms):
-                    found.append(undeleted(one, deleted))
-                    held += one.weight
-                    if held > _MOST_HELD:
-                        found = merged_by_kind(found)
-                        held = sum(kind.weight for kind in found)
-                        if held > MAX_SAMPLES:
-                            return ReadReply(rows=sum(map(len, found)), damaged=damaged)
-                read.append(part.part_id)
-                continue
-            labels = part.label_sets(matchers)
-            if deleted:
-                left = (undeleted(one, deleted) for one in part.read(matchers, start_ms, end_ms))
-                labels = (labels_of(identity) for one in left for identity in one.series)
-            series.update(_projected(one, keep) for one in labels)
-            read.append(part.part_id)
+            for one in part.read(matchers, *_range_ms(request), page.stretch):
+                found.append(undeleted(one.in_windows(page.end_ms, page.step_ms, page.length_ms), deleted))
+                held += found[-1].weight
+                if 0 < page.most < held:
+                    return _weights(request, chain(read, [part], parts), damaged)
+                if held > _MOST_HELD:
+                    found = merged_by_kind(found)
+                    held = sum(kind.weight for kind in found)
+                    if held > MAX_SAMPLES:
+                        return ReadReply(rows=sum(map(len, found)), damaged=damaged)
+            read.append(part)
         except StorageError as error:
             damaged.append(f"{part.part_id} {error}")
-    if request.op is ReadOp.SAMPLE_SERIES:
-        return ReadReply(damaged=damaged, series=list(map(encode_labels, sorted(series))), whole=read)
     kinds = merged_by_kind(found)
     if kinds[-1].are_histograms and not request.takes_histograms:
         raise AskerTooOld("the query selects native histograms, which only an upgraded process can evaluate")
     is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
     samples = [_encoded(kind, request.takes_packed) for kind in kinds] if is_small else []
-    return ReadReply(rows=sum(map(len, kinds)), damaged=damaged, samples=samples, whole=read)
+    whole = [part.part_id for part in read]
+    return ReadReply(rows=sum(map(len, kinds)), damaged=damaged, samples=samples, whole=whole)
+
+
+def _weights(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
+    """Return how the samples that are asked for are spread over the series."""
+    matchers, page = matchers_from_json(request.matchers), request.page
+    share = page.length_ms / page.step_ms if 0 < page.length_ms < page.step_ms else 1.0
+    found: list[tuple[bytes, float]] = []
+    read = []
+    for part in parts:
+        check_wanted()
+        try:
+            found += [(last, weight * share) for last, weight in part.weights(matchers, *_range_ms(request))]
+            read.append(part.part_id)
+        except StorageError as error:
+            damaged.append(f"{part.part_id} {error}")
+    return ReadReply(damaged=damaged, weights=in_runs(found, _RUN_WEIGHT), whole=read)
+
+
+def in_runs(weights: Iterable[tuple[bytes, float]], most: int) -> list[tuple[bytes, int]]:
+    """Return runs of series in their order, each with its last one, joined as far as they weigh ``most`` at most."""
+    by_last: dict[bytes, float] = {}
+    for last, weight in weights:
+        by_last[last] = by_last.get(last, 0) + weight
+    runs: list[tuple[bytes, int]] = []
+    for last in sorted(by_last, key=place_of):
+        weight = round(by_last[last])
+        if runs and runs[-1][1] + weight <= most:
+            weight += runs.pop()[1]
+        runs.append((last, weight))
+    return runs
+
+
+def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str]) -> ReadReply:
+    matchers, keep = matchers_from_json(request.matchers), frozenset(request.labels)
+    series: set[Labels] = set()
+    read = []
+    for part in parts:
+        check_wanted()
+        deleted = [one for one in request.deleted if one.overlaps(part.min_time_ns, part.max_time_ns)]
+        try:
+            labels = part.label_sets(matchers)
+            if deleted:
+                left = (undeleted(one, deleted) for one in part.read(matchers, *_range_ms(request)))
+                labels = (labels_of(identity) for one in left for identity in one.series)
+            series.update(_projected(one, keep) for one in labels)
+            read.append(part.part_id)
+        except StorageError as error:
+            damaged.append(f"{part.part_id} {error}")
+    return ReadReply(damaged=damaged, series=list(map(encode_labels, sorted(series))), whole=read)
+
+
+def _range_ms(request: ReadRequest) -> tuple[int, int]:
+    """Return the first and the last millisecond that are asked for."""
+    return -(-request.start_ns // _MS_NS), (request.end_ns - 1) // _MS_NS
 
 
 def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:

@@ -41,7 +41,9 @@ def sliced(request: ReadRequest) -> list[ReadRequest]:
     selections = {part.part_id: part for part in request.parts}
     slices = []
     most = (LIGHT_TIMES * SLICE_BLOCKS, LIGHT_BYTES) if request.op in LIGHT else (SLICE_BLOCKS, SLICE_BYTES)
-    for blocks in _runs(request.blocks, *most):
+    runs = list(_runs(request.blocks, *most))
+    request = request.shared_by(len(runs))
+    for blocks in runs:
         parts = [selections[block.part_id] for block in blocks if block.part_id in selections]
         slices.append(msgspec.structs.replace(request, blocks=blocks, parts=parts))
     return slices
@@ -72,6 +74,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         present=_together(replies),
         levels=_all(reply.levels for reply in replies),
         costs=_all(reply.costs for reply in replies),
+        weights=_all(reply.weights for reply in replies),
         in_band=all(reply.in_band for reply in replies),
     )
 

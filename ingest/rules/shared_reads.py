@@ -8,20 +8,24 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
-from ingest.promql.series import Flags, QueryError, Series, SeriesSource
+from ingest.promql.pages import Alternatives, PagedSource, pages_of
+from ingest.promql.series import Flags, QueryError, Series, SeriesSource, TooManySamples
 
 #: What a round keeps, 16 bytes a sample; a series counts as so many samples.
 MAX_KEPT_SAMPLES: Final = 4_000_000
 _SERIES_SAMPLES: Final = 20
 #: So many samples cost about as much as a read. A family with more for each of its selectors is read by selector.
 _READ_SAMPLES: Final = 20_000
+#: Longer ranges are not shared but read in pages: they may lie in any number of blocks.
+_LONGEST_MS: Final = 6 * 3_600_000
 
 
 class _Key(NamedTuple):
@@ -109,6 +113,15 @@ class SharedReads:
         further = [read.satisfying(series, one) for one in wanted - read.matchers]
         return series.selected(np.flatnonzero(np.logical_and.reduce(further))) if further else series
 
+    def pages(
+        self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
+    ) -> Iterator[Series]:
+        """Yield the same in one page, or in those of the tenant's source if it is much."""
+        if end_ms - start_ms <= _LONGEST_MS:
+            with suppress(TooManySamples):
+                return iter([self.select(tenant, alternatives, start_ms, end_ms)])
+        return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
+
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
         """Return the read that has the wanted series, which may still have to be done."""
         with self._lock:
@@ -146,9 +159,14 @@ class SharedReads:
 
 
 @dataclass(frozen=True, slots=True)
-class _OfTenant:
+class _OfTenant(PagedSource):
     reads: SharedReads
     tenant: str
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         return self.reads.select(self.tenant, alternatives, start_ms, end_ms)
+
+    def pages(
+        self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
+    ) -> Iterator[Series]:
+        return self.reads.pages(self.tenant, alternatives, start_ms, end_ms, step_ms, length_ms)

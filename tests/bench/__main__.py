@@ -27,6 +27,7 @@ MODULES = (
     "blocks",
     "storage",
     "histograms",
+    "long_ranges",
     "ring",
     "ring_traffic",
     "scale",

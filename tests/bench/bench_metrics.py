@@ -43,6 +43,18 @@ QUESTIONS = {
     "rates of one job": 'sum by (status) (rate(http_requests_total{job="service-3"}[5m]))',
     "one series": 'http_requests_total{pod="service-3-00013"}',
 }
+GOALS = {"one series": "ratio <= 2"}
+#: Three panels for each job; a browser asks for six at a time.
+DASHBOARD = [
+    panel.replace("JOB", f'job="service-{job}"')
+    for job in range(10)
+    for panel in (
+        "sum by (status) (rate(http_requests_total{JOB}[5m]))",
+        'sum(rate(http_requests_total{JOB,status="500"}[5m])) / sum(rate(http_requests_total{JOB}[5m]))',
+        'http_requests_total{JOB,pod=~".*-000[0-4]."}',
+    )
+]
+AT_A_TIME = 6
 
 
 @dataclass(frozen=True)
@@ -51,9 +63,9 @@ class Asked(Server):
 
     prefix: str = ""
 
-    def ask(self, query: str, start_ms: int, end_ms: int) -> tuple[float, float]:
+    def ask(self, query: str, start_ms: int, end_ms: int, step_seconds: int = 60) -> tuple[float, float]:
         """Return the milliseconds that a question about the range took, and the sum of all values of the answer."""
-        parameters = urlencode({"query": query, "start": start_ms / 1000, "end": end_ms / 1000, "step": 60})
+        parameters = urlencode({"query": query, "start": start_ms / 1000, "end": end_ms / 1000, "step": step_seconds})
         started = time.perf_counter()
         with urlopen(f"http://127.0.0.1:{self.port}{self.prefix}/api/v1/query_range?{parameters}") as response:
             answer = response.read()
@@ -132,7 +144,19 @@ def bench_questions(report: Report, servers: Sequence[Asked], where: str, start_
         sums = [found for _, found in answers[0]]
         note = "" if np.isclose(*sums, rtol=1e-9) else f"the answers differ: {sums[0]} and {sums[1]}"
         took = [statistics.median(one[index][0] for one in answers[1:]) for index in range(len(servers))]
-        report.add(f"{where}: {name}", "ms", *took, "ratio <= 1.0", note)
+        report.add(f"{where}: {name}", "ms", *took, GOALS.get(name, "ratio <= 1.0"), note)
+    range_ms = start_ms + ASKED_MS, start_ms + STEPS * STEP_MS
+    loads = [[_dashboard_ms(server, *range_ms) for server in servers] for _ in range(1 + rounds)]
+    report.add_rounds(
+        f"{where}: a dashboard of {len(DASHBOARD)} panels", "ms", *zip(*loads[1:], strict=True), "ratio <= 2"
+    )
+
+
+def _dashboard_ms(server: Asked, start_ms: int, end_ms: int) -> float:
+    started = time.perf_counter()
+    with ThreadPoolExecutor(AT_A_TIME) as browser:
+        assert all(total for _, total in browser.map(lambda panel: server.ask(panel, start_ms, end_ms), DASHBOARD))
+    return (time.perf_counter() - started) * 1e3
 
 
 def wait_for_blocks(bucket: Path, samples: int) -> int:

@@ -18,7 +18,8 @@ from ingest.storage.block.writer import BlockIdentity, put_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.merge.compact import LEVELS
 from ingest.storage.merge.errors import CompactionWrong
-from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, Place, SampleBlock, SamplesFile, place_of
+from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, SampleBlock, SamplesFile
+from ingest.storage.metrics.order import Place, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.deletions import Deletion
 

@@ -35,6 +35,7 @@ from ingest.storage.block.writer import BlockIdentity, file_entry, footer_checks
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.metrics.block_series import BlockSeries, KeptSeries
 from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LABELS, Columns
+from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, Stretch, metric_and_job, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind
 from ingest.storage.parts.interruption import check_wanted
 
@@ -45,12 +46,7 @@ _COLUMNS: Final[dict[str, Columns]] = {SAMPLES: FLOAT_COLUMNS, HISTOGRAMS: HISTO
 ROW_GROUP_SAMPLES: Final = 1 << 16
 _COMPRESSION_LEVEL: Final = 6
 _MS_NS: Final = 1_000_000
-#: Names the targets that are alike, in what Prometheus and OpenTelemetry send.
-_JOB_LABEL: Final = "job"
 _EVER: Final = -(2**62), 2**62
-
-#: Metric, job and labels of a series.
-Place = tuple[str, str, Labels]
 
 
 def write_samples(
@@ -66,17 +62,6 @@ def write_samples(
         return file.close(identity)
 
     return put_block(identity.ulid, blocks, files, write)
-
-
-def place_of(identity: bytes) -> Place:
-    """Return by what blocks are ordered: the metric of a series, its job, and all its labels."""
-    labels = labels_of(identity)
-    return (*_metric_and_job(labels), labels)
-
-
-def _metric_and_job(labels: Labels) -> tuple[str, str]:
-    values = dict(labels)
-    return values.get(METRIC_NAME_LABEL, ""), values.get(_JOB_LABEL, "")
 
 
 class SamplesFile:
@@ -201,10 +186,28 @@ class SampleBlock:
             for _, _, _, series in self._matching(name, matchers):
                 yield from map(labels_of, series)
 
-    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples[Any]]:
+    def read(
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ALL_SERIES
+    ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         for name in self.files:
-            yield from self._read(name, matchers, (start_ms, end_ms))
+            yield from self._read(name, matchers, (start_ms, end_ms), stretch)
+
+    def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
+        """Yield about the weight of what :meth:`read` yields, for runs of series, each with its last one.
+
+        No sample is read: those of a row group are taken to be spread evenly over its series and the block's time.
+        """
+        first_ms, last_ms = self.min_time_ns // _MS_NS, self.max_time_ns // _MS_NS
+        share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)
+        for name in self.files:
+            for file, group, _, series in self._matching(name, matchers, is_scan=True):
+                stored = file.metadata.row_group(group)
+                weight = _COLUMNS[name].weight(stored) / stored.num_rows * share
+                if self.block.meta.is_by_job:
+                    yield series[-1], weight * len(series)
+                else:
+                    yield from ((one, weight) for one in series)
 
     def in_order(self, name: str = SAMPLES) -> Iterator[Samples[Any]]:
         """Yield all samples of one file, series in the order of :func:`place_of`.
@@ -214,8 +217,8 @@ class SampleBlock:
         if self.block.meta.is_by_job:
             yield from self._read(name, (), _EVER)
             return
-        for metric, job in sorted({_metric_and_job(labels) for labels in self.label_sets(())}):
-            yield from self.read((Matcher(METRIC_NAME_LABEL, "=", metric), Matcher(_JOB_LABEL, "=", job)), *_EVER)
+        for metric, job in sorted({metric_and_job(labels) for labels in self.label_sets(())}):
+            yield from self.read((Matcher(METRIC_NAME_LABEL, "=", metric), Matcher(JOB_LABEL, "=", job)), *_EVER)
 
     def check(self) -> None:
         """Read everything. Raises BlockDamaged unless it is what the meta says, each series in order."""
@@ -234,25 +237,37 @@ class SampleBlock:
             found = f"{samples} samples of {series} series"
             raise BlockDamaged(self.part_id, SAMPLES, f"{found}, meta.json says {meta.stats}")
 
-    def _read(self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int]) -> Iterator[Samples[Any]]:
+    def _read(
+        self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], stretch: Stretch = ALL_SERIES
+    ) -> Iterator[Samples[Any]]:
         columns = _COLUMNS[name]
-        for file, group, rows, series in self._matching(name, matchers):
+        for file, group, rows, series in self._matching(name, matchers, stretch, is_scan=stretch != ALL_SERIES):
             with reading(self.part_id, name):
                 found = columns.read(file.read_row_group(group, columns=columns.of_samples), rows, series, range_ms)
             yield found
 
-    def _matching(self, name: str, matchers: Sequence[Matcher]) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
-        """Yield the file, a row group, its rows that satisfy all matchers, and the identities of their series."""
+    def _matching(
+        self, name: str, matchers: Sequence[Matcher], stretch: Stretch = ALL_SERIES, *, is_scan: bool = False
+    ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
+        """Yield the file, a row group, its rows that satisfy all matchers, and the identities of their series.
+
+        The series that a scan reads are not kept: they would push out those of all other questions.
+        """
         metrics = [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
+        is_ordered = self.block.meta.is_by_job
         with reading(self.part_id, name):
             known = self._series(name)
             groups = known.groups(metrics)
             file = known.open() if groups else None
+            if is_ordered:
+                groups = known.within(file, groups, stretch)
         for group in groups:
             check_wanted()
             with reading(self.part_id, name):
-                series = known.of(file, group)
+                series = known.of(file, group, keeps=not is_scan)
                 rows = series.select(matchers)
+            if stretch != ALL_SERIES and (not is_ordered or group in (groups[0], groups[-1])):
+                rows = rows[stretch.rows([series.identities[row] for row in rows.tolist()])]
             if len(rows):
                 yield file, group, rows, [series.identities[row] for row in rows.tolist()]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +16,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I32, I64
+from ingest.storage.metrics.order import Place, Stretch, place_of
 
 #: What a file keeps of its series at most; of others they are read for each question.
 MAX_KEPT_BYTES: Final = 32 << 20
@@ -70,6 +72,7 @@ class BlockSeries:
         # The first and the last of each row group; very long ones are not noted.
         self._metrics = [(one.min, one.max) if one.has_min_max else None for one in bounds]
         self._groups: dict[int, GroupSeries] = {}
+        self._lasts: dict[int, bytes] = {}  #: the last series of each row group that was read
         self.memory_bytes = 2 * int(self._metadata.serialized_size)
 
     def open(self) -> Any:
@@ -84,12 +87,24 @@ class BlockSeries:
             if bounds is None or all(bounds[0] <= name <= bounds[1] for name in metrics)
         ]
 
-    def of(self, file: Any, group: int) -> GroupSeries:
+    def within(self, file: Any, groups: list[int], stretch: Stretch) -> list[int]:
+        """Return those of some row groups that may have series of a stretch, in a file that has them in order."""
+
+        def last(group: int) -> Place:
+            return place_of(self._lasts.get(group) or self.of(file, group, keeps=False).identities[-1])
+
+        first = bisect_right(groups, place_of(stretch.after), key=last) if stretch.after else 0
+        return groups[first : bisect_left(groups, place_of(stretch.until), key=last) + 1 if stretch.until else None]
+
+    def of(self, file: Any, group: int, *, keeps: bool) -> GroupSeries:
         """Return the series of a row group."""
         known = self._groups.get(group)
         if known is None:
             known = GroupSeries(file.read_row_group(group, columns=["labels"])["labels"].combine_chunks())
-            if self._keeps and self.memory_bytes + known.memory_bytes <= MAX_KEPT_BYTES:
+            if group not in self._lasts:
+                self._lasts[group] = known.identities[-1]
+                self.memory_bytes += _ENTRY_BYTES + len(known.identities[-1])
+            if keeps and self._keeps and self.memory_bytes + known.memory_bytes <= MAX_KEPT_BYTES:
                 self._groups[group] = known
                 self.memory_bytes += known.memory_bytes
         return known

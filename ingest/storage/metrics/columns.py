@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.histograms import Histograms
+from ingest.profiles.histograms import HEAD_WEIGHT, Histograms
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.symbol_tables import whole
 from ingest.storage.metrics.samples import Samples, together
@@ -39,6 +39,11 @@ class Columns(NamedTuple):
     def of_samples(self) -> list[str]:
         """Names of the columns behind metric and labels."""
         return list(self.schema.names[2:])
+
+    def weight(self, group: Any) -> int:
+        """Return the weight of the samples of a row group, by its metadata. Times follow metric, keys and values."""
+        times, last = (int(group.column(at).num_values) for at in (3, group.num_columns - 1))
+        return times if self is FLOAT_COLUMNS else HEAD_WEIGHT * times + last
 
 
 def _field(name: str, of: Any) -> Any:
@@ -74,7 +79,10 @@ def _times(samples: Samples[Any]) -> Any:
 def _chosen(table: Any, values: F64, rows: I64, series: Sequence[bytes], range_ms: tuple[int, int]) -> Samples:
     times = whole(table["times"])
     offsets, times_ms = times.offsets.to_numpy().astype(np.int64), times.values.view(pa.int64()).to_numpy()
-    return together(series, [Run.between(rows, offsets, times_ms, values, range_ms)])
+    run = Run.between(rows, offsets, times_ms, values, range_ms)
+    if (run.stops - run.starts).sum() == len(times_ms):  # all of the row group, which need not be copied
+        return Samples(series, offsets, times_ms, values)
+    return together(series, [run])
 
 
 def _written_floats(samples: Samples) -> list[Any]:

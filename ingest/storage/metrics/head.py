@@ -19,6 +19,7 @@ from ingest.profiles.stacks.columns import I64, U32, Labels
 from ingest.storage.head.head import AppendOutcome
 from ingest.storage.head.states import HeadState, IllegalTransition, Move, step
 from ingest.storage.metrics.head_histograms import HeadHistograms
+from ingest.storage.metrics.order import ALL_SERIES, Stretch
 from ingest.storage.metrics.record import SampleRecord
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, labels_of, together
 from ingest.storage.metrics.union import F64, Run
@@ -144,12 +145,23 @@ class SampleHead:
         table = self.series
         return map(table.labels, table.select(matchers).tolist())
 
-    def read(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[Samples[Any]]:
+    def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
+        """Yield the series that :meth:`read` does, each with the weight of its samples."""
+        for found in self.read(matchers, start_ms, end_ms):
+            yield from zip(found.series, np.diff(found.weights).tolist(), strict=True)
+
+    def read(
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ALL_SERIES
+    ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         with self._lock:
             table, chunks, recent = self._index.table(), tuple(self._chunks), tuple(self._recent)
             histograms = self._histograms.snapshot()
         chosen = table.select(matchers)
+        identities = [_identity(table.labels(row)) for row in chosen.tolist()]
+        if stretch != ALL_SERIES:
+            inside = stretch.rows(identities)
+            chosen, identities = chosen[inside], [identities[at] for at in inside.tolist()]
         if not len(chosen):
             return
         if recent:
@@ -159,7 +171,6 @@ class SampleHead:
             kept = np.flatnonzero(is_chosen[rows])
             if len(kept):
                 chunks = (*chunks, _Chunk.of(len(table), (rows[kept], times_ms[kept], values[kept])))
-        identities = [_identity(table.labels(row)) for row in chosen.tolist()]
         yield together(identities, [chunk.run(chosen, (start_ms, end_ms)) for chunk in chunks])
         if (found := histograms.select(chosen, start_ms, end_ms)) is not None:
             yield histograms_in_order(identities, *found)

@@ -20,7 +20,7 @@ from typing_extensions import TypeVar
 
 from ingest.profiles.histograms import HEAD_WEIGHT, Histograms, offsets_of
 from ingest.profiles.stacks.columns import I64, Labels
-from ingest.storage.metrics.union import F64, Run, union
+from ingest.storage.metrics.union import F64, Run, in_windows, union
 from ingest.storage.parts.deletions import Deletion, deleted_series
 
 Flags = NDArray[np.bool_]
@@ -98,6 +98,15 @@ class Samples(Generic[V]):
             return self
         rows, offsets = left_of(self.offsets, kept)
         return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[kept], self.values[kept])
+
+    def in_windows(self, end_ms: int, step_ms: int, length_ms: int) -> Samples[V]:
+        """Return the samples in windows that end whole steps from ``end_ms``, and the series that have any."""
+        if not 0 < length_ms < step_ms:
+            return self
+        places, offsets = in_windows(self.offsets, self.times_ms, end_ms, step_ms, length_ms)
+        rows = np.flatnonzero(np.diff(offsets))
+        series = [self.series[row] for row in rows.tolist()]
+        return Samples(series, np.append(offsets[rows], offsets[-1]), self.times_ms[places], self.values[places])
 
 
 def left_of(offsets: I64, kept: Flags) -> tuple[I64, I64]:

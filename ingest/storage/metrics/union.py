@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64
-from ingest.storage.metrics.union_kernels import add_samples, close_up, find_between
+from ingest.storage.metrics.union_kernels import add_samples, close_up, find_between, find_in_windows
 
 F64 = NDArray[np.float64]
 
@@ -50,6 +50,13 @@ class Run:
         starts, stops = np.empty_like(series), np.empty_like(series)
         find_between(offsets, _read_only(times), series, range_ms[0] - first_ms, range_ms[1] - first_ms, starts, stops)
         return cls(np.arange(len(series)), starts, stops, times, values, first_ms)
+
+
+def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms: int) -> tuple[I64, I64]:
+    """Return the places of the samples in windows that end whole steps from ``end_ms``, and their offsets."""
+    places, kept_offsets = np.empty(len(times_ms), np.int64), np.zeros(len(offsets), np.int64)
+    find_in_windows(offsets, _read_only(times_ms), end_ms, step_ms, length_ms, places, kept_offsets)
+    return places[: kept_offsets[-1]], kept_offsets
 
 
 def union(series: int, runs: Sequence[Run]) -> tuple[I64, I64, F64]:

@@ -97,6 +97,21 @@ def close_up(begins: I64, ends: I64, times: I64, bits: U64) -> int:
     return count
 
 
+@kernel
+def find_in_windows(offsets: I64, times: I64, end: int, step: int, length: int, kept: I64, kept_offsets: I64) -> None:
+    """Set the places of the samples in windows of ``length`` that end at ``end`` or whole steps from it."""
+    count = 0
+    for series in range(offsets.shape[0] - 1):
+        until = -(1 << 62)  # the end of the next window
+        for place in range(offsets[series], offsets[series + 1]):
+            if times[place] > until:
+                until = times[place] + (end - times[place]) % step
+            if times[place] > until - length:
+                kept[count] = place
+                count += 1
+        kept_offsets[series + 1] = count
+
+
 def warm_up() -> None:
     """Compile every kernel of this file: times are those of a head's chunk, or whole ones."""
     row, one, bits = np.array([0]), np.array([1]), np.array([1], np.uint64)
@@ -106,4 +121,7 @@ def warm_up() -> None:
         times.flags.writeable = read.flags.writeable = False
         find_between(offsets, times, row, 0, 9, starts, stops)
         add_samples(row, starts, stops, times, 0, read, row, ends, one.copy(), bits.copy())
+    read_times = one.copy()
+    read_times.flags.writeable = False
+    find_in_windows(np.array([0, 1]), read_times, 9, 3, 2, row.copy(), np.zeros(2, np.int64))
     close_up(row.copy(), one, one.copy(), bits.copy())

@@ -131,10 +131,10 @@ def reading_prometheus(folder: Path, remote_read: str) -> Iterator[Api]:
 
 
 @contextmanager
-def keeping_prometheus(folder: Path) -> Iterator[Api]:
+def keeping_prometheus(folder: Path, *more: str) -> Iterator[Api]:
     """Run a Prometheus on the blocks in ``folder / "data"``, which takes remote write, deletes and makes snapshots."""
     options = ("--web.enable-admin-api", "--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
-    with _running(folder, {}, free_port(), *options) as api:
+    with _running(folder, {}, free_port(), *options, *more) as api:
         yield api
 
 

@@ -22,8 +22,9 @@ from ingest.storage.merge import samples as merge
 from ingest.storage.merge.compact import HOUR_NS
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics import block as blocks
-from ingest.storage.metrics.block import HISTOGRAMS, SampleBlock, place_of, write_samples
+from ingest.storage.metrics.block import HISTOGRAMS, SampleBlock, write_samples
 from ingest.storage.metrics.head import SampleHead
+from ingest.storage.metrics.order import place_of
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import Samples
 from ingest.storage.parts.deletions import Deletion

@@ -1,0 +1,151 @@
+"""However many samples a question is about, it has the same answer, and few of them are held at once."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, field
+
+import msgspec
+import numpy as np
+import pytest
+
+from ingest.profiles.labels.selector import matchers_to_json
+from ingest.promql.evaluate import Evaluator, Range, Settings
+from ingest.promql.series import QueryError, TooManySamples
+from ingest.promql.syntax import parse
+from ingest.querier import samples as querying
+from ingest.querier.samples import StoredSamples
+from ingest.querier.types import Answer, SourceReport
+from ingest.reading import samples as reading
+from ingest.reading import slices
+from ingest.reading.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
+from ingest.storage.block.reader import Block
+from ingest.storage.block.writer import BlockIdentity
+from ingest.storage.metrics import block as blocks
+from ingest.storage.metrics.block import SampleBlock, write_samples
+from ingest.storage.metrics.head import SampleHead
+from ingest.storage.metrics.record import SampleRecord
+from tests.support.writing.remote_write import named
+
+MINUTE_MS, DAY_MS = 60_000, 6_000_000  # a day of a hundred minutes
+DAYS, PODS, PAGE = 5, 60, 4000
+EVERY_MINUTE, HOURLY = (Range(10 * MINUTE_MS, DAYS * DAY_MS, step * MINUTE_MS) for step in (1, 60))
+AT_THE_END = Range(DAYS * DAY_MS, DAYS * DAY_MS)
+
+
+def day(number: int):
+    """Counters of pods that come and go, in an order that is not that of blocks."""
+    chance = random.Random(number)
+    times = range(number * DAY_MS + 7000, (number + 1) * DAY_MS, MINUTE_MS)
+    names = [f"x_total;a={pod};job=j{pod % 7}" for pod in chance.sample(range(PODS), PODS - 5)]
+    return named({name: [(t, t / 1000 * len(name) + chance.random()) for t in times] for name in names})
+
+
+@pytest.fixture(scope="module")
+def parts(tmp_path_factory):
+    """Blocks by their names, and a head that has the last of them again, as an ingester does."""
+    folder, found = tmp_path_factory.mktemp("blocks"), {}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(blocks, "ROW_GROUP_SAMPLES", 300)
+        for number in range(DAYS):
+            ulid = f"01{number:024d}"
+            write_samples(day(number), BlockIdentity(ulid, "a", "ingester-1", 7), folder)
+            found[ulid] = SampleBlock(Block.open(folder / ulid), keeps_series=True)
+    head = SampleHead(f"02{0:024d}", "a", "ingester-2", 7)
+    head.append(SampleRecord("a", day(DAYS - 1)))
+    return found, head
+
+
+@dataclass
+class Sources:
+    """An ingester and the workers of the bucket, as a querier asks them."""
+
+    blocks: dict
+    head: SampleHead
+    is_head_old: bool = False
+    sent: list[int] = field(default_factory=list)  #: samples in the answers to each question
+
+    def samples(self, selection, op, _names, page):
+        refs = [BlockRef(ulid, "a", "", slices.SLICE_BYTES) for ulid in self.blocks]
+        range_ns = selection.start_ms * 10**6, (selection.end_ms + 1) * 10**6
+        request = ReadRequest(op, "a", matchers_to_json(selection.conditions), *range_ns, blocks=refs, page=page)
+        request = decode_request(encode_request(request))
+        of_head = msgspec.structs.replace(request, page=Page()) if self.is_head_old else request
+        of_bucket = [
+            reading.answer_samples(one, [self.blocks[ref.part_id] for ref in one.blocks], [])
+            for one in slices.sliced(request)
+        ]
+        replies = reading.answer_samples(of_head, [self.head], []), slices.joined(of_bucket)
+        self.sent.append(sum(reply.rows for reply in replies))
+        return Answer(replies, SourceReport((), (), True), 0)
+
+
+class AtOnce:
+    """The same series without pages."""
+
+    def __init__(self, sources: Sources) -> None:
+        self.select = StoredSamples(lambda: sources, ("a",)).select
+
+
+def result(source, text: str, when: Range, *more):
+    found = Evaluator(source, when, *more).evaluate(parse(text))
+    rows = np.where(found.present, found.values, -1.0).tolist()
+    return {labels: row for labels, row, there in zip(found.labels, rows, found.present, strict=True) if there.any()}
+
+
+@pytest.fixture
+def small_pages(monkeypatch):
+    monkeypatch.setattr(querying, "PAGE_SAMPLES", PAGE)
+    monkeypatch.setattr(reading, "_RUN_WEIGHT", 100)
+
+
+@pytest.mark.usefixtures("small_pages")
+@pytest.mark.parametrize("is_head_old", [False, True])
+@pytest.mark.parametrize(
+    ("text", "when"),
+    [
+        ("sum by (job) (rate(x_total[5m]))", EVERY_MINUTE),
+        ("sum by (job) (rate(x_total[25m] offset 3m))", HOURLY),
+        ("sum(increase(x_total[500m]))", AT_THE_END),
+        ("count without (a) (x_total)", EVERY_MINUTE),
+        ("max(x_total) - min((x_total)) + group(x_total)", EVERY_MINUTE),
+        ('avg by (job) (delta(x_total{job!="j1"}[9m]))', EVERY_MINUTE),
+        ("topk(3, quantile_over_time(0.5, x_total[30m]))", HOURLY),
+        ("timestamp(x_total) or absent_over_time(x_total[2m])", EVERY_MINUTE),
+    ],
+)
+def test_pages_give_the_same_answer(parts, text, when, is_head_old):
+    expected, sources = result(AtOnce(Sources(*parts)), text, when), Sources(*parts, is_head_old)
+
+    found = result(StoredSamples(lambda: sources, ("a",)), text, when)
+
+    assert found == {labels: pytest.approx(row, rel=1e-12) for labels, row in expected.items()}
+    assert len(sources.sent) > 3
+    assert is_head_old or max(sources.sent) <= 1.5 * PAGE
+
+
+@pytest.mark.usefixtures("small_pages")
+def test_long_steps_take_one_question_and_only_the_samples_of_their_windows(parts):
+    sources, text = Sources(*parts), "rate(x_total[5m])"
+
+    assert result(StoredSamples(lambda: sources, ("a",)), text, HOURLY) == result(AtOnce(Sources(*parts)), text, HOURLY)
+    [sent] = sources.sent
+    assert sent <= 2 * 5 * PODS * len(HOURLY.steps)
+
+
+@pytest.mark.usefixtures("small_pages")
+def test_the_limit_of_values_is_on_what_is_kept_of_all_pages(parts):
+    source = StoredSamples(lambda: Sources(*parts), ("a",))
+    few = Settings(max_values=PODS // 2 * len(EVERY_MINUTE.steps))
+
+    assert len(result(source, "sum by (job) (rate(x_total[5m]))", EVERY_MINUTE, few)) == 7
+    with pytest.raises(QueryError, match="too many values"):
+        result(source, "rate(x_total[5m])", EVERY_MINUTE, few)
+
+
+def test_a_block_with_too_many_samples_is_not_left_out_beside_others(parts, monkeypatch):
+    monkeypatch.setattr(reading, "MAX_SAMPLES", 4000)
+    source = AtOnce(Sources(*parts))
+
+    with pytest.raises(TooManySamples):
+        source.select([[]], DAY_MS // 2, 2 * DAY_MS)
