@@ -1,8 +1,8 @@
 """The distributor: from raw profiles to an answer that a quorum of ingesters stands behind.
 
-For every raw profile: decode, validate, normalise, split (:func:`ingest.profiles.prepare.prepare_profile`), place each
-resulting series on the ring, encode one push record a replica set, hand all records over together, wait for the quorum.
-One bad profile costs the others nothing.
+For every raw profile: decode, validate, normalise and split it (:mod:`ingest.profiles.direct`, or else
+:mod:`ingest.profiles.prepare`), place each resulting series on the ring, encode one push record a replica set, hand all
+records over together, wait for the quorum. One bad profile costs the others nothing.
 
 Whoever finds nobody preparing prepares the pushes of all who wait, and sends them together; the others sleep until
 theirs is stored. So threads do not pass the interpreter's lock around for each step of each push.
@@ -13,10 +13,11 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
+from typing import Any
 
 from ingest.distributor.batcher import MAX_LINGER_SECONDS, Batcher, PushWait, Write
 from ingest.distributor.deltas import Totals
@@ -26,22 +27,19 @@ from ingest.distributor.replicas import Elections
 from ingest.distributor.samples import SampleDistributor
 from ingest.distributor.series import GroupSeries, SeriesLimiter, series_of
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.profiles.direct import Direct, DirectReader, Group
 from ingest.profiles.labels.labels import (
     about_series,
     byte_length,
-    placement_string,
     prepare_series_labels,
-    without_directives,
 )
 from ingest.profiles.limits import Limits
-from ingest.profiles.one_series import Encoded, OneSeries
 from ingest.profiles.pprof.gunzip import claimed_bytes as told_bytes
-from ingest.profiles.prepare import Prepared, inflate_profile, prepare_message
+from ingest.profiles.prepare import Prepared, PreparedGroup, inflate_profile, prepare_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.identity import id_text
-from ingest.profiles.record.record import encode_record
-from ingest.profiles.stacks.columns import Labels, ProfileGroup
+from ingest.profiles.stacks.columns import Labels
 from ring.core.quorum import Verdict
 
 #: What a sender is told to wait before it tries again: long enough for a restarted process to have joined.
@@ -53,6 +51,7 @@ TAKES_TURNS_BYTES = 256 << 10
 MAX_JOBS_A_TURN = 16
 
 _PROFILES, _RAW_BYTES, _OUTCOME = attrgetter("profiles"), attrgetter("raw_bytes"), attrgetter("outcome")
+_PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), attrgetter("samples")
 
 #: Why a write was refused, by the answer that a quorum of its replicas gave. Every client error has its reason.
 REASON_OF_CODE = {AckCode.TOO_OLD: Reason.OUT_OF_ORDER}
@@ -68,9 +67,7 @@ class _Part:
     """The groups of one profile that go to one replica set."""
 
     write: Write
-    profile_ids: tuple[str, ...]
-    samples: int
-    series_count: int
+    groups: Sequence[Group | PreparedGroup]
 
 
 @dataclass(slots=True)
@@ -78,7 +75,7 @@ class _Item:
     """One raw profile under way."""
 
     result: ItemResult  #: what it comes to once its parts are stored
-    prepared: Prepared | Encoded | None = None  #: what is to be placed of it
+    prepared: Direct | Prepared | None = None  #: what is to be placed of it
     placements: list[str] = field(default_factory=list)  #: placement string of each group
     series: list[GroupSeries] = field(default_factory=list)  #: those of each group, once they are looked up
     parts: list[_Part] = field(default_factory=list)  #: whose writes decide it
@@ -87,12 +84,13 @@ class _Item:
 class _Job:
     """One push under way. Whoever prepares it sets the rest."""
 
-    __slots__ = ("is_sent", "items", "known", "new_items", "refusal", "series", "tenant", "wait", "writes")
+    __slots__ = ("is_sent", "items", "known", "new_items", "read_ns", "refusal", "series", "tenant", "wait", "writes")
 
     def __init__(self, tenant: str, series: Sequence[RawSeries]) -> None:
         self.tenant = tenant
         self.series = series
         self.known: list[KnownSeries] = []  #: what is known of each of them
+        self.read_ns = 0  #: when it was prepared
         self.wait = PushWait(1)  # for being prepared
         self.is_sent = False  #: whether all is on its way that will be
         self.items: list[_Item] = []  #: one a profile
@@ -257,7 +255,7 @@ class Distributor:
         """Read and place every profile, but for those with series that have to be asked about."""
         limits = job.known[0].limits
         room_bytes = limits.ingestion_body_limit_bytes
-        now_ns = self._now_ns()
+        job.read_ns = now_ns = self._now_ns()
         items = []
         try:
             for index, known in enumerate(job.known):
@@ -270,7 +268,9 @@ class Distributor:
                     items.append(item)
                     if item.prepared is None:
                         continue
-                    if self._series is not None and self._has_new_series(item, item.prepared, known, self._series):
+                    if self._series is not None and self._has_new_series(
+                        item, item.prepared.groups, known, self._series
+                    ):
                         job.new_items.append(item)
                     else:
                         self._place(job, item, item.prepared)
@@ -279,19 +279,14 @@ class Distributor:
             job.refuse(error)
 
     @staticmethod
-    def _has_new_series(item: _Item, prepared: Prepared | Encoded, known: KnownSeries, limiter: SeriesLimiter) -> bool:
+    def _has_new_series(
+        item: _Item, groups: Sequence[Group | PreparedGroup], known: KnownSeries, limiter: SeriesLimiter
+    ) -> bool:
         """Whether series of a profile have to be asked about; notes them in it."""
-        kinds: tuple[object, ...] = ()
-        groups: Sequence[ProfileGroup | Encoded]
-        if isinstance(prepared, Encoded):
-            kinds = limiter.era(), prepared.sample_types, prepared.period_type
-            if known.registered == kinds and kinds[0]:
-                return False
-            groups = [prepared]
-        else:
-            groups = prepared.groups
-        pairs = zip(groups, item.placements, strict=True)
-        item.series = [series_of(one.sample_types, one.period_type, placement) for one, placement in pairs]
+        kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, item.placements
+        if known.registered == kinds and kinds[0]:
+            return False
+        item.series = [series_of(one.sample_types, one.period_type, one.placement) for one in groups]
         if limiter.unknown(known.tenant, item.series, known.limits):
             return True
         known.registered = kinds
@@ -312,7 +307,7 @@ class Distributor:
                 self._place(job, item, item.prepared)
             first += count
 
-    def _place(self, job: _Job, item: _Item, prepared: Prepared | Encoded) -> None:
+    def _place(self, job: _Job, item: _Item, prepared: Direct | Prepared) -> None:
         """Give a profile a record for each distinct replica set of its groups."""
         sets: list[ReplicaSet] = []
         for found in self._placement.replica_sets(job.tenant, item.placements):
@@ -320,102 +315,76 @@ class Distributor:
                 item.result = _failed(item.result, Reason.INGESTER_UNAVAILABLE, found.message)
                 return
             sets.append(found)
-        if isinstance(prepared, Encoded):
-            result = item.result
-            write = Write(prepared.record, sets[0], job.wait)
-            item.parts.append(_Part(write, result.profile_ids, result.samples, result.series_count))
+        for target, groups in _by_set(prepared.groups, sets):
+            write = Write(prepared.record(job.tenant, job.read_ns, groups), target, job.wait)
             job.writes.append(write)
-            return
-        by_set: dict[ReplicaSet, list[ProfileGroup]] = {}
-        for group, target in zip(prepared.groups, sets, strict=True):
-            by_set.setdefault(target, []).append(group)
-        for target, groups in by_set.items():
-            write = Write(encode_record(job.tenant, self._now_ns(), prepared.symbols, groups), target, job.wait)
-            job.writes.append(write)
-            item.parts.append(
-                _Part(
-                    write,
-                    profile_ids=tuple([id_text(group.profile_id) for group in groups]),
-                    samples=sum([len(group.sample_node) for group in groups]),
-                    series_count=sum([len(group.sample_types) for group in groups]),
-                )
-            )
+            item.parts.append(_Part(write, groups))
+
+
+def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[ReplicaSet, Sequence[Any]]]:
+    """Return each distinct replica set with its groups."""
+    if sets.count(sets[0]) == len(sets):
+        return [(sets[0], groups)]
+    by_set: dict[ReplicaSet, list[Any]] = {}
+    for group, target in zip(groups, sets, strict=True):
+        by_set.setdefault(target, []).append(group)
+    return by_set.items()
 
 
 def _read(blank: ItemResult, raw: bytes, known: KnownSeries, now_ns: int) -> _Item:
-    """Read one profile: in one go when it is one series, else step by step."""
+    """Read one profile: in one go when it is ordinary, else step by step."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
         return _Item(_rejected(blank, labels))
     data = inflate_profile(raw, limits)
     if isinstance(data, Rejection):
         return _Item(_rejected(blank, about_series(data, labels)))
-    if known.encoder is not None and not known.is_divided:
-        encoded = known.encoder.encode(data, now_ns)
-        if encoded is not None:
-            return _Item(_stored(blank, encoded), encoded, [known.placement])
-    prepared = prepare_message(data, known.tenant, labels, limits, now_ns)
+    direct = known.reader and known.reader.read(data, now_ns)
+    prepared = direct or prepare_message(data, known.tenant, labels, limits, now_ns)
     if isinstance(prepared, Rejection):
         return _Item(_rejected(blank, about_series(prepared, labels)))
-    known.is_divided = len(prepared.groups) > 1  # what an agent sends of a series is alike
-    return _placeable(_described(blank, prepared), prepared)
+    return _placeable(blank, prepared)
 
 
-def _placeable(result: ItemResult, prepared: Prepared) -> _Item:
-    """Return a profile with the groups that are to be placed."""
-    if prepared.rejected_groups:
-        result = _rejected(result, prepared.rejected_groups[0])
-    elif not prepared.groups:
-        dropped = Reason.DROPPED_BY_RELABEL_RULES
-        reason = dropped if dropped.value in prepared.dropped else Reason.EMPTY_PROFILE
-        result = result._replace(outcome=Outcome.EMPTY, reason=reason)
-    if not prepared.groups:
-        return _Item(result)
-    return _Item(result, prepared, [prepared.placements[group.labels] for group in prepared.groups])
-
-
-def _stored(blank: ItemResult, encoded: Encoded) -> ItemResult:
-    """Return the result of a profile of one series once its record is stored."""
-    return ItemResult(
+def _placeable(blank: ItemResult, prepared: Direct | Prepared) -> _Item:
+    """Return a profile with the groups that are to be placed, and its result once they are stored."""
+    groups = prepared.groups
+    result = ItemResult(
         blank.series,
         blank.profile,
         Outcome.STORED,
-        profile_ids=(id_text(encoded.profile_id),),
-        samples=encoded.samples,
-        series_count=len(encoded.sample_types),
-        raw_bytes=encoded.raw_bytes,
-        time_ns=encoded.time_ns,
-        language=encoded.language,
-        dropped=encoded.dropped,
-        suspects=encoded.suspects,
+        None,
+        f"The text {prepared.damaged_text[:100]!r} is not UTF-8." if prepared.damaged_text else "",
+        *_stored(groups),
+        prepared.raw_bytes,
+        prepared.time_ns,
+        prepared.language,
+        prepared.dropped,
+        prepared.suspects,
     )
+    if prepared.rejected_groups:
+        result = _rejected(result, prepared.rejected_groups[0])
+    elif not groups:
+        dropped = Reason.DROPPED_BY_RELABEL_RULES
+        reason = dropped if dropped.value in prepared.dropped else Reason.EMPTY_PROFILE
+        result = result._replace(outcome=Outcome.EMPTY, reason=reason)
+    return _Item(result, prepared, list(map(_PLACEMENT, groups))) if groups else _Item(result)
 
 
-def _described(blank: ItemResult, prepared: Prepared) -> ItemResult:
-    """Return the result with what is known of the profile, whatever becomes of it."""
-    return blank._replace(
-        raw_bytes=prepared.raw_bytes,
-        time_ns=prepared.time_ns,
-        language=prepared.language,
-        dropped=prepared.dropped,
-        suspects=prepared.suspects,
-        message=f"The text {prepared.damaged_text[:100]!r} is not UTF-8." if prepared.damaged_text else "",
-    )
+def _stored(groups: Sequence[Group | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
+    """Return the ids of groups, and how many samples and series they are."""
+    series = len(groups) * len(groups[0].sample_types) if groups else 0
+    return tuple(map(id_text, map(_ID, groups))), sum(map(_SAMPLES, groups)), series
 
 
 def _leave_out(item: _Item, refused: Mapping[int, Rejection]) -> None:
     """Take the refused groups out of a profile; the others are stored."""
-    prepared = item.prepared
-    if isinstance(prepared, Encoded):
-        item.result = _rejected(item.result, about_series(refused[0], prepared.labels))
-        item.prepared = None
-    elif prepared is not None:
-        kept = [index for index in range(len(prepared.groups)) if index not in refused]
-        rejected = [about_series(why, prepared.groups[index].labels) for index, why in refused.items()]
-        groups = tuple([prepared.groups[index] for index in kept])
-        prepared = replace(prepared, groups=groups, rejected_groups=(*prepared.rejected_groups, *rejected))
-        left = _placeable(item.result, prepared)
-        item.result, item.prepared, item.placements = left.result, left.prepared, left.placements
+    prepared: Any = item.prepared  # of either kind, with groups of its own
+    rejected = [about_series(why, prepared.groups[index].labels) for index, why in refused.items()]
+    groups = tuple([group for index, group in enumerate(prepared.groups) if index not in refused])
+    prepared = replace(prepared, groups=groups, rejected_groups=(*prepared.rejected_groups, *rejected))
+    left = _placeable(item.result, prepared)
+    item.result, item.prepared, item.placements = left.result, left.prepared, left.placements
 
 
 def _too_many_bytes(limits: Limits) -> Rejection:
@@ -434,14 +403,12 @@ def _settle(item: _Item) -> ItemResult:
     parts = item.parts
     if not parts:
         return item.result
-    if item.result.profile_ids and parts[0].write.verdict is Verdict.OK:
-        return item.result  # a profile of one series, which has one part
     refused: AckCode | None = None
-    stored: list[_Part] = []
+    stored: list[Group | PreparedGroup] = []
     for part in parts:
         match part.write.verdict:
             case Verdict.OK:
-                stored.append(part)
+                stored += part.groups
             case Verdict.FAILED_CLIENT:
                 refused = refused or part.write.client_code
             case Verdict.FAILED_SERVER:
@@ -450,13 +417,12 @@ def _settle(item: _Item) -> ItemResult:
                 message = "A quorum of ingesters did not confirm the profile in time."
                 return _failed(item.result, Reason.DEADLINE, message)
     result = item.result
+    if len(stored) == len(result.profile_ids) and refused is None:
+        return result
     if refused is not None and result.outcome is Outcome.STORED:
         result = _rejected(result, Rejection(REASON_OF_CODE[refused], _MESSAGE_OF_CODE[refused]))
-    return result._replace(
-        profile_ids=tuple([one for part in stored for one in part.profile_ids]),
-        samples=sum([part.samples for part in stored]),
-        series_count=sum([part.series_count for part in stored]),
-    )
+    ids, samples, series = _stored(stored)
+    return result._replace(profile_ids=ids, samples=samples, series_count=series)
 
 
 def _unsent(series: Sequence[RawSeries]) -> tuple[ItemResult, ...]:
@@ -501,10 +467,8 @@ class KnownSeries:
     limits: Limits
     labels: Labels | Rejection  #: before relabelling
     label_bytes: int  #: as they were sent
-    placement: str = ""  #: of profiles that are this one series
-    encoder: OneSeries | None = None  #: None where rules may change the labels
-    is_divided: bool = False  #: its last profile had sample labels that made several series of it
-    #: Types of its last profile, behind the era in which the series that they make were found registered.
+    reader: DirectReader | None = None  #: None where rules may drop sample types
+    #: Types and placements of its last profile, behind the era in which their series were found registered.
     registered: tuple[object, ...] = ()
 
 
@@ -530,7 +494,6 @@ class SeriesMemory:
 def _work_out(tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
     labels = prepare_series_labels(sent, limits)
     label_bytes = byte_length("".join([text for pair in sent for text in pair]))
-    if isinstance(labels, Rejection) or limits.ingestion_relabeling_rules:
+    if isinstance(labels, Rejection) or limits.sample_type_relabeling_rules:
         return KnownSeries(tenant, limits, labels, label_bytes)
-    stored = without_directives(labels)
-    return KnownSeries(tenant, limits, labels, label_bytes, placement_string(stored), OneSeries(tenant, stored, limits))
+    return KnownSeries(tenant, limits, labels, label_bytes, DirectReader(tenant, labels, limits))

@@ -16,11 +16,11 @@ from typing import NamedTuple
 from ingest.profiles import kernel_cache
 
 #: Makes the same records as the other kernels together, sooner; takes a fifth of the time to compile all.
-SHORT_WAY = "ingest.profiles.one_series_kernels"
+DIRECT_KERNELS = "ingest.profiles.direct_kernels"
 #: Core kernels without which a profile can be pushed and shown.
 _CAN_WAIT = frozenset(
     {
-        SHORT_WAY,
+        DIRECT_KERNELS,
         "ingest.profiles.exports.stack_kernels",
         "ingest.profiles.flamegraph.tree_encoding_kernels",
         "ingest.profiles.pprof.go_kernels",

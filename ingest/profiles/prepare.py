@@ -3,7 +3,7 @@ identify."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from hashlib import blake2b
@@ -32,6 +32,7 @@ from ingest.profiles.pprof.source import with_source
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.identity import profile_id_in, series_digest
+from ingest.profiles.record.record import encode_record
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import Checked, check_profile, check_size
@@ -46,11 +47,23 @@ DROPPED_BY_RULES = Reason.DROPPED_BY_RELABEL_RULES.value
 
 
 @dataclass(frozen=True, slots=True)
+class PreparedGroup(ProfileGroup):
+    """The samples of a profile that have the same labels."""
+
+    placement: str = ""
+
+    @property
+    def samples(self) -> int:
+        """How many there are."""
+        return len(self.sample_node)
+
+
+@dataclass(frozen=True, slots=True)
 class Prepared:
     """A profile ready to be sent to its ingesters."""
 
     symbols: Symbols
-    groups: tuple[ProfileGroup, ...]  #: none when nothing was left: accepted, nothing to store
+    groups: tuple[PreparedGroup, ...]  #: none when nothing was left: accepted, nothing to store
     raw_bytes: int  #: uncompressed size, which limits and accounts go by
     time_ns: int  #: of the profile as it came, or now when it came without
     language: Language
@@ -58,10 +71,13 @@ class Prepared:
     rejected_groups: tuple[Rejection, ...] = field(default=())  #: label sets that are not valid; the others are stored
     suspects: tuple[Suspect, ...] = ()  #: what is odd about it although it breaks no rule
     damaged_text: str = ""  #: the first text that was not UTF-8, as it is kept
-    placements: Mapping[Labels, str] = field(default_factory=dict)  #: placement strings by the labels of groups
+
+    def record(self, tenant: str, received_ns: int, groups: Sequence[ProfileGroup]) -> bytes:
+        """Return the push record of some of its groups."""
+        return encode_record(tenant, received_ns, self.symbols, groups)
 
 
-class _Series(NamedTuple):
+class StoredSeries(NamedTuple):
     """The series that samples with some labels are stored in."""
 
     labels: Labels
@@ -178,8 +194,8 @@ def _prepared(
     odd_time = suspect_time(int(decoded.header[TIME_NANOS]), int(decoded.header[DURATION_NANOS]), now_ns)
     if odd_time is not None:
         suspects.append(odd_time)
-    groups: tuple[ProfileGroup, ...] = ()
-    series: list[_Series] = []
+    groups: tuple[PreparedGroup, ...] = ()
+    series: list[StoredSeries] = []
     rejected: tuple[Rejection, ...] = ()
     if not normalized.sample_types:
         dropped, suspects = {DROPPED_BY_RULES: 1}, []
@@ -201,25 +217,24 @@ def _prepared(
         rejected,
         tuple(suspects),
         checked.mended_text,
-        {one.labels: one.placement for one in series},
     )
 
 
 def _series_of_sets(
     label_sets: Sequence[Labels], tenant: str, series_labels: Labels, limits: Limits
-) -> tuple[list[_Series], list[int], tuple[Rejection, ...], int]:
+) -> tuple[list[StoredSeries], list[int], tuple[Rejection, ...], int]:
     """Return the distinct series that sets of sample labels lead to, and the series of each set, -1 for none.
 
     With them the refusals of sets that are not valid, and the number of sets that a rule has dropped.
     """
-    series: list[_Series] = []
+    series: list[StoredSeries] = []
     group_of_labels: dict[Labels, int] = {}
     group_of_set: list[int] = []
     rejected: list[Rejection] = []
     dropped = 0
     room = _MAX_KNOWN_CHARS - _characters(series_labels)
     for sample_labels in label_sets:
-        series_of = _known_series if _characters(sample_labels) <= room else _series_of
+        series_of = _known_series if _characters(sample_labels) <= room else stored_series
         found = series_of(tenant, series_labels, sample_labels, limits)
         group = -1
         if found is None:
@@ -232,7 +247,9 @@ def _series_of_sets(
     return series, group_of_set, tuple(rejected), dropped
 
 
-def _series_of(tenant: str, series_labels: Labels, sample_labels: Labels, limits: Limits) -> _Series | Rejection | None:
+def stored_series(
+    tenant: str, series_labels: Labels, sample_labels: Labels, limits: Limits
+) -> StoredSeries | Rejection | None:
     """Return the series of samples with these labels; None if a rule drops them."""
     relabeling = relabeling_of(limits)
     if isinstance(relabeling, Rejection):
@@ -241,10 +258,12 @@ def _series_of(tenant: str, series_labels: Labels, sample_labels: Labels, limits
     if labels is None:
         return None
     labels = without_directives(labels)
-    return validate_labels(labels, limits) or _Series(labels, series_digest(tenant, labels), placement_string(labels))
+    return validate_labels(labels, limits) or StoredSeries(
+        labels, series_digest(tenant, labels), placement_string(labels)
+    )
 
 
-_known_series = lru_cache(_MAX_KNOWN_SETS)(_series_of)
+_known_series = lru_cache(_MAX_KNOWN_SETS)(stored_series)
 
 
 def _characters(labels: Labels) -> int:
@@ -252,8 +271,8 @@ def _characters(labels: Labels) -> int:
 
 
 def _groups(
-    normalized: Normalized, series: Sequence[_Series], group_of_set: list[int], time_ns: int
-) -> tuple[ProfileGroup, ...]:
+    normalized: Normalized, series: Sequence[StoredSeries], group_of_set: list[int], time_ns: int
+) -> tuple[PreparedGroup, ...]:
     """Return a group for each series; label sets that lead to the same one are summed."""
     rows = merge_rows(normalized, group_of_set, len(series))
     has_spans, has_traces = rows.spans.any(), rows.traces.any()
@@ -263,7 +282,7 @@ def _groups(
         spans, traces = rows.spans[first:last], rows.traces[first:last]
         digest_hi, digest_lo = rows.digests[group]
         groups.append(
-            ProfileGroup(
+            PreparedGroup(
                 labels=one.labels,
                 profile_id=profile_id_in(one.digest, time_ns, digest_hi, digest_lo),
                 time_ns=time_ns,
@@ -275,6 +294,7 @@ def _groups(
                 sample_values=rows.values_of(group),
                 sample_span=spans if has_spans and spans.any() else _NO_SPANS,
                 sample_trace=traces if has_traces and traces.any() else traces[:0],
+                placement=one.placement,
             )
         )
     return tuple(groups)

@@ -25,7 +25,7 @@ from google.protobuf.json_format import ParseDict
 
 from ingest.api.proto import profile_pb2, querier_pb2
 from tests.bench import hour
-from tests.bench.bench_end_to_end import Load, push, running
+from tests.bench.bench_end_to_end import Load, push, running, show
 from tests.bench.load import PROFILES, run
 from tests.support.cluster.cluster import Cluster, wait_for
 
@@ -252,6 +252,8 @@ def main() -> None:
             fill(servers, arguments.profiles, start_ms)
             bench_questions(report, servers, "heads", start_ms, 5 * arguments.rounds)
             flush(own, other)
+            stored = sum(path.stat().st_size for path in (own.data_dir / "bucket").rglob("*") if path.is_file())
+            show("in the bucket, for each copy", stored / arguments.copies / 1e6, "MB")
             bench_questions(report, servers, "blocks", start_ms, 5 * arguments.rounds)
         if arguments.seconds:
             bench_pushes(report, servers, arguments.seconds, arguments.rounds, arguments.connections, arguments.profile)

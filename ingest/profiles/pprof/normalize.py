@@ -44,7 +44,7 @@ SLOT_SEED = np.uint64(secrets.randbits(64))
 
 
 @cache
-def _reserved_labels() -> U64:
+def reserved_labels() -> U64:
     """Return the digests of the labels that are not part of a label set, in the order the kernel wants.
 
     Not made while the module is loaded: the first call of a kernel starts the compiler, which commands do without.
@@ -128,7 +128,7 @@ def normalize(
     return Normalized(
         symbols=symbols,
         sample_types=sample_types,
-        period_type=SampleType(_plain(decoded.string(period_type)), _plain(decoded.string(period_unit))),
+        period_type=plain_type(decoded.string(period_type), decoded.string(period_unit)),
         period=int(decoded.header[wire.PERIOD]),
         duration_ns=int(decoded.header[wire.DURATION_NANOS]),
         dropped=dropped_of(counts.tolist()),
@@ -168,8 +168,12 @@ def merge_rows(normalized: Normalized, group_of_set: list[int], group_count: int
 
 
 def sample_types_of(decoded: Decoded) -> tuple[SampleType, ...] | Rejection:
-    """Return the sample types with their names mended, or the refusal of two that are the same."""
-    named = [(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()]
+    """Return the sample types of a profile as :func:`mended_types` does."""
+    return mended_types([(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()])
+
+
+def mended_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] | Rejection:
+    """Return sample types with their names mended, or the refusal of two that are the same."""
     types = tuple([SampleType(_plain(name).replace("-", "_"), _plain(unit) or _NO_UNIT) for name, unit in named])
     if not all(kind.name for kind in types):
         return Rejection(Reason.MALFORMED_PROFILE, "malformed profile: a sample type has no name")
@@ -179,6 +183,11 @@ def sample_types_of(decoded: Decoded) -> tuple[SampleType, ...] | Rejection:
             Reason.MALFORMED_PROFILE, f"malformed profile: sample type {twice.name!r} {twice.unit!r} occurs twice"
         )
     return types
+
+
+def plain_type(name: str, unit: str) -> SampleType:
+    """Return a period type as it is stored."""
+    return SampleType(_plain(name), _plain(unit))
 
 
 def _plain(text: str) -> str:
@@ -232,7 +241,7 @@ def _label_sets(
         decoded.labels,
         decoded.strings,
         string_digests,
-        _reserved_labels(),
+        reserved_labels(),
         SLOT_SEED,
     )
     return sets, spans, traces, tuple([_labels_of(decoded, sample) for sample in members.tolist()])

@@ -127,22 +127,26 @@ def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Seque
     The columns must follow :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here (``ValueError``).
     Raises :class:`RecordError` for a profile larger than a record may be.
     """
+    texts = text_columns(tenant, [(group.labels, group.sample_types, group.period_type) for group in groups])
+    content = Content(symbols=symbols, **_sample_columns(groups)._asdict(), **texts._asdict())
+    return _encode(PUSH_MAGIC, received_ns, content, len(groups))
+
+
+def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
+    """Return the texts of a record whose groups are of these kinds."""
     pairs: list[tuple[str, str]] = []
-    for group in groups:
-        pairs += group.labels
-        pairs += map(_NAME_AND_UNIT, (*group.sample_types, group.period_type))
+    for labels, sample_types, period_type in kinds:
+        pairs += labels
+        pairs += map(_NAME_AND_UNIT, (*sample_types, period_type))
     # Without a step of Python for each text: a profile with labels on its samples has hundreds.
     named = list(itertools.chain.from_iterable(pairs))
     numbers = dict(zip(dict.fromkeys([tenant, *named]), itertools.count()))
     encoded_texts = list(map(str.encode, numbers))
-    content = Content(
-        symbols=symbols,
-        **_sample_columns(groups)._asdict(),
+    return TextColumns(
         text_lengths=np.fromiter(map(len, encoded_texts), np.uint32),
         refs=np.fromiter(map(numbers.__getitem__, named), np.uint32),
         text_bytes=np.frombuffer(b"".join(encoded_texts), np.uint8),
     )
-    return _encode(PUSH_MAGIC, received_ns, content, len(groups))
 
 
 def decode_record(data: Buffer) -> PushRecord:

@@ -24,11 +24,11 @@ from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 from tests.support.writing.way import Way, followed
 
 #: Files entered, returns to files that were left before, calls of functions. Each may grow by less than a tenth.
-WAY_OF_A_PUSH = (27, 56, 77)
+WAY_OF_A_PUSH = (28, 61, 83)
 #: For each further copy: an answer to count, whatever came with it.
 CALLS_A_COPY = 9
 #: Calls for a profile of pyroscope-io whose samples have four sets of labels.
-CALLS_WITH_LABELS = 219
+CALLS_WITH_LABELS = 90
 
 
 class Pushes:

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles import kernel_cache
-from ingest.profiles.compiling import SHORT_WAY, first_kernel_modules
+from ingest.profiles.compiling import DIRECT_KERNELS, first_kernel_modules
 from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
@@ -67,7 +67,7 @@ def cluster(tmp_path: Path, cache: Path) -> Iterator[Cluster]:
 
 
 def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Path) -> None:
-    needed, short_way = Unfinished(cache, "ingest.profiles.record.body_kernels"), Unfinished(cache, SHORT_WAY)
+    needed, direct = Unfinished(cache, "ingest.profiles.record.body_kernels"), Unfinished(cache, DIRECT_KERNELS)
     total, started_ms = len(first_kernel_modules()), time.time_ns() // 1_000_000
     labels, profile = {"service_name": "first"}, marked_profile("mark-taken")
 
@@ -95,8 +95,8 @@ def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Pat
 
     assert cluster.request("GET", "/explore", headers=AS_A_BROWSER)[0] == 200
     assert push(cluster, profile, labels) == 200
-    assert not short_way.is_compiled
-    short_way.finish()
+    assert not direct.is_compiled
+    direct.finish()
     assert push(cluster, profile, labels) == 200
     counted = counted_marks(cluster, "first", started_ms - 1000, time.time_ns() // 1_000_000 + 60_000)
     assert counted == ({"mark-taken": 1}, True), "both ways make the same record of a profile"

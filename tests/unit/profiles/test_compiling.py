@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles import compiling, kernel_cache
-from ingest.profiles.compiling import SHORT_WAY, Awaited, Progress, first_kernel_modules
+from ingest.profiles.compiling import DIRECT_KERNELS, Awaited, Progress, first_kernel_modules
 from phlareweb.manage import share_kernels
 from phlareweb.management.commands.compile_kernels import urgencies
 
@@ -27,7 +27,7 @@ def test_the_first_kernels_come_first_and_call_no_later_one() -> None:
     order = sorted(needs, key=urgencies(needs).__getitem__, reverse=True)
     assert (set(order[: len(first)]), set(order[: len(core)])) == (first, core)
     assert all(needs[name] <= first for name in first)
-    assert SHORT_WAY in core - first
+    assert DIRECT_KERNELS in core - first
 
 
 @pytest.mark.usefixtures("empty_cache")
@@ -45,10 +45,10 @@ def test_there_is_progress_only_while_somebody_compiles_the_first_kernels() -> N
 
 @pytest.mark.usefixtures("empty_cache")
 def test_a_kernel_is_awaited_until_it_is_compiled_or_its_compiler_has_ended() -> None:
-    compiled, abandoned = Awaited(SHORT_WAY), Awaited(first_kernel_modules()[0])
+    compiled, abandoned = Awaited(DIRECT_KERNELS), Awaited(first_kernel_modules()[0])
     with compiling.announced():
         assert compiled
-        kernel_cache.mark_compiled(SHORT_WAY)
+        kernel_cache.mark_compiled(DIRECT_KERNELS)
         assert not compiled
         assert abandoned
     assert not abandoned

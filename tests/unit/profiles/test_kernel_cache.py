@@ -36,11 +36,9 @@ def test_the_imports_of_every_file_are_seen():
 
 
 def test_a_module_is_compiled_after_those_that_it_calls():
-    one_series, wire, varint = (
-        f"ingest.profiles.{name}_kernels" for name in ("one_series", "pprof.wire", "pprof.varint")
-    )
-    assert kernel_cache.needs([one_series, wire, varint]) == {
-        one_series: {wire, varint},
+    direct, wire, varint = (f"ingest.profiles.{name}_kernels" for name in ("direct", "pprof.wire", "pprof.varint"))
+    assert kernel_cache.needs([direct, wire, varint]) == {
+        direct: {wire, varint},
         wire: {varint},
         varint: set(),
     }

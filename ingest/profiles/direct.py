@@ -1,0 +1,183 @@
+"""The direct way of an ordinary profile: one compiled call reads it, and one more writes each of its push records.
+
+Ordinary is whatever needs no refusal, no mending of texts and no rule that drops or joins samples. What is the same in
+all profiles of an agent, its types and the series of its label sets, is worked out once. Records are the same bytes as
+those of :func:`~ingest.profiles.prepare.prepare_message`, which every other profile needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ingest.profiles import direct_kernels as kernels
+from ingest.profiles.compiling import DIRECT_KERNELS, Awaited
+from ingest.profiles.limits import Limits
+from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, told_language
+from ingest.profiles.pprof.normalize import SLOT_SEED, dropped_of, mended_types, plain_type, reserved_labels, with_head
+from ingest.profiles.pprof.source import around_build_id
+from ingest.profiles.prepare import StoredSeries, stored_series
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.record.group_kinds import Kind
+from ingest.profiles.record.identity import profile_id_in
+from ingest.profiles.record.record import PUSH_MAGIC, frame_body, text_columns
+from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts
+from ingest.profiles.stacks.columns import I64, Labels, SampleType
+from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
+from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
+
+#: Most of their arguments come from tuples, which the type checker cannot count.
+_read_profile: Any = kernels.read_profile
+_pack_record: Any = kernels.pack_record
+_IS_AWAITED = Awaited(DIRECT_KERNELS)
+#: What is remembered of texts: so many entries in each place, of so many bytes at most.
+_KNOWN, _KNOWN_BYTES = 4096, 1024
+
+
+class Group(NamedTuple):
+    """The samples of a profile that have the same labels."""
+
+    labels: Labels
+    sample_types: tuple[SampleType, ...]
+    period_type: SampleType
+    profile_id: bytes
+    placement: str
+    samples: int
+    number: int  #: among the groups of its profile
+
+
+@dataclass(slots=True)
+class Direct:
+    """A profile ready to be sent to its ingesters, with the fields of :class:`~ingest.profiles.prepare.Prepared`."""
+
+    columns: tuple[Any, ...]  #: as the kernels have them
+    text_bytes: int  #: of its types and of the labels of all groups
+    groups: tuple[Group, ...]
+    raw_bytes: int
+    time_ns: int
+    language: Language
+    dropped: dict[str, int]
+    suspects: tuple[Suspect, ...]
+    rejected_groups: tuple[Rejection, ...] = ()
+    damaged_text: str = ""
+
+    def record(self, tenant: str, received_ns: int, groups: Sequence[Group]) -> bytes:
+        """Return the push record of some of its groups."""
+        labels, types, periods, ids, _, _, numbers = zip(*groups, strict=True)
+        texts_of = _known_texts if self.text_bytes <= _KNOWN_BYTES else _texts
+        counts = np.zeros(len(Counts._fields), np.int64)
+        texts = texts_of(tenant, tuple(zip(labels, types, periods, strict=True)), numbers)
+        body = _pack_record(*self.columns, *texts, np.frombuffer(b"".join(ids), np.uint8), counts)
+        return frame_body(PUSH_MAGIC, received_ns, Counts._make(counts.tolist()), body)
+
+
+def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tuple[Any, ...]:
+    """Return the arguments of the kernel that follow from which groups a record has."""
+    chosen: I64 = np.array([(number, len(kind[0])) for number, kind in zip(numbers, kinds, strict=True)], np.int64)
+    return chosen, *text_columns(tenant, kinds)
+
+
+_known_texts = lru_cache(_KNOWN)(_texts)
+
+
+class DirectReader:
+    """Reads the profiles that one tenant pushes with the same labels. Thread-safe: it does not change."""
+
+    __slots__ = ("_arguments", "_label_bytes", "_labels", "_limits", "_tenant")
+
+    def __init__(self, tenant: str, labels: Labels, limits: Limits) -> None:
+        """``labels`` are as for ``prepare_message``; ``limits`` have no rules for sample types."""
+        self._tenant = tenant
+        self._labels = labels
+        self._limits = limits
+        self._label_bytes = sum(len(name) + len(value) for name, value in labels)
+        bounds = (
+            MAX_SAMPLE_TYPES,
+            limits.max_profile_stacktrace_samples,
+            limits.max_profile_stacktrace_sample_labels,
+            limits.max_profile_symbol_value_length,
+            limits.max_profile_stacktrace_depth,
+            limits.max_label_groups_per_profile,
+        )
+        told = told_language(labels)
+        self._arguments: tuple[Any, ...] = (
+            np.array(bounds, np.int64),
+            -1 if told is None else LANGUAGES.index(told),
+            *(np.frombuffer(part, np.uint8).copy() for part in around_build_id(labels)),
+            *MARKS,
+            SLOT_SEED,
+        )
+
+    def read(self, data: bytes, now_ns: int) -> Direct | None:
+        """Return an uncompressed profile that was received now.
+
+        None for one that is not ordinary, and while a first start still compiles the kernels.
+        """
+        limits = self._limits
+        if len(data) > limits.max_profile_size_bytes or _IS_AWAITED:
+            return None
+        report = np.zeros(kernels.REPORT_SIZE, np.int64)
+        raw = np.frombuffer(data, np.uint8)
+        wide, narrow, single, rows, texts = _read_profile(raw, now_ns, reserved_labels(), *self._arguments, report)
+        # What groups add to a body is far less than their half.
+        if not 0 < wide.nbytes + narrow.nbytes + single.nbytes <= MAX_BODY_BYTES // 2:
+            return None
+        numbers = report.tolist()
+        told_ns, time_ns, duration_ns, period, language, names, sent = numbers[kernels.AT_TOLD : kernels.AT_COUNTERS]
+        of_types, *of_sets = texts.tobytes().split(kernels.BEFORE_SET)
+        types = (_known_types if len(of_types) <= _KNOWN_BYTES else _types)(of_types)
+        if types is None or check_window(told_ns, limits, now_ns) is not None:
+            return None
+        counts, *lanes = rows.T.tolist()
+        digests = with_head(list(zip(*lanes, strict=True)), *types, period, duration_ns)
+        groups = []
+        for number, of_set in enumerate(of_sets):
+            series = (_known_series if len(of_set) + self._label_bytes <= _KNOWN_BYTES else _series)(self, of_set)
+            if series is None:
+                return None
+            profile_id = profile_id_in(series.digest, time_ns, *digests[number])
+            groups.append(Group(series.labels, *types, profile_id, series.placement, counts[number], number))
+        if len(groups) > 1 and len({group.placement for group in groups}) < len(groups):  # to be summed
+            return None
+        suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), types[0], duration_ns)
+        if (odd_time := suspect_time(told_ns, duration_ns, now_ns)) is not None:
+            suspects.append(odd_time)
+        counters = numbers[kernels.AT_COUNTERS :]
+        return Direct(
+            columns=(wide, narrow, single, rows, report),
+            text_bytes=len(texts) + self._label_bytes,
+            groups=tuple(groups),
+            raw_bytes=len(data),
+            time_ns=time_ns,
+            language=LANGUAGES[language],
+            dropped=dropped_of(counters),
+            suspects=tuple(suspects),
+        )
+
+    def series(self, texts: bytes) -> StoredSeries | None:
+        """Return the series of samples whose labels have these texts; None if they are dropped or refused."""
+        found = stored_series(self._tenant, self._labels, tuple(sorted(_pairs(texts))), self._limits)
+        return None if isinstance(found, Rejection) else found
+
+
+_series = DirectReader.series
+_known_series = lru_cache(2 * _KNOWN)(_series)
+
+
+def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:
+    """Return sample types and period type from their names and units; None for those that are refused."""
+    *named, period_type = _pairs(texts)
+    sample_types = mended_types(named)
+    return None if isinstance(sample_types, Rejection) else (sample_types, plain_type(*period_type))
+
+
+_known_types = lru_cache(_KNOWN)(_types)
+
+
+def _pairs(texts: bytes) -> list[tuple[str, str]]:
+    words = [text.decode() for text in texts.split(kernels.BEFORE_TEXT)[1:]]
+    return list(zip(words[::2], words[1::2], strict=True))
