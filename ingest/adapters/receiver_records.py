@@ -108,9 +108,11 @@ class ReceiverRecords:
         """Return the receivers and how it goes with them; None before any worker has named them."""
         with _redis():
             raw: Any = self._client.get(RECEIVERS_KEY)
-            if raw is None:
-                return None
-            receivers = _named.decode(raw)
+        return None if raw is None else self.states(_named.decode(raw))
+
+    def states(self, receivers: Sequence[Named]) -> Sequence[tuple[Named, Record]]:
+        """Return some receivers, each with how it goes with it."""
+        with _redis():
             pipeline = self._client.pipeline(transaction=False)
             for one in receivers:
                 pipeline.hgetall(RECEIVER_PREFIX + one.digest)

@@ -6,7 +6,6 @@ import hashlib
 import threading
 import time
 from collections.abc import Sequence
-from dataclasses import replace
 
 import msgspec
 import structlog
@@ -51,7 +50,14 @@ def endpoint_for(endpoint: Endpoint, tenant: str) -> Endpoint | None:
     if endpoint is not OF_TENANT:
         return endpoint
     address = alertmanager.address_of(tenant or DEFAULT_TENANT)
-    return None if address is None else replace(endpoint, address=parse_address(address))
+    return None if address is None else Endpoint(named_for(endpoint.named, tenant), parse_address(address))
+
+
+def named_for(receiver: Named, tenant: str) -> Named:
+    """Return a receiver as it is known to a tenant: each own Alertmanager has a state of its own."""
+    if receiver != OF_TENANT.named:
+        return receiver
+    return msgspec.structs.replace(receiver, digest=f"own:{tenant or DEFAULT_TENANT}")
 
 
 def _endpoint(kind: Kind, name: str, url: str) -> Endpoint:
@@ -80,14 +86,22 @@ def listed() -> Sequence[tuple[Named, Record]] | None:
     return _records().listed()
 
 
-def is_for(receiver: Named, tenants: Sequence[str]) -> bool:
-    """Return whether a receiver gets the alerts of any of some tenants. Raises Unavailable."""
-    return receiver != OF_TENANT.named or any(map(alertmanager.config_of, tenants))
+def listed_for(tenants: Sequence[str]) -> Sequence[tuple[Named, Record]] | None:
+    """Return those of :func:`listed` that get the alerts of some tenants; of their own Alertmanagers one that fails, if
+    any does. Raises Unavailable.
+    """
+    known = listed()
+    if known is None:
+        return None
+    shared = [(named, record) for named, record in known if named != OF_TENANT.named]
+    configured = filter(alertmanager.config_of, tenants) if len(shared) < len(known) else ()
+    own = _records().states([named_for(OF_TENANT.named, tenant) for tenant in configured])
+    return [*shared, max(own, key=lambda one: (bool(one[1].problem), bool(one[1].refused)))] if own else shared
 
 
 def send_test(receiver: Named, tenant: str, by: str) -> Answer:
     """Have a worker test a receiver. Raises Unavailable."""
-    return _records().test(receiver, tenant, by)
+    return _records().test(named_for(receiver, tenant), tenant, by)
 
 
 def carry_out_test(order_name: str, reply_to: str) -> None:

@@ -114,7 +114,8 @@ def _receiver(endpoint: Endpoint) -> Receiver:
         try:
             own = receivers.endpoint_for(endpoint, about.tenant)
         except Unavailable as error:
-            receivers.get_sender().note(endpoint, Subject(about.tenant, ""), Answer(problem=str(error)))
+            away = Endpoint(receivers.named_for(endpoint.named, about.tenant), endpoint.address)
+            receivers.get_sender().note(away, Subject(about.tenant, ""), Answer(problem=str(error)))
             return False
         if own is None:
             return True

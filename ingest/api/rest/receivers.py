@@ -18,7 +18,7 @@ from ingest.api.http.refusals import Refused
 from ingest.api.rest.serializers import ErrorAnswer
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.wiring.receivers import is_for, listed, send_test
+from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import shown_tenant
 
 _ERRORS = {401: ErrorAnswer, 403: ErrorAnswer, 503: ErrorAnswer}
@@ -68,9 +68,8 @@ class ReceiversView(ApiView):
     @extend_schema(operation_id="receivers", responses={200: ReceiversAnswer, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List who is told of alerts and releases, and whether messages arrive."""
-        known, tenants = listed(), {shown_tenant(tenant) for tenant in self.tenants()}
-        told = [(named, record) for named, record in known or () if is_for(named, self.tenants())]
-        found = [_receiver_document(named, record, tenants) for named, record in told]
+        known, tenants = listed_for(self.tenants()), {shown_tenant(tenant) for tenant in self.tenants()}
+        found = [_receiver_document(named, record, tenants) for named, record in known or ()]
         return json_response({"receivers": found, "is_known": known is not None, "may_test": self._may_test(request)})
 
     def _may_test(self, request: Request) -> bool:

@@ -133,6 +133,10 @@ def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluste
             assert {one["attachments"][0]["text"] for one in messages(chat, f"/{name}")} == {f"{name}: {name}"}
         assert [one["name"] for one in red.get("/api/v1/receivers")["receivers"]] == ["own-alertmanager"]
         assert json.loads(red.call("POST", "/api/v1/receivers/own-alertmanager/test")[1])["problem"] == ""
+        quiet = Tenant(cluster, "quiet")
+        assert quiet.load("route: {receiver: a}\nreceivers: [{name: a}]\n")[0] == 201
+        states = [one.get("/api/v1/receivers")["receivers"][0]["state"] for one in (red, quiet)]
+        assert states == ["working", "untested"]
 
         silence = f"{API}/silence/{json.loads(red.silence('Hot')[1])['silenceID']}"
         hot = f"{API}/alerts?filter=alertname%3DHot"
@@ -143,7 +147,7 @@ def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluste
         assert (blue.get(f"{API}/silences"), blue.call("GET", silence)[0]) == ([], 404)
         assert red.call("DELETE", silence)[0] == 200
         assert red.get(silence)["status"]["state"] == "expired"
-        for tenant in tenants:
+        for tenant in (*tenants, quiet):
             tenant.call("DELETE", CONFIG)
 
 
