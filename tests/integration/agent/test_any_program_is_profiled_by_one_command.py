@@ -27,7 +27,7 @@ PROGRAMS = Path(__file__).parent / "programs"
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SECONDS = 1.0
 PYTHON = sys.executable
-#: For shares of one second: by default the sampler may take no more than ten samples in it.
+#: For parts of one second: in a program that was idle, the sampler may take no more than ten samples in it by default.
 MANY_SAMPLES = {"PHLARE_AGENT_SAMPLE_RATE": "500"}
 
 
@@ -177,7 +177,8 @@ def test_requests_of_a_server_are_seen_by_their_route(cluster: Cluster, name: st
     command, path, labels = SERVERS[name]
     port, service = free_port(), f"run-{name}"
     place = str(port) if "uvicorn" in name else f"127.0.0.1:{port}"
-    server = profiled(cluster, service, PYTHON, "-m", *command, place, DJANGO_SETTINGS_MODULE="shop.settings")
+    variables = {"DJANGO_SETTINGS_MODULE": "shop.settings", **MANY_SAMPLES}
+    server = profiled(cluster, service, PYTHON, "-m", *command, place, **variables)
     in_all = 0.0
 
     def works(amount: float) -> bool:
@@ -207,7 +208,7 @@ def test_tasks_of_a_prefork_pool_are_seen_by_their_names(cluster: Cluster, appli
     broker = f"redis+socket://{redis_socket(cluster.data_dir)}?virtual_host={8 + len(application) % 2}"
     variables = {"BROKER": broker, "SHOP_BROKER": broker}
     command = (PYTHON, "-m", "celery", "-A", application, "worker", "-Pprefork", "-c2", "-Qorders", "-lWARNING")
-    worker = profiled(cluster, service, *command, **variables)
+    worker = profiled(cluster, service, *command, **variables, **MANY_SAMPLES)
     paths = os.pathsep.join([str(PROGRAMS), str(PROGRAMS.parent / "project"), str(ROOT)])
     send = f"from {application} import app; [app.send_task('{task}', [0.5]).get(timeout=60) for _ in range(2)]"
     try:
