@@ -2,13 +2,14 @@
 with the defaults, beside the same applications without a profiler. Each has a route that lists a hundred rows of a
 database, and one that does nothing, where the labels of a request weigh most.
 
-Run as a script: one JSON line a figure. Both servers run all the time and get short bursts in turns, so that whatever
-else the machine does slows both. The CPU time that a server takes for a request tells more on a busy machine.
+Run as a script: one JSON line a figure. The two servers get short bursts in turns, so that whatever else the machine
+does slows both. They have the same one core, the sampler's thread included, and each is halted while the other works.
 """
 
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import statistics
 import subprocess
@@ -36,6 +37,8 @@ WARMING = 10
 BURST_SECONDS = 0.06
 PATHS = {"list": "/items", "empty": "/items/7"}
 GOAL = "<= 3"
+#: The first one asks, the last one answers.
+CORES = sorted(os.sched_getaffinity(0))
 
 DATABASE = """
 import sqlite3
@@ -130,13 +133,14 @@ SERVERS = {
 class Server:
     """One running application and what its bursts gave."""
 
-    process: psutil.Process
+    processes: list[psutil.Process]
     connection: socket.socket
     rates: list[float] = field(default_factory=list)  #: requests a second
     costs: list[float] = field(default_factory=list)  #: CPU seconds a request
 
     def burst(self, path: str) -> None:
-        """Ask for as long as a burst lasts, one request after the other."""
+        """Have it go on, ask for as long as a burst lasts, one request after the other, and halt it."""
+        self.signal(signal.SIGCONT)
         request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
         answered, cpu, began = 0, self._cpu_seconds(), time.perf_counter()
         while (took := time.perf_counter() - began) < BURST_SECONDS:
@@ -149,14 +153,17 @@ class Server:
             answered += 1
         self.rates.append(answered / took)
         self.costs.append((self._cpu_seconds() - cpu) / answered)
+        self.signal(signal.SIGSTOP)
+
+    def signal(self, number: int) -> None:
+        """Send a signal to all its processes."""
+        for process in self.processes:
+            process.send_signal(number)
 
     def _cpu_seconds(self) -> float:
         """Return what the processes took, exact to the nanosecond: clock ticks would be a hundredth of a burst."""
-        threads = [thread for pid in self._pids() for thread in Path(f"/proc/{pid}/task").iterdir()]
+        threads = [thread for one in self.processes for thread in Path(f"/proc/{one.pid}/task").iterdir()]
         return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
-
-    def _pids(self) -> list[int]:
-        return [self.process.pid, *(child.pid for child in self.process.children(recursive=True))]
 
 
 class _Accept(BaseHTTPRequestHandler):
@@ -179,11 +186,16 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
     if profiles_to:
         command = [sys.executable, "-m", "ingest.cli", "run", "--url", profiles_to, "--", *command]
     paths = f"{folder}{os.pathsep}{ROOT}"
-    with subprocess.Popen(command, cwd=folder, env={**clean_environment(), "PYTHONPATH": paths}) as process:
-        try:
-            yield Server(psutil.Process(process.pid), _connected(port))
-        finally:
-            process.terminate()
+    environment = {**clean_environment(), "PYTHONPATH": paths}
+    with subprocess.Popen(command, cwd=folder, env=environment) as process, ExitStack() as ending:
+        ending.callback(process.terminate)
+        connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
+        Server([], connection).burst(PATHS["list"])  # so its workers are there
+        server = Server([parent, *parent.children(recursive=True)], connection)
+        for thread in [thread for one in server.processes for thread in one.threads()]:
+            os.sched_setaffinity(thread.id, CORES[-1:])
+        ending.callback(server.signal, signal.SIGCONT)
+        yield server
 
 
 def _connected(port: int) -> socket.socket:
@@ -214,6 +226,8 @@ def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float, floa
         folder = Path(made)
         (folder / "program.py").write_text(DATABASE + APPLICATIONS[name], encoding="utf-8")
         plain, profiled = (running.enter_context(served(name, folder, to)) for to in ("", profiles_to))
+        os.sched_setaffinity(0, CORES[:1])
+        running.callback(os.sched_setaffinity, 0, CORES)
         for path in PATHS.values():
             for turn in range(WARMING + ROUNDS):
                 for server in (plain, profiled) if turn % 2 else (profiled, plain):
