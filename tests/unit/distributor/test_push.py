@@ -11,6 +11,7 @@ from ingest.distributor.batcher import MAX_WRITES_A_BATCH
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.distributor.push import RETRY_AFTER_SECONDS
 from ingest.distributor.types import Outcome, RawSeries
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import iter_records
@@ -49,6 +50,13 @@ def test_without_instances_nothing_is_sent_and_the_sender_is_told_that_the_ring_
     assert {(item.outcome, item.reason) for item in result.items} == {(Outcome.FAILED, Reason.INGESTER_UNAVAILABLE)}
     assert result.items[0].message.startswith("The ring is empty")
     assert (willing.batches, willing.discarded, willing.batcher.outstanding_bytes) == ([], [], 0)
+
+
+def test_rules_for_sample_types_hold_without_rules_for_labels(willing: ScriptedIngesters) -> None:
+    limits = Limits(sample_type_relabeling_rules="[{action: drop, regex: '.*'}]")
+    result = willing.distributor(limits_of=lambda tenant: limits).push("team-a", [one_series()], "push-1")
+    assert [(item.outcome, item.reason) for item in result.items] == [(Outcome.EMPTY, Reason.DROPPED_BY_RELABEL_RULES)]
+    assert willing.batches == []
 
 
 def test_a_process_that_is_ending_sends_nothing_more(willing: ScriptedIngesters) -> None:
