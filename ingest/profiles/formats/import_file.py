@@ -54,11 +54,16 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
         plain = utf8_file(read_text(data, limits))
         chosen = named_format(named) if named else detect(plain)
         taken_for = "" if named else chosen.value
-        if chosen not in _BINARY and not is_text(plain):
-            raise malformed(f"{chosen.value} is text, and this begins with bytes that no text has")
+        check_text(chosen, plain)
         return ImportedFile(chosen, _CONVERTERS[chosen](plain, hints, limits))
     except Refused as refused:
         return _told(refused.rejection, taken_for)
+
+
+def check_text(chosen: FileFormat, plain: bytes) -> None:
+    """Raise Refused for a binary file that is to be read as a format of text."""
+    if chosen not in _BINARY and not is_text(plain):
+        raise malformed(f"{chosen.value} is text, and this begins with bytes that no text has")
 
 
 def _told(rejection: Rejection, taken_for: str) -> Rejection:

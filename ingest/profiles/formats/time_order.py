@@ -13,7 +13,7 @@ from ingest.profiles.formats.datadog.threads import LABEL_END, track_pprof
 from ingest.profiles.formats.detect import FileFormat, detect
 from ingest.profiles.formats.gecko import convert_gecko
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.import_file import ImportedFile, named_format
+from ingest.profiles.formats.import_file import ImportedFile, check_text, named_format
 from ingest.profiles.formats.jfr.threads import track_jfr
 from ingest.profiles.formats.perf_script import convert_perf_script
 from ingest.profiles.formats.refused import Refused, too_large
@@ -84,8 +84,9 @@ def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -
     tracks = Tracks()
     try:
         plain = utf8_file(read_text(data, limits))
-        read = _READERS.get(named_format(named) if named else detect(plain))
-        if read is not None:
+        chosen = named_format(named) if named else detect(plain)
+        check_text(chosen, plain)
+        if (read := _READERS.get(chosen)) is not None:
             read(plain, ImportHints(), limits, tracks)
         return _charts(tracks, max_bars)
     except Refused as refused:

@@ -192,6 +192,12 @@ def test_of_too_many_calls_and_threads_the_largest_are_kept_and_the_rest_is_told
     assert (len(many.threads), many.left_out_threads, many.threads[-1].busy_ns) == (MAX_THREADS, 3, 4 * MS)
 
 
+def test_a_picture_that_is_said_to_be_text_is_refused() -> None:
+    refused = time_order_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
+    assert isinstance(refused, Rejection)
+    assert "is text" in refused.message
+
+
 def test_a_file_without_times_has_no_threads_and_one_of_years_is_refused() -> None:
     assert read(b"main;work 3\n").threads == []
     years = json.dumps({"traceEvents": [span("a", 0, 1), span("b", 10**11, 1)]}).encode()
