@@ -175,7 +175,7 @@ urlpatterns = [
     path(_RULES, rules.NamespacesView.as_view(), name="rules"),
     path(f"{_RULES}/<str:namespace>", rules.NamespaceView.as_view(), name="rule-namespace"),
     path(f"{_RULES}/<str:namespace>/<path:name>", rules.GroupView.as_view(), name="rule-group"),
-    re_path(r"^(?:api|prometheus)/.*$", UnknownView.as_view()),
+    re_path(r"^(?:api|prometheus)/[\s\S]*$", UnknownView.as_view()),
     path("ready", operations.ready, name="ready"),
     path("healthz", operations.healthz, name="healthz"),
     path("metrics", operations.metrics, name="metrics"),

@@ -395,3 +395,8 @@ def test_a_bug_answers_500_in_json_without_its_text(filled: Site) -> None:
     response = filled.get("labels")
     assert (response.status_code, response.json()["code"]) == (500, "internal")
     assert "secret" not in response.content.decode()
+
+
+def test_an_unknown_address_with_a_line_break_is_answered_as_programs_are(site: Site) -> None:
+    response = site.client.get("/prometheus/config/v1/rules/a/b%0Ac")
+    assert (response.status_code, response["Content-Type"]) == (404, "application/json")

@@ -102,7 +102,7 @@ class Row:
             ("<str:prefix>", "phl_x"),
             ("<uuid:query>", "00000000-0000-4000-8000-000000000000"),
             ("<uuid:silence>", "00000000-0000-4000-8000-000000000000"),
-            ("^(?:api|prometheus)/.*$", "api/v1/none"),
+            (r"^(?:api|prometheus)/[\s\S]*$", "api/v1/none"),
             (UNWANTED, "v0.4/traces"),
         ):
             path = path.replace(part, value)
@@ -284,7 +284,7 @@ ROWS = [
     Row("api/v1/status/buildinfo", "GET", Kind.KNOWN),
     Row("api/v1/openapi.json", "GET", Kind.KNOWN),
     Row("api/docs", "GET", Kind.KNOWN_PAGE),
-    Row("^(?:api|prometheus)/.*$", "GET", Kind.KNOWN),
+    Row(r"^(?:api|prometheus)/[\s\S]*$", "GET", Kind.KNOWN),
     Row("ready", "GET", Kind.OPEN),
     Row("healthz", "GET", Kind.OPEN),
     Row("metrics", "GET", Kind.STAFF),
