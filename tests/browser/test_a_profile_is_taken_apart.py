@@ -128,13 +128,14 @@ def test_headline_and_rows_of_a_diff_lead_to_the_lines_of_each_side(open_page: O
 
 def test_width_is_explained_until_that_is_closed_and_the_pointer_moves_nothing(open_page: OpenPage) -> None:
     page = open_page("light", PHONE)
-    explore(page, query=CHECKOUT, type=CPU)
+    # Bars of an hour are shorter than the time between two profiles: the pointer would meet every second one empty.
+    explore(page, query=CHECKOUT, type=CPU, **{"from": "now-3h"})
     expect(page.get_by_role("list", name="Releases")).to_be_visible()
     expect(page.locator("#labels")).to_contain_text("region")
     chart, graph = page.locator("#timeline canvas"), page.locator("#flame")
     chart.scroll_into_view_if_needed()
     before = chart.bounding_box(), graph.bounding_box()
-    point(page, chart, 0.3, 0.5)
+    point(page, chart, 0.85, 0.5)
     expect(page.locator("#timeline-value")).not_to_be_empty()
     assert (chart.bounding_box(), graph.bounding_box()) == before
     expect(page.get_by_text("the wider it is")).to_be_visible()
