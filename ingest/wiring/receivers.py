@@ -94,8 +94,9 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[Named, Record]] | None:
     if known is None:
         return None
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
-    configured = filter(alertmanager.config_of, tenants) if len(shared) < len(known) else ()
-    own = _records().states([named_for(OF_TENANT.named, tenant) for tenant in configured])
+    if len(shared) == len(known):
+        return known
+    own = _records().states([named_for(OF_TENANT.named, one) for one in tenants if alertmanager.config_of(one)])
     return [*shared, max(own, key=lambda one: (bool(one[1].problem), bool(one[1].refused)))] if own else shared
 
 

@@ -270,7 +270,7 @@ class MemoryQuerier:
     def over(self, catalogue: object, deletions: object) -> MemoryQuerier:
         return self
 
-    def samples(self, sel: Selection, op: str, label_names: Sequence[str] = ()) -> Answer[tuple]:
+    def samples(self, sel: Selection, op: str, label_names: Sequence[str] = (), page: object = None) -> Answer[tuple]:
         return self._answer(())
 
     def merge_tree(self, sel: Selection, max_nodes: int) -> Answer[bytes]:
