@@ -283,7 +283,7 @@ class Distributor:
         item: _Item, groups: Sequence[Group | PreparedGroup], known: KnownSeries, limiter: SeriesLimiter
     ) -> bool:
         """Whether series of a profile have to be asked about; notes them in it."""
-        kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, item.placements
+        kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, hash(tuple(item.placements))
         if known.registered == kinds and kinds[0]:
             return False
         item.series = [series_of(one.sample_types, one.period_type, one.placement) for one in groups]
@@ -468,7 +468,7 @@ class KnownSeries:
     labels: Labels | Rejection  #: before relabelling
     label_bytes: int  #: as they were sent
     reader: DirectReader | None = None  #: None where rules may drop sample types
-    #: Types and placements of its last profile, behind the era in which their series were found registered.
+    #: Types of its last profile and a hash of its placements, behind the era in which they were found registered.
     registered: tuple[object, ...] = ()
 
 

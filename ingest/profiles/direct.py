@@ -25,7 +25,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.group_kinds import Kind
 from ingest.profiles.record.identity import profile_id_in
 from ingest.profiles.record.record import PUSH_MAGIC, frame_body, text_columns
-from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts
+from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts, check_counts
 from ingest.profiles.stacks.columns import I64, Labels, SampleType
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
@@ -36,6 +36,8 @@ _pack_record: Any = kernels.pack_record
 _IS_AWAITED = Awaited(DIRECT_KERNELS)
 #: What is remembered of texts: so many entries in each place, of so many bytes at most.
 _KNOWN, _KNOWN_BYTES = 4096, 1024
+#: The texts of a record name the labels of each group, and seldom come again where groups are many.
+_KNOWN_GROUPS = 8
 
 
 class Group(NamedTuple):
@@ -66,13 +68,17 @@ class Direct:
     damaged_text: str = ""
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[Group]) -> bytes:
-        """Return the push record of some of its groups."""
+        """Return the push record of some of its groups. Raises RecordError for one that no ingester would read."""
         labels, types, periods, ids, _, _, numbers = zip(*groups, strict=True)
-        texts_of = _known_texts if self.text_bytes <= _KNOWN_BYTES else _texts
-        counts = np.zeros(len(Counts._fields), np.int64)
-        texts = texts_of(tenant, tuple(zip(labels, types, periods, strict=True)), numbers)
-        body = _pack_record(*self.columns, *texts, np.frombuffer(b"".join(ids), np.uint8), counts)
-        return frame_body(PUSH_MAGIC, received_ns, Counts._make(counts.tolist()), body)
+        has_few_texts = self.text_bytes <= _KNOWN_BYTES and len(groups) <= _KNOWN_GROUPS
+        kinds = tuple(zip(labels, types, periods, strict=True))
+        texts = (_known_texts if has_few_texts else _texts)(tenant, kinds, numbers)
+        lengths = np.zeros(len(Counts._fields), np.int64)
+        body = _pack_record(*self.columns, *texts, np.frombuffer(b"".join(ids), np.uint8), lengths)
+        counts = Counts._make(lengths.tolist())
+        if not has_few_texts:
+            check_counts(counts)
+        return frame_body(PUSH_MAGIC, received_ns, counts, body)
 
 
 def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tuple[Any, ...]:
@@ -123,7 +129,7 @@ class DirectReader:
         report = np.zeros(kernels.REPORT_SIZE, np.int64)
         raw = np.frombuffer(data, np.uint8)
         wide, narrow, single, rows, texts = _read_profile(raw, now_ns, reserved_labels(), *self._arguments, report)
-        # What groups add to a body is far less than their half.
+        # With half of a body left, a record with few texts needs no other check of its size.
         if not 0 < wide.nbytes + narrow.nbytes + single.nbytes <= MAX_BODY_BYTES // 2:
             return None
         numbers = report.tolist()

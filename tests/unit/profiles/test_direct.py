@@ -12,6 +12,7 @@ import pytest
 from ingest.profiles.direct import Direct, DirectReader
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import Prepared, inflate_profile, prepare_message
+from ingest.profiles.record import record_columns
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import SERIES, Profile, Sample
 
@@ -87,6 +88,14 @@ def test_labels_spans_and_traces_of_samples_do_too() -> None:
 
 def with_labels(*sets: tuple[str, str]) -> bytes:
     return Profile([Sample(FRAMES, (1,), (pair,)) for pair in sets]).encode()
+
+
+def test_a_record_that_no_ingester_would_read_is_not_made(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(record_columns, "MAX_GROUPS", 19)
+    direct = read(with_labels(*[("a", str(number)) for number in range(20)]))
+    assert direct is not None
+    with pytest.raises(record_columns.RecordError, match="20 groups"):
+        direct.record("alice", NOW_NS, direct.groups)
 
 
 def test_rules_that_rename_labels_apply() -> None:
