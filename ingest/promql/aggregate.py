@@ -95,18 +95,18 @@ def folded(
 ) -> Vector:
     """Return the aggregation of one part or more. Of each only its groups are kept, unless it has histograms.
 
-    Whether those can be added up depends on all members of a group.
+    Whether those can be added up depends on all members of a group. ``stack`` refuses to keep too much.
     """
-    kept: list[Vector] = []
-    is_done = False
+    found: Vector | None = None
     for part in parts:
         is_done = part.histograms is None or operation in _OF_ANY_VALUE
-        kept.append(_aggregate(operation, None, part, group_of) if is_done else part)
-        if len(kept) > 1 and kept[0].histograms is None and is_done:
-            kept[0] = _aggregate(FOLDED[operation], None, stack([kept[0], kept.pop()]), group_of)
-    if len(kept) == 1 and is_done:
-        return kept[0]
-    return aggregate(FOLDED[operation], None, stack(kept), group_of, notes)
+        own = _aggregate(operation, None, part, group_of) if is_done else part
+        if found is None:
+            found = own
+        elif (found := stack([found, own])).histograms is None:
+            found = _aggregate(FOLDED[operation], None, found, group_of)
+    assert found is not None
+    return found if found.histograms is None else aggregate(operation, None, found, group_of, notes)
 
 
 def _with_totals(

@@ -250,11 +250,14 @@ class Evaluator:
 
     def _stacked(self, parts: Iterable[Vector]) -> Vector:
         """Return the series of one part or more together."""
-        found, series = [], 0
+        found, series, buckets = [], 0, 0
         for part in parts:
             found.append(part)
             series += len(part.labels)
+            buckets += len(part.histograms.table.keys) if part.histograms else 0
             self._check_size(series, part.values.shape[1])
+            if len(found) > 1:
+                check_buckets(buckets)
         return found[0] if len(found) == 1 else stacked(found)
 
     # -------------------------------------------------------------------------------------------------- selectors

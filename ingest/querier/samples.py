@@ -16,7 +16,7 @@ from ingest.promql.series import Labels, Placed, Series, TooManySamples, with_la
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.reading.messages import Page, ReadOp, ReadReply, distinct_labels, i64_column
+from ingest.reading.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
 from ingest.reading.samples import MAX_SAMPLES, decoded, in_runs
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
 from ingest.storage.metrics.order import ALL_SERIES, Stretch
@@ -28,7 +28,6 @@ TENANT_LABEL: Final = "__tenant_id__"
 _HIDDEN: Final = frozenset({METADATA, EXEMPLAR})
 #: Samples of a page, copies included. Below what a source sends at once, because the weights of series are estimates.
 PAGE_SAMPLES: Final = 2_000_000
-_ALL_AT_ONCE: Final = Page()
 
 #: Series whose labels are kept, because pages and rules ask for the same ones again and again: some 15 MiB. Those with
 #: longer labels are left out.
@@ -154,7 +153,7 @@ class StoredSamples(PagedSource):
         end_ms: int,
         op: ReadOp,
         names: Sequence[str] = (),
-        page: Page = _ALL_AT_ONCE,
+        page: Page = ALL_AT_ONCE,
     ) -> list[ReadReply]:
         """Return the replies of all sources; none where only profiles can have the series."""
         replies: list[ReadReply] = []

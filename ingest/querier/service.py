@@ -46,12 +46,11 @@ from ingest.querier.types import (
     TimeSeries,
     Unavailable,
 )
-from ingest.reading.messages import CostsReply, Page, ReadOp, ReadReply, ReadRequest, distinct_labels
+from ingest.reading.messages import ALL_AT_ONCE, CostsReply, Page, ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 
 _NS_PER_MS = 1_000_000
-_ALL_AT_ONCE = Page()
 #: A profile type question without a range looks at the last hour, as Pyroscope does.
 _DEFAULT_RANGE_MS = 3_600_000
 
@@ -110,7 +109,7 @@ class Querier:
         return Querier(self._gatherer.over(catalogue, deletions), self._limits_of, self._now_ms)
 
     def samples(
-        self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = _ALL_AT_ONCE
+        self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
     ) -> Answer[tuple[ReadReply, ...]]:
         """Return the replies to a question about metrics, see :mod:`ingest.querier.samples`."""
         found = self._metadata(sel, op, list(label_names), takes_packed=True, page=page)
@@ -319,7 +318,7 @@ class Querier:
         return _Merged(profile, found, stands_ns, stands_ns / time_of(found.replies) if stands_ns else 1.0)
 
     def _metadata(
-        self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = _ALL_AT_ONCE
+        self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE
     ) -> Gathered:
         bounds = self._bounds(sel, required=False)
         request = ReadRequest(

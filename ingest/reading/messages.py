@@ -80,6 +80,9 @@ class Page(msgspec.Struct, array_like=True, frozen=True):
     most: int = 0  #: a source with more says their weights in place of them; 0 = whatever it can send
 
 
+ALL_AT_ONCE = Page()
+
+
 class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     """One question about one tenant's rows with ``start_ns <= time < end_ns``."""
 
@@ -107,7 +110,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     present: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
     costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
-    page: Page = Page()  #: SAMPLES; older versions answer with all samples
+    page: Page = ALL_AT_ONCE  #: SAMPLES; older versions answer with all samples
 
     def shared_by(self, sources: int) -> ReadRequest:
         """Return the request for one of so many sources, whose answers the asker holds at once."""

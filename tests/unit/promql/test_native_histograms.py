@@ -13,6 +13,7 @@ from ingest.profiles.histograms import KEY_BASE
 from ingest.profiles.labels.selector import Matcher
 from ingest.promql import histogram_math, series
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.pages import PagedSource
 from ingest.promql.series import Series, TooManySamples, Vector
 from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, listed, table_of, values_of
@@ -100,6 +101,40 @@ def test_a_range_in_parts_has_the_results_of_the_whole() -> None:
     whole = asked("rate(h[3m])", lines, when)
     assert asked("rate(h[3m])", lines, when, Small()) == whole
     assert [type(whole[1][step]) for step in (5, 16, 30)] == [float, type(None), Histogram]
+
+
+class OneByOne(Loaded, PagedSource):
+    """Has a page for each series."""
+
+    sent = 0
+
+    def pages(self, alternatives, start_ms, end_ms, _step_ms, _length_ms):
+        found = self.select(alternatives, start_ms, end_ms)
+        for row in range(len(found.labels)):
+            self.sent += 1
+            yield found.selected(np.array([row]))
+
+
+@pytest.mark.parametrize("query", ["sum(h)", "sum by (pod) (rate(h[3m]))", "count(h)", "max(h)"])
+def test_pages_of_floats_and_histograms_have_the_results_of_the_whole(query: str) -> None:
+    lines = [
+        "h{pod='a'} 1+1x9",
+        "h{pod='b'} 2+2x9",
+        f"h{{pod='c'}} {GROWING}",
+        f"h{{pod='d'}} {GROWING}",
+        "h{pod='e'} 5",
+    ]
+    when = Range(0, 40 * MINUTE_MS, MINUTE_MS)
+    assert asked(query, lines, when, OneByOne()) == asked(query, lines, when)
+
+
+@pytest.mark.parametrize("query", ["sum(h)", "h"])
+def test_no_more_pages_are_read_once_their_buckets_are_too_many(query: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(series, "MAX_BUCKETS", 50)
+    source = OneByOne()
+    with pytest.raises(TooManySamples, match="more than 50 buckets"):
+        asked(query, [f"h{{pod='{pod}'}} {GROWING}" for pod in range(100)], Range(MINUTE_MS, MINUTE_MS), source)
+    assert source.sent < 30
 
 
 def test_buckets_are_bounded_in_a_result_but_not_on_the_way_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
