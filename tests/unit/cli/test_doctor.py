@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from ingest.cli.doctor import _ADVICE_BY_REASON as ADVICE
-from ingest.cli.doctor import SERVICE, Verdict, judge_clock, judge_data, judge_reading
+from ingest.cli.doctor import SERVICE, Verdict, _advice, judge_clock, judge_data, judge_reading
+from ingest.cli.server import Answer, Refusal
 from ingest.profiles.reasons import Reason
 
 
@@ -65,6 +67,13 @@ def test_only_faults_of_agents_are_warnings_and_many_services_are_counted():
         (Verdict.WARNING, "Known fault: a, b, c, d, e and 2 more", "Upgrade."),
         (Verdict.NOTE, "Nothing received: a", "Look at its log."),
     ]
+
+
+@pytest.mark.parametrize(("hop", "are_blamed"), [("push", True), ("agent push", True), ("access", False)])
+def test_ingesters_are_not_blamed_for_whatever_a_query_lacks(hop: str, are_blamed: bool):
+    ready = SimpleNamespace(request=lambda *_: Answer(200, {}, b"ready"))
+    advice = _advice(ready, Refusal(503, "ingester_unavailable", "It is away."), hop)
+    assert ("Too few ingesters" in advice) == are_blamed
 
 
 def test_advice_is_given_for_reasons_that_exist():
