@@ -63,7 +63,8 @@ def test_libraries_are_hidden_focused_on_and_grouped(page: Page) -> None:
     expect(table).not_to_contain_text("raw_decode")
     page.get_by_role("button", name="Focus random").click()
     page.get_by_label("Group frames by them").check()
-    expect(table.get_by_role("row").filter(has_text="random")).to_contain_text("100.0 %")
+    # Until the answer comes, the table has several functions of that library.
+    expect(table.get_by_role("row").filter(has_text="random")).to_have_text([re.compile(r"100\.0 %")])
     has_state(page, hide="library:json", focus="library:random", frames="library")
     picture(page, "explore-libraries")
     assert violations(page) == []
