@@ -327,7 +327,8 @@ def test_a_long_wait_is_shown_and_can_be_ended(page: Page) -> None:
 def test_a_newer_question_ends_the_one_before(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/diff?**", lambda route: held.append(route) if not held else route.continue_())
-    page.goto(f"/diff?{urlencode(sides())}")
+    with page.expect_request("**/api/v1/diff?**"):  # the page is busy before it asks this
+        page.goto(f"/diff?{urlencode(sides())}")
     expect(page.locator("#view")).to_have_attribute("aria-busy", "true")
     with page.expect_event("requestfailed", lambda request: "/api/v1/diff?" in request.url):
         page.get_by_role("button", name=controls.SWAP).click()
