@@ -48,6 +48,8 @@ class LocalBlocks:
         self.damaged_blocks = 0  #: set aside in the directory
         self.damaged_bytes = 0
         self._waiting: dict[str, int] = {}  # ULID of each block that is not uploaded -> when its head was created
+        self._read_bytes: dict[str, int] = {}  # what each tenant's blocks kept after its last read
+        self._all_read_bytes = 0
 
     def __len__(self) -> int:
         return len(self._blocks)
@@ -104,12 +106,17 @@ class LocalBlocks:
         """Return a tenant's blocks."""
         return list(self._of_tenant.get(tenant, {}).values())
 
-    def trim_memory(self) -> None:
-        """Let go of what reads left in memory once it passes the bound; the next read loads what it needs again."""
-        blocks = self.all()
-        if sum(block.memory_bytes for block in blocks) > MAX_READ_MEMORY_BYTES:
-            for block in blocks:
-                block.forget()
+    def trim_memory(self, tenant: str) -> None:
+        """Count what a read left in memory of a tenant's blocks. Past the bound all forget theirs, and load it again."""
+        kept = sum(block.memory_bytes for block in self.of(tenant))
+        self._all_read_bytes += kept - self._read_bytes.get(tenant, 0)
+        if kept or tenant in self._read_bytes:  # anybody may ask for any name
+            self._read_bytes[tenant] = kept
+        if self._all_read_bytes > MAX_READ_MEMORY_BYTES:
+            for one in self._read_bytes:
+                for block in self.of(one):
+                    block.forget()
+            self._read_bytes, self._all_read_bytes = {}, 0
 
     def to_upload(self) -> list[Block]:
         """Return the blocks that are not uploaded, oldest first."""

@@ -249,7 +249,7 @@ class Ingester:
             log.exception("read_failed", op=request.op, tenant=request.tenant)
             reply(f"{type(error).__name__}: {error}")
         finally:
-            self._store.trim_memory()
+            self._store.trim_memory(request.tenant)
 
     def _committed(self, codes: list[bytes]) -> None:
         self._stored_profiles += sum(one.count(AckCode.STORED) for one in codes)

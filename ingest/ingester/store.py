@@ -223,10 +223,10 @@ class IngesterStore:
             with self._lock:  # for each alone: pushes wait for it, and there may be thousands
                 self.blocks.evict([ulid])
 
-    def trim_memory(self) -> None:
-        """Have local blocks forget what they read into memory when it is too much."""
+    def trim_memory(self, tenant: str) -> None:
+        """After a read of a tenant: have local blocks forget what they read into memory when it is too much."""
         with self._lock:
-            self.blocks.trim_memory()
+            self.blocks.trim_memory(tenant)
 
     # ---------------------------------------------------------------------------------------------------- readers
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from ingest.ingester import local_blocks
 from ingest.ingester.local_blocks import UPLOADED_MARK, LocalBlocks
+from ingest.storage.block.reader import Block
 from ingest.storage.files.fs import directory_bytes
 from tests.support.storage.stores import Ingesters, held, once, payload
 
@@ -97,6 +99,37 @@ def test_damaged_blocks_are_bounded_and_those_that_are_in_the_bucket_go_first(in
     kept = sorted(path.stem for path in blocks[0].parent.iterdir())
     assert kept == [blocks[1].name, blocks[3].name]
     assert (local.damaged_blocks, local.damaged_bytes) == (2, sizes[1] + sizes[3])
+
+
+def test_memory_of_reads_is_bounded_over_all_tenants_and_a_read_counts_only_its_own(
+    ingesters: Ingesters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = ingesters.open()
+    store.commit([payload(1, tenant=tenant) for tenant in "abc"])
+    store.seal_all("test")
+    store.write_blocks()
+
+    def read(tenant: str) -> None:
+        assert held(store, tenant) == once(1)
+        store.trim_memory(tenant)
+
+    def kept() -> list[int]:
+        return [block.memory_bytes for tenant in "abc" for block in store.blocks.of(tenant)]
+
+    read("a")
+    one = kept()[0]
+    monkeypatch.setattr(local_blocks, "MAX_READ_MEMORY_BYTES", 2 * one)
+    for tenant in "abab":
+        read(tenant)
+    assert one > 0
+    assert kept() == [one, one, 0]
+    read("c")
+    assert kept() == [0, 0, 0]
+
+    counted: list[str] = []
+    monkeypatch.setattr(Block, "memory_bytes", property(lambda block: counted.append(block.tenant) or 0))
+    store.trim_memory("b")
+    assert counted == ["b"]
 
 
 @pytest.mark.parametrize("log", ["wal", "wbl"])
