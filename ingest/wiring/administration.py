@@ -75,13 +75,13 @@ def flush_all(actor: Actor, wait: bool) -> Flushed:
     """
     ring = get_ring()
     ring.wait_until_ready(ORDER_SECONDS)
-    snapshot = ring.snapshot
+    snapshot, now_ms = ring.snapshot, ring.now_ms()  # its heartbeats are old by the end of a long flush
     actions = _ring_actions(FLUSH_SECONDS)
     instances = [one.id for one in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
         results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
     failed = [instance for instance, result in zip(instances, results, strict=True) if not result.is_good]
-    return Flushed(results, wait and read_extent(snapshot, ring.now_ms(), failed) is Extent.ALL)
+    return Flushed(results, wait and read_extent(snapshot, now_ms, failed) is Extent.ALL)
 
 
 def ring_history(limit: int) -> list[HistoryEntry]:

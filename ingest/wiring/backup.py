@@ -36,7 +36,8 @@ def this_installation(actor: Actor) -> Installation:
             raise Refused(f"No ingester can be asked for what it has not uploaded: {error}") from error
         if not flushed.is_complete:
             failed = [result.message for result in flushed.results if not result.is_good]
-            raise Refused("Not everything is uploaded, so the backup would lack it. " + " ".join(failed))
+            why = " ".join(failed) or "Too many ingesters are unhealthy: see `manage.py ring status`."
+            raise Refused(f"Not everything is uploaded, so the backup would lack it. {why}")
 
     return Installation(DatabaseCopy(), blocks_bucket(), flush, _secrets(), settings.VERSION)
 

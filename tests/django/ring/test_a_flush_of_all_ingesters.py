@@ -1,0 +1,55 @@
+"""A flush is complete when enough ingesters have uploaded, however long that took."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from ingest.administration.types import Actor, Outcome, Result
+from ingest.backup.manifest import Refused
+from ingest.wiring import administration, backup, processes
+from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
+
+
+class SlowRing:
+    """Three ingesters, each of whose flushes takes longer than a heartbeat holds."""
+
+    def __init__(self, states: str, failing: str) -> None:
+        self.snapshot = snapshot(
+            [instance(name, [ord(name)], state) for name, state in zip("abc", states, strict=True)]
+        )
+        self._failing, self._now_ms = failing, NOW_MS
+
+    def wait_until_ready(self, seconds: float) -> None:
+        pass
+
+    def now_ms(self) -> int:
+        return self._now_ms
+
+    def flush(self, actor: Actor, name: str, wait: bool) -> Result:
+        self._now_ms = NOW_MS + 10 * TIMEOUT_MS
+        return Result(Outcome.FAILED, f"{name} failed.") if name in self._failing else Result(Outcome.DONE, "done")
+
+
+def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: str) -> None:
+    ring = SlowRing(states, failing)
+    monkeypatch.setattr(administration, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
+    with processes.override(ring=ring):
+        backup.this_installation(Actor("operator", "manage.py")).flush()
+
+
+@pytest.mark.parametrize(
+    ("states", "failing", "why"),
+    [("AAA", "", ""), ("AAA", "a", ""), ("AAA", "ab", "a failed. b failed."), ("ASS", "", "ingesters are unhealthy")],
+)
+def test_a_backup_goes_on_after_a_long_flush_or_says_why_not(
+    monkeypatch: pytest.MonkeyPatch, states: str, failing: str, why: str
+) -> None:
+    refusal = ""
+    try:
+        flush_for_a_backup(monkeypatch, states, failing)
+    except Refused as error:
+        refusal = str(error)
+    assert why in refusal
+    assert bool(refusal) == bool(why)
