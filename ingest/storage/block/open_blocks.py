@@ -48,11 +48,7 @@ class OpenBlocks:
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self._shares: dict[str, _Share] = {}
-
-    @property
-    def memory_bytes(self) -> int:
-        """Bytes that the blocks took when they were last read."""
-        return sum(share.total for share in self._shares.values())
+        self.memory_bytes = 0  #: that the blocks took when they were last read
 
     def get(self, tenant: str, part_id: str) -> Block | None:
         """Return the block if it is open."""
@@ -69,10 +65,14 @@ class OpenBlocks:
             share.with_symbols.move_to_end(block.part_id)
         else:
             share.with_symbols.pop(block.part_id, None)
+        self.memory_bytes -= share.total
         share.measure(block)
+        self.memory_bytes += share.total
         while self.memory_bytes > self._max_bytes:
             tenant, largest = max(self._shares.items(), key=lambda item: item[1].total)
+            self.memory_bytes -= largest.total
             largest.shrink()
+            self.memory_bytes += largest.total
             if not largest.blocks:
                 del self._shares[tenant]
 
@@ -81,4 +81,6 @@ class OpenBlocks:
         for share in self._shares.values():
             if share.blocks.pop(part_id, None) is not None:
                 share.with_symbols.pop(part_id, None)
-                share.total -= share.sizes.pop(part_id)
+                size = share.sizes.pop(part_id)
+                share.total -= size
+                self.memory_bytes -= size
