@@ -107,7 +107,7 @@ class LocalBlocks:
         return list(self._of_tenant.get(tenant, {}).values())
 
     def trim_memory(self, tenant: str) -> None:
-        """Count what a read left in memory of a tenant's blocks. Past the bound all forget theirs, and load it again."""
+        """Count what a read left in memory of a tenant's blocks. Past the bound, all blocks forget theirs."""
         kept = sum(block.memory_bytes for block in self.of(tenant))
         self._all_read_bytes += kept - self._read_bytes.get(tenant, 0)
         if kept or tenant in self._read_bytes:  # anybody may ask for any name
