@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from statistics import fmean
 from typing import Any, Final
 
@@ -21,6 +22,8 @@ _RISE: Final = 0.2
 _PART_OF_ALL: Final = 0.02
 #: Steps of a range, to tell for how much of it a service has CPU time. Sums by hour have one in each step of a day.
 _STEPS: Final = 24
+#: Steps in which a release may lack profiles that others have, and still count as running.
+_MISSED_STEPS: Final = 2
 
 #: A value for each step of a range; None for one without profiles.
 Steps = tuple[float | None, ...]
@@ -53,7 +56,7 @@ class ServiceUsage:
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
     memory_type: str = ""
-    release: str = ""  #: the newest value of the release label; empty = it has none
+    release: str = ""  #: the newest value of the release label that still runs; empty = it has none
     previous_release: str = ""  #: the one before, if the newest began in the range; empty = it did not
     cores_by_step: Steps = ()
     memory_by_step: Steps = ()
@@ -159,16 +162,23 @@ class _Points:
         return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
     def releases(self, start_ms: int) -> tuple[str, str]:
-        """Return the release that began last, and the one before it if that was in the range."""
-        began: dict[str, int] = {}
-        for time_ms in sorted(self.steps):
-            for release in self.steps[time_ms]:
-                began.setdefault(release, time_ms)
-        began.pop("", None)
-        in_order = sorted(began, key=lambda release: (began[release], release))
-        newest, previous = (*reversed(in_order), "", "")[:2]
-        is_new = previous and began[newest] > max(start_ms, began[previous])
-        return newest, previous if is_new else ""
+        """Return the newest release that still runs, and the one before it if it began or came back in the range."""
+        times = [time_ms for time_ms in sorted(self.steps) if self.steps[time_ms].keys() - {""}]
+        seen: dict[str, list[int]] = defaultdict(list)  # places in ``times``
+        for at, time_ms in enumerate(times):
+            for release in self.steps[time_ms].keys() - {""}:
+                seen[release].append(at)
+
+        def newness(release: str) -> tuple[int, int, str]:
+            return min(seen[release][-1], len(times) - 1 - _MISSED_STEPS), seen[release][0], release
+
+        newest, previous = (*sorted(seen, key=newness, reverse=True), "", "")[:2]
+        if not previous:
+            return newest, ""
+        began = seen[newest][0]
+        if began <= seen[previous][0]:  # it is back, if it was away
+            began = max((at for before, at in pairwise(seen[newest]) if at - before > 1 + _MISSED_STEPS), default=began)
+        return newest, previous if times[began] > start_ms and began > seen[previous][0] else ""
 
 
 def _by_service(lines: Iterable[TimeSeries], release_label: str) -> Mapping[str, _Points]:

@@ -24,7 +24,7 @@ class Fleet:
     def ran(self, service: str, cores: float, hours_ago: int = 0, last_minutes: int = 60, **labels: str) -> None:
         """Push as many profiles as hold so many cores, each of a tenth of the hour, or those of its last minutes."""
         for minutes in range(3, last_minutes, 6):
-            self._push(
+            self.push(
                 samples(main=(1, round(cores * HOUR_NS / 10))),
                 hours_ago,
                 minutes,
@@ -34,9 +34,9 @@ class Fleet:
             )
 
     def held(self, service: str, size: int, hours_ago: int = 0, minutes: int = 5, **labels: str) -> None:
-        self._push(samples(main=(size,)), hours_ago, minutes, "memory", HEAP, service_name=service, **labels)
+        self.push(samples(main=(size,)), hours_ago, minutes, "memory", HEAP, service_name=service, **labels)
 
-    def _push(self, stacks, hours_ago, minutes, name, sample_types=CPU, **labels) -> None:
+    def push(self, stacks, hours_ago, minutes, name, sample_types=CPU, **labels) -> None:
         self.pushed += 1
         time_ns = NOW_MS * 10**6 - HOUR_NS // 60 * (minutes + 60 * hours_ago)
         labels_of_it = tuple(sorted({"__name__": name, **labels}.items()))
@@ -92,6 +92,25 @@ def test_a_release_is_new_when_another_one_ran_before(fleet: Fleet) -> None:
     assert (found["shop"].release, found["shop"].previous_release) == ("1.5", "1.4")
     assert (found["same"].release, found["same"].previous_release) == ("7", "")
     assert (found["first"].release, found["first"].previous_release) == ("1", "")
+
+
+@pytest.mark.parametrize(
+    ("versions", "expected"),
+    [
+        ("4444444444 4455554444", ("4", "5")),  # rolled back in the range
+        ("4455554444 4444444444", ("4", "")),
+        ("4444444444 4444444445", ("5", "4")),
+        ("4444444444 4445556666", ("6", "5")),
+        ("4444444444 44bbb44444", ("4", "")),  # a canary that has ended
+        ("bbbbbbbbbb bbbb4bbbb4", ("5", "")),  # side by side, and one profile is late
+    ],
+)
+def test_the_release_is_one_that_still_runs(fleet: Fleet, versions: str, expected: tuple[str, str]) -> None:
+    for back, running in enumerate(reversed(versions.replace(" ", ""))):
+        for version in running.replace("b", "45"):
+            fleet.push(samples(main=(1, 10**9)), 0, 3 + 6 * back, "process_cpu", service_name="shop", version=version)
+    shop = fleet.services()["shop"]
+    assert (shop.release, shop.previous_release) == expected
 
 
 def test_time_that_two_profilers_saw_counts_once(fleet: Fleet) -> None:
