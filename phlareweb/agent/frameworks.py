@@ -94,7 +94,16 @@ def label_routes(profiler: Profiler) -> None:
             *others, child = arguments
             return original(call, *others, partial(in_thread, child, current.get()), **named)
 
+        async def in_task(work: Awaitable[None], labels: LabelSet) -> None:
+            """Run an async view that a thread calls, in a task that ends with it."""
+            profiler.mark(labels, labels)
+            await work
+
+        def main_wrap(original: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+            return in_task(original(*arguments, **named), current.get())
+
         _wrap(module.SyncToAsync, "thread_handler", thread_handler)
+        _wrap(module.AsyncToSync, "main_wrap", main_wrap)
 
     def django(module: Any) -> None:
         def load_middleware(original: Callable[..., Any], handler: Any, /, *arguments: Any, **named: Any) -> Any:

@@ -168,6 +168,7 @@ SERVERS = {
         "/cart/",
         'route="/cart/<int:milliseconds>", view="cart"',
     ),
+    "django-async-view": (("gunicorn", "shop.wsgi", "-b"), "/basket/", 'route="/basket/<int:milliseconds>"'),
     "django-preload": (("gunicorn", "--preload", "shop.wsgi", "-b"), "/cart/", 'route="/cart/<int:milliseconds>"'),
 }
 

@@ -1,4 +1,4 @@
-"""Two views that work and wait for as long as the address says."""
+"""Views that work and wait for as long as the address says."""
 
 import os
 import time
@@ -25,10 +25,20 @@ def cart(_request: HttpRequest, milliseconds: int) -> HttpResponse:
     return HttpResponse(str(os.getpid()))
 
 
+async def basket(_request: HttpRequest, milliseconds: int) -> HttpResponse:
+    """Work in a task."""
+    burn(milliseconds / 1000)
+    return HttpResponse(str(os.getpid()))
+
+
 def delivery(_request: HttpRequest, milliseconds: int) -> HttpResponse:
     """Wait."""
     wait(milliseconds / 1000)
     return HttpResponse(str(os.getpid()))
 
 
-urlpatterns = [path("cart/<int:milliseconds>", cart, name="cart"), path("delivery/<int:milliseconds>", delivery)]
+urlpatterns = [
+    path("cart/<int:milliseconds>", cart, name="cart"),
+    path("basket/<int:milliseconds>", basket),
+    path("delivery/<int:milliseconds>", delivery),
+]
