@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 from django.core.handlers.wsgi import WSGIRequest
@@ -39,26 +40,31 @@ class StartingSite:
         self._has_started = has_started
         self._progress = progress
         self._is_open = False
-        self._respond = PageHeadersMiddleware(self._wait)
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
         """Pass a request on, or say that it has to wait."""
-        self._is_open = self._is_open or self._has_started()
-        if self._is_open or _NEEDS_NO_KERNEL.fullmatch(environ.get("PATH_INFO", "")):
+        if self._is_open or _NEEDS_NO_KERNEL.fullmatch(environ.get("PATH_INFO", "")) or not (why := self.why_closed()):
             return self._application(environ, start_response)
-        response = self._respond(WSGIRequest(environ))
+        response = PageHeadersMiddleware(partial(self._wait, why))(WSGIRequest(environ))
         response["Retry-After"], response["Cache-Control"] = str(_RELOAD_SECONDS), "no-store"
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))
         return [response.content]
 
-    def _wait(self, request: HttpRequest) -> HttpResponse:
+    def why_closed(self) -> Rejection | None:
+        """Return what a request that needs kernels is told; None once the server has started."""
+        self._is_open = self._is_open or self._has_started()
+        if self._is_open:
+            return None
         progress = self._progress()
+        doing = f"{progress.done} of {progress.total} parts are compiled" if progress else "ingesters are joining"
+        return Rejection(Reason.INGESTER_UNAVAILABLE, f"The server is starting: {doing}. Try again.")
+
+    def _wait(self, why: Rejection, request: HttpRequest) -> HttpResponse:
         if request.method == "GET" and "text/html" in request.headers.get("Accept", ""):
-            page = render(request, "ingest/starting.html", {"progress": progress}, status=503)
+            page = render(request, "ingest/starting.html", {"progress": self._progress()}, status=503)
             page["Refresh"] = str(_RELOAD_SECONDS)
             return page
         for _ in range(_MOST_PIECES):
             if not request.read(_PIECE_BYTES):
                 break
-        doing = f"{progress.done} of {progress.total} parts are compiled" if progress else "ingesters are joining"
-        return refusal(Rejection(Reason.INGESTER_UNAVAILABLE, f"The server is starting: {doing}. Try again."))
+        return refusal(why)

@@ -28,9 +28,11 @@ rarely_collect()
 _site = get_wsgi_application()
 # By name, because what it imports needs the applications that the line above sets up.
 application = import_string("ingest.api.push_application.PushApplication")(_site)
+_why_closed = None
 if settings.ROLE == "web" and compiling.progress() is not None:
     _has_started = import_string("ingest.wiring.verdict.has_started")
     application = import_string("phlareweb.starting_site.StartingSite")(application, _has_started, compiling.progress)
+    _why_closed = application.why_closed
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
@@ -38,4 +40,4 @@ if settings.ROLE == "web":
     import_string("ingest.wiring.verdict.get_health_watch")()  # looks from now on, whoever asks
     if settings.GRPC_PORT:
         # Only then, because the library alone takes 19 MB.
-        import_string("ingest.api.grpc_process.serve")()
+        import_string("ingest.api.grpc_process.serve")(_why_closed)

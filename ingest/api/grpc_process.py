@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 from django.conf import settings
 
-from ingest.api.grpc.server import start_server, stop_with_process
+from ingest.api.grpc.server import WhyClosed, start_server, stop_with_process
 from ingest.api.services import RPCS
 
 log = structlog.get_logger(__name__)
@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 _GRACE_MARGIN_SECONDS = 1.0
 
 
-def serve() -> None:
+def serve(why_closed: WhyClosed | None) -> None:
     """Serve gRPC on the port of the settings. When it cannot be had this process serves HTTP alone; its log says so."""
     try:
         server = start_server(
@@ -24,6 +24,7 @@ def serve() -> None:
             settings.WEB_SERVER.threads,
             settings.LIMITS.ingestion_body_limit_bytes,
             settings.WEB_SERVER.idle_seconds,
+            why_closed,
         )
     except OSError as error:
         log.error("grpc_not_served", error=str(error))

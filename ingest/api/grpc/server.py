@@ -27,10 +27,10 @@ from ingest.api.grpc.framing import unpacked
 from ingest.api.grpc.health import HEALTH_PATH, answer_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
-from ingest.api.rpc.errors import ConnectError
+from ingest.api.rpc.errors import ConnectError, refused
 from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
-from ingest.profiles.reasons import HTTP_STATUS
+from ingest.profiles.reasons import HTTP_STATUS, Rejection
 
 #: Calls that one connection may have open; a client that wants more waits by itself.
 _MAX_STREAMS = 128
@@ -45,6 +45,9 @@ _MAX_METADATA_BYTES = 16 << 10
 #: Compression algorithms, a bit each: identity and gzip. Deflate, the bit between, is not understood here.
 _IDENTITY_AND_GZIP = 1 << 0 | 1 << 2
 
+#: Returns why calls are refused at the moment, or None.
+WhyClosed = Callable[[], Rejection | None]
+
 
 @dataclass(slots=True)
 class _Request:
@@ -56,8 +59,10 @@ class _Request:
 class _Handlers(grpc.GenericRpcHandler):
     """Finds the handler of a method."""
 
-    def __init__(self, rpcs: Sequence[Rpc[Any]]) -> None:
-        self._handlers = {"/" + rpc.path: grpc.unary_unary_rpc_method_handler(_behaviour(rpc)) for rpc in rpcs}
+    def __init__(self, rpcs: Sequence[Rpc[Any]], why_closed: WhyClosed | None) -> None:
+        self._handlers = {
+            "/" + rpc.path: grpc.unary_unary_rpc_method_handler(_behaviour(rpc, why_closed)) for rpc in rpcs
+        }
         self._handlers["/" + HEALTH_PATH] = grpc.unary_unary_rpc_method_handler(answer_health)
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
@@ -66,14 +71,22 @@ class _Handlers(grpc.GenericRpcHandler):
 
 
 def start_server(
-    rpcs: Sequence[Rpc[Any]], bind: str, port: int, threads: int, max_message_bytes: int, idle_seconds: float
+    rpcs: Sequence[Rpc[Any]],
+    bind: str,
+    port: int,
+    threads: int,
+    max_message_bytes: int,
+    idle_seconds: float,
+    why_closed: WhyClosed | None = None,
 ) -> grpc.Server:
     """Serve ``rpcs`` until the process ends; raises OSError when the port cannot be had.
 
     ``threads`` calls are worked on at once; the messages of others are left with their senders until it is their turn.
     """
     pool = ThreadPoolExecutor(threads, thread_name_prefix="grpc")
-    server = grpc.server(pool, handlers=[_Handlers(rpcs)], options=_options(max_message_bytes, idle_seconds))
+    server = grpc.server(
+        pool, handlers=[_Handlers(rpcs, why_closed)], options=_options(max_message_bytes, idle_seconds)
+    )
     address = f"[{bind}]:{port}" if ":" in bind else f"{bind}:{port}"
     try:
         bound = server.add_insecure_port(address)
@@ -115,7 +128,7 @@ def _options(max_message_bytes: int, idle_seconds: float) -> list[tuple[str, int
     ]
 
 
-def _behaviour(rpc: Rpc[RequestT]) -> Callable[[bytes, grpc.ServicerContext], bytes]:
+def _behaviour(rpc: Rpc[RequestT], why_closed: WhyClosed | None) -> Callable[[bytes, grpc.ServicerContext], bytes]:
     """Return the function that the library calls with the bytes of a message of ``rpc``."""
     route = "/" + rpc.path
 
@@ -124,6 +137,8 @@ def _behaviour(rpc: Rpc[RequestT]) -> Callable[[bytes, grpc.ServicerContext], by
         failed: ConnectError | None = None
         answer = b""
         try:
+            if why_closed is not None and (why := why_closed()) is not None:
+                raise refused(why)
             # Before and after: what Django does around a request, and nobody else does here.
             close_old_connections()
             answer = _answer(rpc, message, context)

@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+import grpc
 import pytest
 
 from ingest.profiles import kernel_cache
 from ingest.profiles.compiling import DIRECT_KERNELS, first_kernel_modules
-from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
+from tests.support.cluster.cluster import START_SECONDS, Cluster, free_port, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -61,7 +62,8 @@ def cache(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def cluster(tmp_path: Path, cache: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "data", arguments=("--ingesters=1",), environment={"NUMBA_CACHE_DIR": str(cache)})
+    environment = {"NUMBA_CACHE_DIR": str(cache)}
+    made = Cluster(tmp_path / "data", arguments=("--ingesters=1",), environment=environment, grpc_port=free_port())
     yield made
     made.kill_everything()
 
@@ -76,6 +78,10 @@ def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Pat
             return cluster.request("GET", "/healthz")[0] == 200
         return False
 
+    def push_nothing_by_grpc() -> bytes:
+        with grpc.insecure_channel(f"127.0.0.1:{cluster.grpc_port}") as channel:
+            return channel.unary_unary("/push.v1.PusherService/Push")(b"", timeout=60, wait_for_ready=True)
+
     with ThreadPoolExecutor(1) as pool:
         starting = pool.submit(cluster.start)
         try:
@@ -89,12 +95,16 @@ def test_pages_come_first_then_pushes_then_the_rest(cluster: Cluster, cache: Pat
             status, said, headers = cluster.request("POST", "/ingest?name=large", b"main;work 1\n" * 1_000_000)
             assert (status, headers["retry-after"]) == (503, "2")
             assert f"{total - 1} of {total} parts are compiled" in said.decode()
+            with pytest.raises(grpc.RpcError, match=r"(?s)UNAVAILABLE.*parts are compiled"):
+                push_nothing_by_grpc()
         finally:
             needed.finish()
         starting.result()
 
     assert cluster.request("GET", "/explore", headers=AS_A_BROWSER)[0] == 200
     assert push(cluster, profile, labels) == 200
+    with pytest.raises(grpc.RpcError, match="contains no profile"):
+        push_nothing_by_grpc()
     assert not direct.is_compiled
     direct.finish()
     assert push(cluster, profile, labels) == 200
