@@ -7,6 +7,9 @@ so that they start before the consumer takes its first message and stop after th
 
 from __future__ import annotations
 
+import os
+import signal
+from functools import cache
 from typing import Any
 
 import structlog
@@ -27,6 +30,16 @@ log = structlog.get_logger(__name__)
 
 #: Modules of the pools that run tasks in the worker's own process: an ingester's heads are memory of one process.
 POOL_MODULES = ("solo", "thread")
+_SIGNALS_AT_ONCE = 256
+
+
+@cache
+def _signals() -> int:
+    """Return a file descriptor that has a byte to read for each signal. For the main thread."""
+    reader, writer = os.pipe()
+    os.set_blocking(writer, False)
+    signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+    return reader
 
 
 class IngesterStep(bootsteps.StartStopStep):
@@ -67,6 +80,10 @@ class IngesterStep(bootsteps.StartStopStep):
             queue.start()
         warn_of_blocks()
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
+
+    def register_with_event_loop(self, parent: Any, hub: Any) -> None:
+        """Give Celery's loop something to wait for: without any queue to read it would wake ten times a second."""
+        hub.add_reader(_signals(), os.read, _signals(), _SIGNALS_AT_ONCE)
 
     def close(self, parent: Any) -> None:
         """Announce that the ingester leaves; runs before any step is stopped, so before the rest of a warm shutdown."""
