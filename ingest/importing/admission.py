@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
+from ingest.profiles.histograms import Histograms
 from ingest.profiles.labels.labels import validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.retention_rules import Periods
 from ingest.promql.series import Labels, Series
-from ingest.storage.metrics.samples import Samples, identity_of, in_order, left_of
+from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, left_of
 
 TOO_OLD: Final = "older than the tenant's retention period"
 NO_TIME: Final = "before 1970 or in the future (timestamps in OpenMetrics are seconds)"
@@ -42,8 +43,8 @@ class Admission:
         self._examples: dict[Reason, str] = {}
         self.left_out: Counter[str] = Counter()
 
-    def admitted(self, series: Series) -> Samples:
-        """Return the samples to store, in order and equal ones once."""
+    def admitted(self, series: Series, histograms: Histograms | None) -> Samples[Any]:
+        """Return the samples to store, in order and equal ones once; ``histograms`` as a batch has them."""
         counts = np.diff(series.offsets)
         labels = list(map(self._completed, series.labels))
         is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)
@@ -61,6 +62,8 @@ class Admission:
         numbers: dict[bytes, int] = {}  # series that were written differently may be one
         targets = np.array([numbers.setdefault(identity_of(labels[row]), len(numbers)) for row in rows], np.int64)
         of_samples = np.repeat(targets, np.diff(offsets))
+        if histograms is not None:
+            return histograms_in_order(list(numbers), of_samples, series.times_ms[kept], histograms[kept])
         return Samples(list(numbers), *in_order(len(numbers), of_samples, series.times_ms[kept], series.values[kept]))
 
     def _completed(self, labels: Labels) -> Labels:

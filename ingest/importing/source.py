@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ingest.profiles.histograms import Histograms
 from ingest.promql.series import Labels, Series
 
 
@@ -20,6 +21,7 @@ class Batch:
     series: Series
     read_bytes: int  #: of the source's size
     left_out: Mapping[str, int] = field(default_factory=dict)  #: numbers of samples by the reason
+    histograms: Histograms | None = None  #: one for each sample, in the place of its float
 
 
 class Source(Protocol):

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -17,7 +17,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import write_samples
-from ingest.storage.metrics.samples import Samples, merged
+from ingest.storage.metrics.samples import Samples, merged_by_kind
 
 _HOUR_NS: Final = 3600 * 10**9
 _DAY_NS: Final = 24 * _HOUR_NS
@@ -30,7 +30,9 @@ _DAY_BYTES: Final = 128 << 20
 class Room:
     """Bounds of memory."""
 
-    samples: int = 1 << 21  #: that wait for a run, some 80 bytes each while it is sorted
+    samples: int = (
+        1 << 21
+    )  #: floats that wait for a run, or their weight in histograms, some 80 bytes each while it is sorted
     series: int = 100_000
     runs: int = 32  #: that are merged at once
 
@@ -44,14 +46,14 @@ class Staging:
         self._identity = identity
         self._new_ulid = new_ulid
         self._room = room
-        self._waiting: list[Samples] = []
+        self._waiting: list[Samples[Any]] = []
         self._runs: dict[int, list[BlockMeta]] = defaultdict(list)  # by day
 
-    def add(self, samples: Samples) -> None:
+    def add(self, samples: Samples[Any]) -> None:
         """Take samples, which are in order."""
         self._waiting.append(samples)
         series = sum(len(one.series) for one in self._waiting)
-        if sum(map(len, self._waiting)) >= self._room.samples or series >= self._room.series:
+        if sum(one.weight for one in self._waiting) >= self._room.samples or series >= self._room.series:
             self._write()
 
     def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
@@ -71,11 +73,11 @@ class Staging:
             self._remove(blocks)
 
     def _write(self) -> None:
-        samples, self._waiting = merged(self._waiting), []
-        days = samples.times_ms // _DAY_MS
-        for day in np.flatnonzero(np.bincount(days)).tolist():
-            identity = replace(self._identity, ulid=self._new_ulid())
-            self._runs[day].append(write_samples(samples.where(days == day), identity, self._folder))
+        kinds, self._waiting = merged_by_kind(self._waiting), []
+        days = [one.times_ms // _DAY_MS for one in kinds]
+        for day in np.flatnonzero(np.bincount(np.concatenate(days))).tolist():
+            of_day = [one.where(of_each == day) for one, of_each in zip(kinds, days, strict=True)]
+            self._runs[day].append(write_samples(of_day, replace(self._identity, ulid=self._new_ulid()), self._folder))
 
     def _merged(
         self, runs: Sequence[BlockMeta], window_ns: int, rule_for: Callable[[Labels], str]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -10,13 +10,13 @@ import msgspec
 import numpy as np
 
 from ingest.importing.source import Batch, Unreadable
-from ingest.importing.tsdb_files import Index, read_chunks, read_tombstones
-from ingest.promql.series import Labels, Series
+from ingest.importing.tsdb_files import Chunks, Entries, Index, read_tombstones
+from ingest.profiles.formats.sent_histograms import checked
+from ingest.promql.series import I64, Flags, Labels, Series
 from ingest.storage.metrics.samples import left_of
 
 META: Final = "meta.json"
 DELETION_MARK: Final = "deletion-mark.json"
-HISTOGRAMS: Final = "native histograms cannot be imported"
 DELETED: Final = "deleted in Prometheus (tombstones)"
 
 
@@ -78,19 +78,35 @@ class TsdbBlock:
         index, tombstones = Index(self._folder / "index"), read_tombstones(self._folder / "tombstones")
         done = done_bytes = 0
         for entries in index.entries():
-            chunks = read_chunks(self._folder / "chunks", entries.chunks)
-            offsets = np.concatenate(([0], np.cumsum(chunks.counts)))[entries.offsets]
-            kept = np.ones(len(chunks.times_ms), np.bool_)
-            for row, reference in enumerate(entries.references.tolist()):
-                for first_ms, last_ms in tombstones.get(reference, ()):
-                    own = slice(offsets[row], offsets[row + 1])
-                    kept[own] &= (chunks.times_ms[own] < first_ms) | (chunks.times_ms[own] > last_ms)
-            rows, offsets = left_of(offsets, kept)
-            labels = [entries.labels[row] for row in rows.tolist()]
+            chunks = Chunks(self._folder / "chunks", entries.chunks)
+            for draft in chunks.histograms():
+                of_chunks = np.searchsorted(entries.offsets, draft.series, side="right") - 1
+                (offsets, times_ms, values), refused = checked(draft._replace(series=of_chunks), len(entries.labels))
+                kept = _undeleted(entries, offsets, times_ms, tombstones)
+                series = _left(Series(entries.labels, offsets, times_ms, np.zeros(len(kept))), kept)
+                left_out = {why.message.rstrip("."): count for why, count in refused}
+                yield Batch(series, 0, {**left_out, DELETED: int((~kept).sum())}, values[kept])
+            offsets, times_ms, floats = chunks.floats()
+            series = Series(entries.labels, offsets[entries.offsets], times_ms, floats)
+            kept = _undeleted(entries, series.offsets, times_ms, tombstones)
             done += len(entries.labels)
             before, done_bytes = done_bytes, self.size_bytes * done // len(index)
-            yield Batch(
-                Series(labels, offsets, chunks.times_ms[kept], chunks.values[kept]),
-                done_bytes - before,
-                {HISTOGRAMS: chunks.histograms, DELETED: int((~kept).sum())},
-            )
+            yield Batch(_left(series, kept), done_bytes - before, {DELETED: int((~kept).sum())})
+
+
+def _undeleted(
+    entries: Entries, offsets: I64, times_ms: I64, tombstones: Mapping[int, Sequence[tuple[int, int]]]
+) -> Flags:
+    """Return which samples of these series are not deleted."""
+    kept = np.ones(len(times_ms), np.bool_)
+    for row in np.flatnonzero(np.diff(offsets)).tolist() if tombstones else ():
+        own = slice(offsets[row], offsets[row + 1])
+        for first_ms, last_ms in tombstones.get(int(entries.references[row]), ()):
+            kept[own] &= (times_ms[own] < first_ms) | (times_ms[own] > last_ms)
+    return kept
+
+
+def _left(series: Series, kept: Flags) -> Series:
+    """Return these of the samples, and the series that have any."""
+    rows, offsets = left_of(series.offsets, kept)
+    return Series([series.labels[row] for row in rows.tolist()], offsets, series.times_ms[kept], series.values[kept])

@@ -19,8 +19,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.importing.source import Unreadable
+from ingest.profiles import histograms
 from ingest.profiles.formats import tsdb_kernels as kernels
-from ingest.promql.series import F64, I64, Labels
+from ingest.profiles.formats.sent_histograms import Draft, Side
+from ingest.promql.series import F64, I64, Flags, Labels
 
 Bytes = NDArray[np.uint8]
 
@@ -33,10 +35,17 @@ _HEADER: Final = struct.Struct(">IB")
 _CONTENTS: Final = struct.Struct(">6QI")
 #: Entries of series lie at multiples of this, and are referred to by the factor.
 _ALIGNMENT: Final = 16
-_XOR: Final = 1
-_HISTOGRAMS: Final = (2, 3)
-#: Encoding and number of samples, with which every chunk begins.
+#: Encodings of chunks: floats, histograms of integers, histograms of floats.
+_XOR, _HISTOGRAM, _FLOAT_HISTOGRAM = 1, 2, 3
+#: Encoding and number of samples, with which every chunk begins. Those of histograms go on with a byte of flags.
 _CHUNK_HEAD: Final = 3
+_GAUGE_FLAGS: Final = 0b1100_0000
+#: Where the columns of the kernel belong.
+_HEAD_COLUMNS: Final = [histograms.COUNT, histograms.ZERO, histograms.SUM, histograms.THRESHOLD, histograms.SCHEMA]
+#: Buckets of one step, some 150 bytes each while they are checked.
+_BUCKETS_AT_ONCE: Final = 1 << 19
+#: No chunk has more: Prometheus ends one with many buckets after 240 samples at the latest.
+_MAX_CHUNK_BUCKETS: Final = 1 << 22
 #: Series of one step, and bytes of their entries: a chunk of 120 samples takes about eight.
 _SERIES_AT_ONCE: Final = 10_000
 _ENTRY_BYTES_AT_ONCE: Final = 64 << 10
@@ -133,38 +142,96 @@ class Index:
 
 
 @dataclass(frozen=True, slots=True)
+class _File:
+    """Some chunks of one file."""
+
+    path: Path
+    data: Bytes
+    numbers: I64  #: of each among all that were asked for
+    places: I64
+    starts: I64  #: of their contents, each of which begins with its encoding
+    ends: I64
+
+    @property
+    def counts(self) -> I64:
+        """Samples of each."""
+        return self.data[self.starts + 1].astype(np.int64) << 8 | self.data[self.starts + 2]
+
+    def of(self, chosen: Flags | slice) -> _File:
+        """Return these of the chunks."""
+        columns = (self.numbers, self.places, self.starts, self.ends)
+        return _File(self.path, self.data, *(np.ascontiguousarray(one[chosen]) for one in columns))
+
+    def check(self, found: tuple[int, int]) -> None:
+        """Raise Unreadable for what a kernel has found."""
+        _check(found, self.path, "chunk", self.places)
+
+
 class Chunks:
-    """The samples of some chunks, in their order."""
+    """Chunks in the files of a folder. Everything raises Unreadable and OSError."""
 
-    counts: I64  #: of each chunk; 0 for one of native histograms
-    times_ms: I64
-    values: F64
-    histograms: int  #: samples in chunks of native histograms
+    def __init__(self, folder: Path, references: I64) -> None:
+        self._count = len(references)
+        self._floats: list[_File] = []
+        self._histograms: list[_File] = []
+        for number in np.unique(references >> 32).tolist():
+            path, chosen = folder / f"{number + 1:06d}", np.flatnonzero(references >> 32 == number)
+            places = references[chosen] & 0xFFFF_FFFF
+            file = _File(path, _mapped(path, *_CHUNKS), chosen, places, _room(len(chosen)), _room(len(chosen)))
+            file.check(kernels.find_entries(file.data, places, 1, file.starts, file.ends))
+            encodings = file.data[file.starts]
+            if len(unknown := np.setdiff1d(encodings, (_XOR, _HISTOGRAM, _FLOAT_HISTOGRAM))):
+                raise Unreadable(f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read")
+            self._floats.append(file.of(encodings == _XOR))
+            self._histograms.append(file.of((encodings != _XOR) & (file.counts > 0)))
+
+    def floats(self) -> tuple[I64, I64, F64]:
+        """Return where the floats of each chunk begin and those of the last end, their times in ms and their values."""
+        counts = _room(self._count)
+        for file in self._floats:
+            counts[file.numbers] = file.counts
+        offsets = histograms.offsets_of(counts)
+        times_ms, bits = _room(offsets[-1]), _room(offsets[-1])
+        for file in self._floats:
+            starts, firsts = file.starts + _CHUNK_HEAD, offsets[file.numbers]
+            file.check(kernels.read_chunks(file.data, starts, file.ends, firsts, file.counts, times_ms, bits))
+        return offsets, times_ms, bits.view(np.float64)
+
+    def histograms(self) -> Iterator[Draft]:
+        """Yield the native histograms, some at a time, with the numbers of their chunks as those of series."""
+        for file in self._histograms:
+            widths = _room(len(file.numbers))
+            file.check(kernels.measure_histograms(file.data, file.starts + _CHUNK_HEAD + 1, file.ends, widths))
+            weights = file.counts * (widths + histograms.HEAD_WEIGHT)
+            if weights.max(initial=0) > _MAX_CHUNK_BUCKETS:
+                file.check((kernels.MALFORMED, int(weights.argmax())))
+            steps = np.cumsum(weights) // _BUCKETS_AT_ONCE
+            for low, high in pairwise([*np.flatnonzero(np.diff(steps, prepend=-1)).tolist(), len(widths)]):
+                yield _draft(file.of(slice(low, high)), widths[low:high])
 
 
-def read_chunks(folder: Path, references: I64) -> Chunks:
-    """Return the samples of chunks in the files of a folder. Raises Unreadable and OSError."""
-    counts, starts, ends = (_room(len(references)) for _ in range(3))
-    histograms = 0
-    files = []
-    for number in np.unique(references >> 32).tolist():
-        path, chosen = folder / f"{number + 1:06d}", np.flatnonzero(references >> 32 == number)
-        data, places = _mapped(path, *_CHUNKS), references[chosen] & 0xFFFF_FFFF
-        low, high = _room(len(chosen)), _room(len(chosen))
-        _check(kernels.find_entries(data, places, 1, low, high), path, "chunk", places)
-        encodings = data[low]
-        if len(unknown := np.setdiff1d(encodings, (_XOR, *_HISTOGRAMS))):
-            raise Unreadable(f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read")
-        told = data[low + 1].astype(np.int64) << 8 | data[low + 2]
-        histograms += int(told[encodings != _XOR].sum())
-        counts[chosen], starts[chosen], ends[chosen] = told * (encodings == _XOR), low + _CHUNK_HEAD, high
-        files.append((path, data, chosen, places))
-    firsts = np.cumsum(counts) - counts
-    times_ms, bits = _room(int(counts.sum())), _room(int(counts.sum()))
-    for path, data, chosen, places in files:
-        found = kernels.read_chunks(data, starts[chosen], ends[chosen], firsts[chosen], counts[chosen], times_ms, bits)
-        _check(found, path, "chunk", places)
-    return Chunks(counts, times_ms, bits.view(np.float64), histograms)
+def _draft(file: _File, widths: I64) -> Draft:
+    """Return the histograms of chunks with so many buckets and bounds each."""
+    counts, are_floats = file.counts, file.data[file.starts] == _FLOAT_HISTOGRAM
+    chunks = np.repeat(np.arange(len(counts)), counts)
+    rows = np.repeat(np.arange(len(chunks)), widths[chunks])
+    times_ms, bits = _room(len(chunks)), np.zeros((len(chunks), kernels.HEAD_NUMBERS), np.int64)
+    cells, starts = np.zeros((len(rows), 3), np.int64), file.starts + _CHUNK_HEAD + 1
+    file.check(kernels.read_histograms(file.data, starts, file.ends, counts, are_floats, times_ms, bits, cells))
+    heads = np.empty((len(chunks), histograms.HEAD_NUMBERS))
+    heads[:, _HEAD_COLUMNS] = bits.view(np.float64)
+    # Prometheus itself trusts no flag that says whether a counter was reset: the chunk before may be another by now.
+    are_gauges = file.data[starts - 1] & _GAUGE_FLAGS == _GAUGE_FLAGS
+    heads[:, histograms.HINT] = np.where(are_gauges, histograms.GAUGE, histograms.NO_HINT)[chunks]
+
+    def side(kind: int) -> Side:
+        here = cells[:, 0] == kind
+        return Side(rows[here], cells[here, 1], cells[here, 2].view(np.float64))
+
+    negative, positive, bounds = side(kernels.NEGATIVE), side(kernels.POSITIVE), side(kernels.BOUND)
+    # Prometheus has counted their buckets when it took them, or has answered with them as they are ever since.
+    none = np.zeros(len(chunks), np.bool_)
+    return Draft(file.numbers[chunks], times_ms, heads, negative, positive, bounds.rows, bounds.counts, none, none)
 
 
 def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:

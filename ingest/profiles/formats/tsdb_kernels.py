@@ -1,4 +1,4 @@
-"""Compiled loops over the files of a TSDB block of Prometheus: checksums, entries of the index, XOR chunks.
+"""Compiled loops over the files of a TSDB block of Prometheus: checksums, entries of the index, chunks.
 
 Kernels that go through several things return ``(status, number of the one at fault)``.
 """
@@ -12,9 +12,20 @@ import numpy as np
 from ingest.profiles.jit import checked_kernel, inlined_kernel
 
 OK, CUT_OFF, CHECKSUM, MALFORMED = range(4)
+#: What a number of a histogram is: the count of a bucket on one side of zero, or the bound of a custom one.
+POSITIVE, NEGATIVE, BOUND = range(3)
+#: Columns of the numbers that each histogram has, as the bits of floats.
+COUNT, ZERO, SUM, THRESHOLD, SCHEMA = range(5)
+HEAD_NUMBERS: Final = 5
 
 _CASTAGNOLI: Final = 0x82F63B78
 _CHECKSUM_BYTES: Final = 4
+_STALE: Final = 0x7FF0_0000_0000_0002
+_CUSTOM_SCHEMA: Final = -53
+#: Of the histograms of one chunk, empty ones included; and as many custom bounds.
+_MAX_BUCKETS: Final = 1 << 16
+#: Bits of a number in a chunk of histograms, by how many ones precede them.
+_VARBIT_SIZES: Final = np.array([0, 3, 6, 9, 12, 18, 25, 56, 64], np.int64)
 
 
 def _checksum_table() -> Any:
@@ -144,6 +155,23 @@ def _bits(data: Any, bit: int, count: int, end: int) -> int:
     return value
 
 
+@inlined_kernel
+def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]:
+    """Return the bits in which a float differs from the one before, the place behind them, and their window.
+
+    A window is the width of what differs, times 256, and the bits behind it. A malformed one leads beyond ``end``.
+    """
+    if not _bits(data, bit, 1, end):
+        return 0, bit + 1, window
+    if _bits(data, bit + 1, 1, end):
+        width = _bits(data, bit + 7, 6, end) or 64
+        trailing = 64 - _bits(data, bit + 2, 5, end) - width
+        if trailing < 0:
+            return 0, 8 * end + 1, window
+        bit, window = bit + 11, width << 8 | trailing
+    return _bits(data, bit + 2, window >> 8, end) << (window & 0xFF), bit + 2 + (window >> 8), window
+
+
 @checked_kernel
 def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
     """Fill ``times`` and the bits of ``values`` from one chunk; return whether it has that many samples."""
@@ -151,7 +179,7 @@ def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
     time, value = _signed(time), _bits(data, 8 * at, 64, end)
     times[0], values[0] = time, value
     bit = 8 * at + 64
-    step = width = trailing = 0
+    step = window = 0
     for sample in range(1, times.shape[0]):
         if sample == 1:
             step, at = _unsigned(data, bit >> 3, end)
@@ -166,17 +194,8 @@ def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
         else:
             bit += 1
         time += step
-        if _bits(data, bit, 1, end):
-            if _bits(data, bit + 1, 1, end):
-                width = _bits(data, bit + 7, 6, end) or 64
-                trailing = 64 - _bits(data, bit + 2, 5, end) - width
-                bit += 11
-                if trailing < 0:
-                    return False
-            value ^= _bits(data, bit + 2, width, end) << trailing
-            bit += 2 + width
-        else:
-            bit += 1
+        flipped, bit, window = _flipped(data, bit, end, window)
+        value ^= flipped
         times[sample], values[sample] = time, value
     return bit <= 8 * end
 
@@ -193,6 +212,136 @@ def read_chunks(
     return OK, 0
 
 
+@checked_kernel
+def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
+    """Return a number of a chunk of histograms, and the place behind it."""
+    prefix, ones = _bits(data, bit, 8, end), 0
+    while ones < 8 and prefix << ones & 0x80:
+        ones += 1
+    bit, size = bit + min(ones + 1, 8), _VARBIT_SIZES[ones]
+    value = _bits(data, bit, size, end)
+    return value - (1 << size) if is_signed and 0 < size < 64 and value > 1 << (size - 1) else value, bit + size
+
+
+@inlined_kernel
+def _bits_of(number: float) -> int:
+    return int(np.float64(number).view(np.int64))
+
+
+@checked_kernel
+def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[int, int]:
+    """Read what the histograms of a chunk have in common; return the rows that it fills, or -1, and the place behind.
+
+    ``layout`` gets the side and the index of each bucket, then BOUND and the bits of each custom bound.
+    """
+    exponent, bit, rows = _bits(data, 8 * at, 8, end), 8 * at + 8, 0
+    if exponent == 255:
+        head[THRESHOLD] = _bits(data, bit, 64, end)
+        bit += 64
+    else:
+        head[THRESHOLD] = _bits_of(2.0 ** (exponent - 244)) if exponent else 0
+    schema, bit = _varbit(data, bit, end, True)
+    head[SCHEMA] = _bits_of(schema)
+    for side in range(POSITIVE, NEGATIVE + 1):
+        spans, bit = _varbit(data, bit, end, False)
+        index = 0
+        for span in range(min(spans, _MAX_BUCKETS)):
+            length, bit = _varbit(data, bit, end, False)
+            gap, bit = _varbit(data, bit, end, True)
+            if length < 0 or length > _MAX_BUCKETS - rows or (span > 0 and gap < 0):
+                return -1, bit
+            index += gap
+            for _ in range(length):
+                layout[rows, 0], layout[rows, 1] = side, index
+                rows, index = rows + 1, index + 1
+    if schema == _CUSTOM_SCHEMA:
+        bounds, bit = _varbit(data, bit, end, False)
+        if bounds > _MAX_BUCKETS:
+            return -1, bit
+        for _ in range(bounds):
+            thousandths, bit = _varbit(data, bit, end, False)  # and one more; 0 stands before a float
+            layout[rows, 0] = BOUND
+            layout[rows, 1] = _bits_of((thousandths - 1) / 1000) if thousandths else _bits(data, bit, 64, end)
+            rows, bit = rows + 1, bit if thousandths else bit + 64
+    return rows if bit <= 8 * end else -1, bit
+
+
+@checked_kernel
+def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[int, int]:
+    """Set how many buckets and custom bounds the histograms of each chunk have."""
+    head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
+    for index in range(starts.shape[0]):
+        widths[index] = _read_layout(data, starts[index], ends[index], head, layout)[0]
+        if widths[index] < 0:
+            return MALFORMED, index
+    return OK, 0
+
+
+@checked_kernel
+def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: bool, numbers: Any, steps: Any) -> int:
+    """Turn count, zero count, sum and buckets of a histogram into those of the next; return the place behind it.
+
+    ``steps`` has the last change of each integer, and the window of each float.
+    """
+    for at in range(numbers.shape[0]):
+        if at > SUM and numbers[SUM] == _STALE:  # it has no buckets
+            break
+        if not is_float and at != SUM:
+            change, bit = _varbit(data, bit, end, at > SUM or not is_first)
+            steps[at] = 0 if is_first else steps[at] + change
+            numbers[at] = change if is_first else numbers[at] + steps[at]
+        elif is_first:
+            numbers[at], steps[at] = _bits(data, bit, 64, end), 0
+            bit += 64
+        else:
+            flipped, bit, window = _flipped(data, bit, end, steps[at])
+            numbers[at], steps[at] = numbers[at] ^ flipped, window
+    return bit
+
+
+@checked_kernel
+def read_histograms(
+    data: Any, starts: Any, ends: Any, counts: Any, are_floats: Any, times: Any, heads: Any, cells: Any
+) -> tuple[int, int]:
+    """Read ``counts`` histograms of each chunk, which :func:`measure_histograms` has passed.
+
+    ``cells`` gets a row for each bucket and bound of each: POSITIVE, NEGATIVE or BOUND, the index, the bits of a float.
+    """
+    head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
+    numbers, steps = np.zeros(SUM + 1 + _MAX_BUCKETS, np.int64), np.zeros(SUM + 1 + _MAX_BUCKETS, np.int64)
+    row = cell = 0
+    for index in range(starts.shape[0]):
+        end, is_float = ends[index], are_floats[index]
+        width, bit = _read_layout(data, starts[index], end, head, layout)
+        buckets = time = step = 0
+        while buckets < width and layout[buckets, 0] != BOUND:
+            buckets += 1
+        for sample in range(counts[index]):
+            change, bit = _varbit(data, bit, end, True)
+            step = step + change if sample else 0
+            time = time + step if sample else change
+            bit = _read_histogram(data, bit, end, sample == 0, is_float, numbers[: SUM + 1 + buckets], steps)
+            if bit > 8 * end:
+                return MALFORMED, index
+            times[row], heads[row, THRESHOLD], heads[row, SCHEMA] = time, head[THRESHOLD], head[SCHEMA]
+            for at in range(SUM + 1):
+                heads[row, at] = numbers[at] if is_float or at == SUM else _bits_of(numbers[at])
+            count = 0
+            for at in range(width):
+                kind, place = layout[at, 0], layout[at, 1]
+                if kind == BOUND:
+                    value = place
+                elif is_float:
+                    value = numbers[SUM + 1 + at]
+                else:  # integers say how much more a bucket has than the one before it on its side
+                    count = numbers[SUM + 1 + at] + (count if at and layout[at - 1, 0] == kind else 0)
+                    value = _bits_of(count)
+                cells[cell, 0], cells[cell, 1], cells[cell, 2] = kind, place, value
+                cell += 1
+            row += 1
+    return OK, 0
+
+
 def warm_up() -> None:
     """Compile every kernel of this file, for files that are mapped to be read."""
     data, none = np.frombuffer(bytes(4), np.uint8), np.zeros(0, np.int64)
@@ -202,3 +351,6 @@ def warm_up() -> None:
     find_entries(data, none, 0, none, none)
     read_series(data, none, none, none, none, none, none)
     read_chunks(data, none, none, none, none, none, none)
+    measure_histograms(data, none, none, none)
+    table = np.zeros((0, HEAD_NUMBERS), np.int64)
+    read_histograms(data, none, none, none, np.zeros(0, np.bool_), none, table, table)

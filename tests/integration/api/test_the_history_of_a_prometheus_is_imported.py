@@ -15,7 +15,8 @@ from tests.integration.api.test_answers_are_those_of_a_real_prometheus import Pa
 from tests.support.cluster.cluster import Cluster
 from tests.support.promql.beside import PROMETHEUS, Api, keeping_prometheus
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
-from tests.support.writing.remote_write import field, series, snappy, varint
+from tests.support.writing.native_histograms import message
+from tests.support.writing.remote_write import field, series, snappy
 
 pytestmark = [
     pytest.mark.integration,
@@ -32,6 +33,7 @@ EXPRESSIONS = (
     "avg_over_time(moved_heat[30m])",
     "resets(moved_total[1h])",
     'count by (__name__) ({job="moved", __name__!="moved_native"})',
+    "histogram_count(moved_native)",
 )
 
 
@@ -59,8 +61,8 @@ def recent(end: int) -> bytes:
     ending = series(
         {"__name__": "moved_heat", "job": "moved", "pod": "ends"}, [(end * 1000 + 1, 5), (end * 1000 + 60_001, STALE)]
     )
-    empty = [field(4, b"\x08\x00\x30\x00\x78" + varint(end * 1000 + later)) for later in (1, 2)]
-    return snappy(ending + series({"__name__": "moved_native", "job": "moved"}, [], b"".join(empty)))
+    native = [field(4, message("count:3 sum:5 buckets:[1 2]", end * 1000 + later)) for later in (1, 2)]
+    return snappy(ending + series({"__name__": "moved_native", "job": "moved"}, [], b"".join(native)))
 
 
 def test_a_snapshot_gives_equal_answers_and_is_imported_once(shared_cluster: Cluster, tmp_path: Path) -> None:
@@ -75,9 +77,8 @@ def test_a_snapshot_gives_equal_answers_and_is_imported_once(shared_cluster: Clu
         snapshot = tmp_path / "data" / "snapshots" / json.loads(post(f"{admin}/snapshot"))["data"]["name"]
 
         said = shared_cluster.manage("import_metrics", str(snapshot))
-        assert f"Imported {8 * 120 * HOURS - 340 + 2} samples" in said
+        assert f"Imported {8 * 120 * HOURS - 340 + 4} samples" in said
         assert "Left out 340 samples: deleted in Prometheus" in said
-        assert "Left out 2 samples: native histograms" in said
         assert "Imported 0 samples" in shared_cluster.manage("import_metrics", str(snapshot))
         assert said == shared_cluster.manage("import_metrics", "--again", str(snapshot))
 
