@@ -30,9 +30,8 @@ _DAY_BYTES: Final = 128 << 20
 class Room:
     """Bounds of memory."""
 
-    samples: int = (
-        1 << 21
-    )  #: floats that wait for a run, or their weight in histograms, some 80 bytes each while it is sorted
+    #: Floats that wait for a run, or their weight in histograms: some 80 bytes each while it is sorted.
+    samples: int = 1 << 21
     series: int = 100_000
     runs: int = 32  #: that are merged at once
 
