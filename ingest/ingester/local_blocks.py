@@ -49,7 +49,6 @@ class LocalBlocks:
         self.damaged_bytes = 0
         self._waiting: dict[str, int] = {}  # ULID of each block that is not uploaded -> when its head was created
         self._read_bytes: dict[str, int] = {}  # what each tenant's blocks kept after its last read
-        self._all_read_bytes = 0
 
     def __len__(self) -> int:
         return len(self._blocks)
@@ -109,14 +108,13 @@ class LocalBlocks:
     def trim_memory(self, tenant: str) -> None:
         """Count what a read left in memory of a tenant's blocks. Past the bound, all blocks forget theirs."""
         kept = sum(block.memory_bytes for block in self.of(tenant))
-        self._all_read_bytes += kept - self._read_bytes.get(tenant, 0)
         if kept or tenant in self._read_bytes:  # anybody may ask for any name
             self._read_bytes[tenant] = kept
-        if self._all_read_bytes > MAX_READ_MEMORY_BYTES:
+        if sum(self._read_bytes.values()) > MAX_READ_MEMORY_BYTES:
             for one in self._read_bytes:
                 for block in self.of(one):
                     block.forget()
-            self._read_bytes, self._all_read_bytes = {}, 0
+            self._read_bytes.clear()
 
     def to_upload(self) -> list[Block]:
         """Return the blocks that are not uploaded, oldest first."""
