@@ -40,8 +40,6 @@ _XOR, _HISTOGRAM, _FLOAT_HISTOGRAM = 1, 2, 3
 #: Encoding and number of samples, with which every chunk begins. Those of histograms go on with a byte of flags.
 _CHUNK_HEAD: Final = 3
 _GAUGE_FLAGS: Final = 0b1100_0000
-#: Where the columns of the kernel belong.
-_HEAD_COLUMNS: Final = [histograms.COUNT, histograms.ZERO, histograms.SUM, histograms.THRESHOLD, histograms.SCHEMA]
 #: Buckets of one step, some 150 bytes each while they are checked.
 _BUCKETS_AT_ONCE: Final = 1 << 19
 #: No chunk has more: Prometheus ends one with many buckets after 240 samples at the latest.
@@ -215,11 +213,10 @@ def _draft(file: _File, widths: I64) -> Draft:
     counts, are_floats = file.counts, file.data[file.starts] == _FLOAT_HISTOGRAM
     chunks = np.repeat(np.arange(len(counts)), counts)
     rows = np.repeat(np.arange(len(chunks)), widths[chunks])
-    times_ms, bits = _room(len(chunks)), np.zeros((len(chunks), kernels.HEAD_NUMBERS), np.int64)
+    times_ms, bits = _room(len(chunks)), np.zeros((len(chunks), histograms.HEAD_NUMBERS), np.int64)
     cells, starts = np.zeros((len(rows), 3), np.int64), file.starts + _CHUNK_HEAD + 1
     file.check(kernels.read_histograms(file.data, starts, file.ends, counts, are_floats, times_ms, bits, cells))
-    heads = np.empty((len(chunks), histograms.HEAD_NUMBERS))
-    heads[:, _HEAD_COLUMNS] = bits.view(np.float64)
+    heads = bits.view(np.float64)
     # Prometheus itself trusts no flag that says whether a counter was reset: the chunk before may be another by now.
     are_gauges = file.data[starts - 1] & _GAUGE_FLAGS == _GAUGE_FLAGS
     heads[:, histograms.HINT] = np.where(are_gauges, histograms.GAUGE, histograms.NO_HINT)[chunks]

@@ -22,6 +22,7 @@ from ingest.storage.block.meta import COMPACTED, metrics_folder
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics.block import write_samples
 from ingest.storage.metrics.samples import Samples, identity_of
+from tests.support.promql.tsdb import crc32c
 from tests.support.writing.remote_write import varint
 
 Labels = tuple[tuple[str, str], ...]
@@ -140,11 +141,4 @@ def _checked(data: bytes) -> bytes:
     return data + struct.pack(">I", _crc32c(np.frombuffer(data, np.uint8)))
 
 
-@numba.njit
-def _crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (crc & 1) * 0x82F63B78
-    return crc ^ 0xFFFFFFFF
+_crc32c = numba.njit(crc32c)

@@ -9,19 +9,19 @@ from typing import Any, Final
 
 import numpy as np
 
+from ingest.profiles.formats.sent_samples import STALE
+from ingest.profiles.histograms import COUNT, CUSTOM, HEAD_NUMBERS, SCHEMA, SUM, THRESHOLD, ZERO
 from ingest.profiles.jit import checked_kernel, inlined_kernel
 
 OK, CUT_OFF, CHECKSUM, MALFORMED = range(4)
 #: What a number of a histogram is: the count of a bucket on one side of zero, or the bound of a custom one.
 POSITIVE, NEGATIVE, BOUND = range(3)
-#: Columns of the numbers that each histogram has, as the bits of floats.
-COUNT, ZERO, SUM, THRESHOLD, SCHEMA = range(5)
-HEAD_NUMBERS: Final = 5
 
 _CASTAGNOLI: Final = 0x82F63B78
 _CHECKSUM_BYTES: Final = 4
-_STALE: Final = 0x7FF0_0000_0000_0002
-_CUSTOM_SCHEMA: Final = -53
+_STALE: Final = int(STALE)
+#: The order of the numbers of a histogram in a chunk.
+_COUNT_AT, _ZERO_AT, _SUM_AT, _BUCKETS_AT = range(4)
 #: Of the histograms of one chunk, empty ones included; and as many custom bounds.
 _MAX_BUCKETS: Final = 1 << 16
 #: Bits of a number in a chunk of histograms, by how many ones precede them.
@@ -254,7 +254,7 @@ def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[
             for _ in range(length):
                 layout[rows, 0], layout[rows, 1] = side, index
                 rows, index = rows + 1, index + 1
-    if schema == _CUSTOM_SCHEMA:
+    if schema == CUSTOM:
         bounds, bit = _varbit(data, bit, end, False)
         if bounds > _MAX_BUCKETS:
             return -1, bit
@@ -284,10 +284,10 @@ def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: boo
     ``steps`` has the last change of each integer, and the window of each float.
     """
     for at in range(numbers.shape[0]):
-        if at > SUM and numbers[SUM] == _STALE:  # it has no buckets
+        if at == _BUCKETS_AT and numbers[_SUM_AT] == _STALE:  # it has no buckets
             break
-        if not is_float and at != SUM:
-            change, bit = _varbit(data, bit, end, at > SUM or not is_first)
+        if not is_float and at != _SUM_AT:
+            change, bit = _varbit(data, bit, end, at >= _BUCKETS_AT or not is_first)
             steps[at] = 0 if is_first else steps[at] + change
             numbers[at] = change if is_first else numbers[at] + steps[at]
         elif is_first:
@@ -305,10 +305,11 @@ def read_histograms(
 ) -> tuple[int, int]:
     """Read ``counts`` histograms of each chunk, which :func:`measure_histograms` has passed.
 
-    ``cells`` gets a row for each bucket and bound of each: POSITIVE, NEGATIVE or BOUND, the index, the bits of a float.
+    ``heads`` gets the bits of their floats, but for the hint. ``cells`` gets a row for each bucket and bound of each:
+    POSITIVE, NEGATIVE or BOUND, the index, the bits of a float.
     """
     head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
-    numbers, steps = np.zeros(SUM + 1 + _MAX_BUCKETS, np.int64), np.zeros(SUM + 1 + _MAX_BUCKETS, np.int64)
+    numbers, steps = np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64), np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64)
     row = cell = 0
     for index in range(starts.shape[0]):
         end, is_float = ends[index], are_floats[index]
@@ -320,21 +321,22 @@ def read_histograms(
             change, bit = _varbit(data, bit, end, True)
             step = step + change if sample else 0
             time = time + step if sample else change
-            bit = _read_histogram(data, bit, end, sample == 0, is_float, numbers[: SUM + 1 + buckets], steps)
+            bit = _read_histogram(data, bit, end, sample == 0, is_float, numbers[: _BUCKETS_AT + buckets], steps)
             if bit > 8 * end:
                 return MALFORMED, index
             times[row], heads[row, THRESHOLD], heads[row, SCHEMA] = time, head[THRESHOLD], head[SCHEMA]
-            for at in range(SUM + 1):
-                heads[row, at] = numbers[at] if is_float or at == SUM else _bits_of(numbers[at])
+            heads[row, COUNT] = numbers[_COUNT_AT] if is_float else _bits_of(numbers[_COUNT_AT])
+            heads[row, ZERO] = numbers[_ZERO_AT] if is_float else _bits_of(numbers[_ZERO_AT])
+            heads[row, SUM] = numbers[_SUM_AT]
             count = 0
             for at in range(width):
                 kind, place = layout[at, 0], layout[at, 1]
                 if kind == BOUND:
                     value = place
                 elif is_float:
-                    value = numbers[SUM + 1 + at]
+                    value = numbers[_BUCKETS_AT + at]
                 else:  # integers say how much more a bucket has than the one before it on its side
-                    count = numbers[SUM + 1 + at] + (count if at and layout[at - 1, 0] == kind else 0)
+                    count = numbers[_BUCKETS_AT + at] + (count if at and layout[at - 1, 0] == kind else 0)
                     value = _bits_of(count)
                 cells[cell, 0], cells[cell, 1], cells[cell, 2] = kind, place, value
                 cell += 1

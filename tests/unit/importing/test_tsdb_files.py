@@ -14,6 +14,7 @@ from ingest.importing.source import Unreadable
 from ingest.importing.tsdb_files import Chunks
 from ingest.profiles.formats.sent_histograms import checked
 from tests.support.promql.histograms import Histogram, listed
+from tests.support.promql.tsdb import crc32c
 from tests.support.writing.remote_write import varint
 
 BOUNDS = "schema:-53 custom_values:[-1 0.005 0.3333333 10]"
@@ -35,13 +36,8 @@ CHUNKS = {
 
 def read(folder: Path, chunk: bytes) -> list[tuple[int, Histogram]]:
     """Return the valid histograms of a file with this one chunk, which gets its checksum."""
-    crc = 0xFFFFFFFF
-    for byte in chunk:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (crc & 1) * 0x82F63B78
     head = struct.pack(">IB3x", 0x85BD40DD, 1)
-    (folder / "000001").write_bytes(head + varint(len(chunk) - 1) + chunk + struct.pack(">I", crc ^ 0xFFFFFFFF))
+    (folder / "000001").write_bytes(head + varint(len(chunk) - 1) + chunk + struct.pack(">I", crc32c(chunk)))
     found = [checked(draft, 1)[0] for draft in Chunks(folder, np.array([len(head)])).histograms()]
     return [point for one in found for point in zip(one.times_ms.tolist(), listed(one.values), strict=True)]
 
