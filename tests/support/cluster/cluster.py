@@ -9,15 +9,15 @@ from __future__ import annotations
 import http.client
 import json
 import os
-import random
 import re
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -33,18 +33,41 @@ START_SECONDS = 240.0
 
 
 def free_port() -> int:
-    """Return a port that nobody has now.
+    """Return a port that nobody has now, and that no other call in any process of the tests has returned."""
+    with _CHOOSES_PORT:
+        return next(port for port in _OWN_PORTS if _is_free(port))
 
-    It is below those that the kernel gives to connections: a server binds it seconds later, and tests run side by side.
+
+def _claim_ports() -> Iterator[int]:
+    """Yield ports from ranges that this process holds for as long as it lives.
+
+    A server binds its port seconds after it was chosen, and again after each restart. So the ports are below those that
+    the kernel gives to connections, and a range belongs to whoever has the abstract socket of its name.
     """
-    while True:
-        port = random.randrange(10_000, 32_768)
-        with socket.socket() as probe:
+    with ExitStack() as claims:
+        for first in range(10_000, 32_768 - _PORTS_A_RANGE, _PORTS_A_RANGE):
+            claim = socket.socket(socket.AF_UNIX)
             try:
-                probe.bind(("127.0.0.1", port))
+                claim.bind(f"\0phlareweb-test-ports-{first}")
             except OSError:
+                claim.close()
                 continue
-            return port
+            claims.enter_context(claim)
+            yield from range(first, first + _PORTS_A_RANGE)
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+_PORTS_A_RANGE = 128
+_OWN_PORTS = _claim_ports()
+_CHOOSES_PORT = threading.Lock()
 
 
 def wait_for(condition: Callable[[], bool], timeout_seconds: float, what: str) -> None:
