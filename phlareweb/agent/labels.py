@@ -5,11 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
+from types import FunctionType
+from typing import Any, TypeVar, cast
 
 Labels = Mapping[str, str]
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+def named(function: Function, text: str) -> Function:
+    """Return a copy of a function whose frames are called ``text``, the text of a :class:`LabelSet`.
+
+    The server takes such a frame out of each stack, and gives the sample those labels. To tell the sampler of them
+    would cost each request some calls, and a thread the interpreter's lock twice.
+    """
+    code = function.__code__.replace(co_name=text, co_qualname=text)
+    return cast(Function, FunctionType(code, function.__globals__, text, function.__defaults__, function.__closure__))
+
+
+def _call(function: Callable[..., Any], arguments: Any, keywords: Any) -> Any:
+    return function(*arguments, **keywords)
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,8 +34,10 @@ class LabelSet:
     """Labels with the names that the sampler can note. Those without names are not noted."""
 
     labels: Labels
-    text: str = ""  #: for tasks and greenlets; people meet it as the name of an asyncio task
+    text: str = ""  #: for frames, tasks and greenlets; people meet it as the name of an asyncio task
     number: int = 0  #: for threads
+    #: Calls a function with arguments and keywords, below a frame of this name.
+    call: Callable[[Callable[..., Any], Any, Any], Any] = field(default=_call, compare=False)
 
 
 NO_LABELS = LabelSet({})
@@ -50,7 +69,7 @@ class LabelSets:
             return known
         if not text or len(self._known) >= self.MAX:
             return LabelSet(labels)
-        return self._known.setdefault(text, LabelSet(dict(labels), text, next(self._numbers)))
+        return self._known.setdefault(text, LabelSet(dict(labels), text, next(self._numbers), named(_call, text)))
 
     def all(self) -> list[LabelSet]:
         """Return those that have names."""

@@ -57,6 +57,7 @@ class Profiler:
         self._rate_hz = config.sample_rate_hz
         self.sets = LabelSets()
         self._short_threads = ShortThreads()
+        self._thread = _Thread()
         self._lock = threading.Lock()
         self._is_running = False
         self._since = 0.0
@@ -120,36 +121,29 @@ class Profiler:
         """
         own = self.sets.of(labels)
         number, link, clear, modules = own.number, self._stack.link_span, self._stack.clear_span, sys.modules
+        thread = self._thread
 
         def end() -> None:
             clear()
+            thread.number = 0
             current.set(NO_LABELS)
 
         def begin() -> Callable[[], object]:
             if current.get() is not NO_LABELS or not number or _running_loop() is not None or "gevent" in modules:
                 return entered(self.labelled(labels))
             current.set(own)
+            thread.number = number
             link(number, number, None)
             return end
 
         return begin
 
-    def in_worker_thread(self, function: Callable[..., Any], arguments: Any, named: Any) -> Any:
-        """Call a function with the labels of its context, on a thread that has none of its own."""
-        if not (number := current.get().number):
-            return function(*arguments, **named)
-        self._stack.link_span(number, number, None)
-        try:
-            return function(*arguments, **named)
-        finally:
-            self._stack.clear_span()
-
     def when_imported(self, module: str, hook: Callable[[Any], None]) -> None:
         """Call ``hook`` with a module as soon as the program has imported it."""
         self._modules.register_module_hook(module, hook)
 
-    def mark(self, labels: LabelSet, former: LabelSet) -> Callable[[], None]:
-        """Have the sampler note ``labels`` with all samples of what runs here; returns what puts the ``former`` back.
+    def mark(self, labels: LabelSet) -> Callable[[], None]:
+        """Have the sampler note ``labels`` with all samples of what runs here; returns what puts the former ones back.
 
         It knows the names of tasks and greenlets, and one number for each thread.
         """
@@ -164,8 +158,9 @@ class Profiler:
             track = partial(self._stack.track_greenlet, gevent.thread.get_ident(greenlet))
             track(text or greenlet.name, None)  # None for a frame: it runs
             return partial(track, greenlet.name, None)
+        former = self._thread.number
         self._link(labels.number)
-        return partial(self._link, former.number)
+        return partial(self._link, former)
 
     def _watch_locks(self) -> None:
         """Watch those of ``threading.Lock`` and ``RLock``.
@@ -191,6 +186,7 @@ class Profiler:
         events._set_running_loop = follow
 
     def _link(self, number: int) -> None:
+        self._thread.number = number
         if number:
             self._stack.link_span(number, number, None)
         else:
@@ -229,6 +225,12 @@ def class_of_locks(make: Callable[[], Any], kinds: tuple[type, ...]) -> type:
     return type("type", (type,), {"__call__": make, "__instancecheck__": is_one})("lock", (), {"__module__": "_thread"})
 
 
+class _Thread(threading.local):
+    """What the sampler was told of each thread."""
+
+    number = 0  #: of its labels
+
+
 class _Numbers:
     """What the exporter asks a tracer for: which texts the numbers of threads stand for."""
 
@@ -256,7 +258,7 @@ class _Labelled:
         self._outer = outer = current.get()
         labels = self._profiler.sets.of({**outer.labels, **self._labels})
         current.set(labels)
-        self._unmark = self._profiler.mark(labels, outer)
+        self._unmark = self._profiler.mark(labels)
 
     def __exit__(self, *_error: object) -> None:
         self._unmark()

@@ -15,6 +15,7 @@ from typing import Final
 
 import numpy as np
 
+from ingest.profiles.formats.datadog.label_frames import with_frames_as_labels
 from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
 from ingest.profiles.formats.datadog.short_threads import with_short_threads
 from ingest.profiles.formats.datadog.upload import Upload
@@ -67,6 +68,8 @@ def convert_file(data: bytes, name: str, upload: Upload) -> list[tuple[Family, b
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
         raise Refused(decoded)
+    if upload.label_sets:
+        decoded = with_frames_as_labels(decoded, upload.label_sets)
     texts: dict[str, int] = {}
     samples = _summed(decoded, upload, *_label_rows(decoded, upload, texts))
     bare = without_samples(decoded.raw)
@@ -154,7 +157,7 @@ def _labels_of(sent: str, text: str, upload: Upload) -> Mapping[str, str]:
     if upload.label_sets is not None:
         if name == _SPAN:
             return {}
-        if name in _STAND_FOR_SETS and text in upload.label_sets:
+        if (name in _STAND_FOR_SETS or sent == text) and text in upload.label_sets:
             return {name: value for name, value in upload.label_sets[text].items() if not name.startswith("__")}
     value = _value_of(name, text) if name and text else ""
     return {name: value} if value else {}

@@ -120,6 +120,33 @@ def test_labels_of_samples(
     assert {text[label.key]: text[label.str] for label in sample.label} == expected
 
 
+def test_a_frame_that_is_named_after_labels_leaves_its_stack_and_labels_its_sample() -> None:
+    sets = {"route=/a": {"route": "/a"}, "route=/b": {"route": "/b"}, "region": {"route": "/a", "step": "pay"}}
+    a, b, (main, work) = ("route=/a", "labels.py", 1), ("route=/b", "labels.py", 1), STACK
+    samples = [
+        Sample((main, work), (1,), ()),
+        Sample((main, a, work), (2,), ()),
+        Sample((main, a, b, work), (4,), (("thread name", "pool"),)),
+        Sample((main, a, work), (8,), (("task name", "region"),)),
+        Sample((main, work, b), (16,), ()),
+    ]
+    file = Profile(samples, types=(("cpu-time", "nanoseconds"),)).encode()
+
+    [one] = converted(event(label_sets=sets), ("p.pprof", file))
+
+    message = profile_of(one)
+    text = message.string_table
+    assert {one.value[0]: {text[label.key]: text[label.str] for label in one.label} for one in message.sample} == {
+        1: {},
+        2: {"route": "/a"},
+        4: {"route": "/b", "thread": "pool"},
+        8: {"route": "/a", "step": "pay"},
+        16: {"route": "/b"},
+    }
+    assert len({tuple(one.location_id) for one in message.sample}) == 1
+    assert len(message.sample[0].location_id) == 2
+
+
 PERIOD_NS = 10_000_000
 
 
