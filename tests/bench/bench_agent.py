@@ -2,14 +2,15 @@
 with the defaults, beside the same applications without a profiler. Each has a route that lists a hundred rows of a
 database, and one that does nothing, where the labels of a request weigh most.
 
-Run as a script: one JSON line a figure. The two servers get short bursts in turns, so that whatever else the machine
-does slows both. They have the same one core, the sampler's thread included, and each is halted while the other works.
+Run as a script: one JSON line a figure. Each server has one core, which its sampler and its client share, and they swap
+cores after each short turn, so that whatever else the machine does slows both. Neither is ever halted: the sampler
+spends a share of the time that passes, and would spend all of it in the turns of its program.
 """
 
 from __future__ import annotations
 
+import multiprocessing
 import os
-import signal
 import socket
 import statistics
 import subprocess
@@ -19,7 +20,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -32,13 +33,12 @@ ROOT = Path(__file__).resolve().parents[2]
 ROUNDS = int(os.environ.get("PHLARE_BENCH_ROUNDS", "40"))
 #: Two starts of one program differ by a few per cent, for where their memory lies. So each is started that often.
 STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
-#: Rounds before those that count: the first still load code.
+#: Rounds before those that count: the first still load code. A round is a turn on each core.
 WARMING = 10
-BURST_SECONDS = 0.06
+TURN_SECONDS = 0.1
 PATHS = {"list": "/items", "empty": "/items/7"}
 GOAL = "<= 3"
-#: The first one asks, the last one answers.
-CORES = sorted(os.sched_getaffinity(0))
+CORES = sorted(os.sched_getaffinity(0))[:2]
 
 DATABASE = """
 import sqlite3
@@ -131,19 +131,28 @@ SERVERS = {
 
 @dataclass
 class Server:
-    """One running application and what its bursts gave."""
+    """One running application."""
 
-    processes: list[psutil.Process]
+    pids: list[int]
     connection: socket.socket
-    rates: list[float] = field(default_factory=list)  #: requests a second
-    costs: list[float] = field(default_factory=list)  #: CPU seconds a request
 
-    def burst(self, path: str) -> None:
-        """Have it go on, ask for as long as a burst lasts, one request after the other, and halt it."""
-        self.signal(signal.SIGCONT)
+    def rates(self, path: str, first_core: int, start: float) -> list[float]:
+        """Return requests a second of each round, the first of which begins at ``start``; asks one after the other."""
+        self.connection.settimeout(30)  # which does not come along into the process of a client
+        turns = []
+        for turn in range(2 * (WARMING + ROUNDS)):
+            for thread in [0, *(thread.id for pid in self.pids for thread in psutil.Process(pid).threads())]:
+                os.sched_setaffinity(thread, [CORES[(first_core + turn) % 2]])
+            began = time.monotonic()
+            answered = self.ask(path, start + (turn + 1) * TURN_SECONDS)
+            turns.append(answered / (time.monotonic() - began))
+        return [(one + other) / 2 for one, other in zip(turns[::2], turns[1::2], strict=True)][WARMING:]
+
+    def ask(self, path: str, until: float) -> int:
+        """Ask at least once; returns how many requests were answered."""
         request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
-        answered, cpu, began = 0, self._cpu_seconds(), time.perf_counter()
-        while (took := time.perf_counter() - began) < BURST_SECONDS:
+        answered = 0
+        while not answered or time.monotonic() < until:
             self.connection.sendall(request)
             answer = self.connection.recv(65536)
             while not answer.endswith(b"]}"):
@@ -151,19 +160,7 @@ class Server:
                 assert more, answer
             assert answer.startswith(b"HTTP/1.1 200"), answer
             answered += 1
-        self.rates.append(answered / took)
-        self.costs.append((self._cpu_seconds() - cpu) / answered)
-        self.signal(signal.SIGSTOP)
-
-    def signal(self, number: int) -> None:
-        """Send a signal to all its processes."""
-        for process in self.processes:
-            process.send_signal(number)
-
-    def _cpu_seconds(self) -> float:
-        """Return what the processes took, exact to the nanosecond: clock ticks would be a hundredth of a burst."""
-        threads = [thread for one in self.processes for thread in Path(f"/proc/{one.pid}/task").iterdir()]
-        return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
+        return answered
 
 
 class _Accept(BaseHTTPRequestHandler):
@@ -190,12 +187,8 @@ def served(name: str, folder: Path, profiles_to: str) -> Iterator[Server]:
     with subprocess.Popen(command, cwd=folder, env=environment) as process, ExitStack() as ending:
         ending.callback(process.terminate)
         connection, parent = ending.enter_context(_connected(port)), psutil.Process(process.pid)
-        Server([], connection).burst(PATHS["list"])  # so its workers are there
-        server = Server([parent, *parent.children(recursive=True)], connection)
-        for thread in [thread for one in server.processes for thread in one.threads()]:
-            os.sched_setaffinity(thread.id, CORES[-1:])
-        ending.callback(server.signal, signal.SIGCONT)
-        yield server
+        Server([], connection).ask(PATHS["list"], 0)  # so its workers are there
+        yield Server([one.pid for one in (parent, *parent.children(recursive=True))], connection)
 
 
 def _connected(port: int) -> socket.socket:
@@ -213,35 +206,26 @@ def measure(name: str, profiles_to: str) -> None:
     """Print the figures of one application: medians of its starts."""
     starts = [list(_one_start(name, profiles_to)) for _ in range(STARTS)]
     for route, figures in zip(PATHS, zip(*starts, strict=True), strict=True):
-        fewer, more, rates = zip(*figures, strict=True)
+        fewer, rates = zip(*figures, strict=True)
         show(f"{name}, {route}: fewer requests when profiled", statistics.median(fewer), "%", GOAL)
         show(f"{name}, {route}: standard deviation of that between starts", statistics.pstdev(fewer), "%")
-        show(f"{name}, {route}: more CPU when profiled", statistics.median(more), "%")
         show(f"{name}, {route}: requests without a profiler", statistics.median(rates), "1/s")
 
 
-def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float, float]]:
-    """Yield for each route: per cent fewer requests, per cent more CPU, and requests a second without a profiler."""
+def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
+    """Yield for each route: per cent fewer requests, and requests a second without a profiler."""
     with tempfile.TemporaryDirectory() as made, ExitStack() as running:
         folder = Path(made)
         (folder / "program.py").write_text(DATABASE + APPLICATIONS[name], encoding="utf-8")
-        plain, profiled = (running.enter_context(served(name, folder, to)) for to in ("", profiles_to))
-        os.sched_setaffinity(0, CORES[:1])
-        running.callback(os.sched_setaffinity, 0, CORES)
+        clients = running.enter_context(multiprocessing.get_context("forkserver").Pool(2))
+        servers = [running.enter_context(served(name, folder, to)) for to in ("", profiles_to)]
         for path in PATHS.values():
-            for turn in range(WARMING + ROUNDS):
-                for server in (plain, profiled) if turn % 2 else (profiled, plain):
-                    server.burst(path)
-            yield (
-                100 * (1 - _ratio(profiled.rates, plain.rates)),
-                100 * (_ratio(profiled.costs, plain.costs) - 1),
-                statistics.median(plain.rates[-ROUNDS:]),
+            start = time.monotonic()
+            plain, profiled = clients.starmap(
+                Server.rates, [(server, path, core, start) for core, server in enumerate(servers)], chunksize=1
             )
-
-
-def _ratio(ones: list[float], others: list[float]) -> float:
-    """Return the median ratio of the last bursts, each to the one beside it."""
-    return statistics.median(one / other for one, other in zip(ones[-ROUNDS:], others[-ROUNDS:], strict=True))
+            ratios = [one / other for one, other in zip(profiled, plain, strict=True)]
+            yield 100 * (1 - statistics.median(ratios)), statistics.median(plain)
 
 
 def main() -> None:
