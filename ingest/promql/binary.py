@@ -12,7 +12,18 @@ import numpy as np
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.histogram_operators import Operand, with_histograms
 from ingest.promql.notes import Notes
-from ingest.promql.series import F64, Labels, QueryError, Vector, empty_vector, only, stacked, with_label, without
+from ingest.promql.series import (
+    F64,
+    Flags,
+    Labels,
+    QueryError,
+    Vector,
+    empty_vector,
+    only,
+    stacked,
+    with_label,
+    without,
+)
 
 ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "+": np.add,
@@ -87,23 +98,23 @@ def _by_key(vector: Vector, matching: Matching) -> dict[Labels, list[int]]:
 
 def of_sets(operator: str, left: Vector, right: Vector, matching: Matching) -> Vector:
     """Return ``left and right``, ``left or right`` or ``left unless right``."""
-    steps = left.present.shape[1]
-    lefts, rights = _by_key(left, matching), _by_key(right, matching)
-
-    def there(vector: Vector, rows: Sequence[int]) -> Any:
-        return vector.present[rows].any(axis=0) if rows else np.zeros(steps, np.bool_)
-
     if operator == "or":
-        present = right.present.copy()
-        for key, rows in rights.items():
-            present[rows] &= ~there(left, lefts.get(key, []))
-        both = stacked([left, right.where(present)])
+        both = stacked([left, right.where(~_is_matched(right, left, matching))])
         return both.renamed(both.labels)
-    present = left.present.copy()
-    for key, rows in lefts.items():
-        has_match = there(right, rights.get(key, []))
-        present[rows] &= has_match if operator == "and" else ~has_match
-    return left.where(present)
+    is_matched = _is_matched(left, right, matching)
+    return left.where(is_matched if operator == "and" else ~is_matched)
+
+
+def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
+    """Return for each cell of a vector whether the other has a series that matches at that step."""
+    if not other.present.any():  # as with most alerts at most times
+        return np.zeros_like(vector.present)
+    numbers: dict[Labels, int] = {}
+    groups = [numbers.setdefault(matching.key(labels), len(numbers)) for labels in other.labels]
+    there = np.zeros((len(numbers) + 1, other.present.shape[1]), np.bool_)  # the last row is of series without a match
+    rows, steps = np.nonzero(other.present)
+    there[np.array(groups)[rows], steps] = True
+    return there[[numbers.get(matching.key(labels), -1) for labels in vector.labels]]
 
 
 def between_vectors(

@@ -112,9 +112,10 @@ class Series:
 
     def selected(self, rows: I64) -> Series:
         """Return these series in this order."""
-        starts, counts = self.offsets[rows], np.diff(self.offsets)[rows]
-        offsets = np.concatenate(([0], np.cumsum(counts)))
-        places = np.arange(offsets[-1]) + np.repeat(starts - offsets[:-1], counts)
+        starts, offsets = self.offsets[rows], np.zeros(len(rows) + 1, np.int64)
+        counts = self.offsets[1:][rows] - starts
+        counts.cumsum(out=offsets[1:])
+        places = np.arange(offsets[-1]) + (starts - offsets[:-1]).repeat(counts)
         labels = [self.labels[row] for row in rows.tolist()]
         histograms = self.histograms and self.histograms[places].in_order()
         return Series(labels, offsets, self.times_ms[places], self.values[places], histograms)

@@ -160,7 +160,7 @@ class StoredSamples(PagedSource):
         for matchers in alternatives:
             named = [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
             if start_ms <= end_ms and METRICS.keys().isdisjoint(named):
-                shown = () if _HIDDEN & {*named} else (Matcher(METRIC_NAME_LABEL, "!~", "|".join(_HIDDEN)),)
+                shown = () if named else (Matcher(METRIC_NAME_LABEL, "!~", "|".join(_HIDDEN)),)
                 selection = Selection((tenant,), (*matchers, *shown), None, max(1, start_ms), max(1, end_ms))
                 found = whole(self._querier().samples(selection, op, names, page))
                 replies.extend(found)

@@ -17,7 +17,7 @@ import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.pages import Alternatives, PagedSource, pages_of
-from ingest.promql.series import Flags, QueryError, Series, SeriesSource, TooManySamples
+from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamples
 
 #: What a round keeps, 16 bytes a sample; a series counts as so many samples.
 MAX_KEPT_SAMPLES: Final = 4_000_000
@@ -58,17 +58,16 @@ class _Read:
     lock: threading.Lock = field(default_factory=threading.Lock)
     _rows: dict[str, Mapping[str, list[int]]] = field(default_factory=dict)
 
-    def satisfying(self, series: Series, matcher: Matcher) -> Flags:
-        """Return which of the series satisfy a further matcher, which is tried once for each value."""
+    def satisfying(self, series: Series, matcher: Matcher) -> set[int]:
+        """Return the rows of the series that satisfy a further matcher, which is tried once for each value."""
         if matcher.name not in self._rows:
             rows = defaultdict(list)
             for row, labels in enumerate(series.labels):
                 rows[dict(labels).get(matcher.name, "")].append(row)
             self._rows[matcher.name] = dict(rows)
-        by_value, kept = self._rows[matcher.name], np.zeros(len(series.labels), np.bool_)
-        for value in (matcher.value,) if matcher.op == "=" else filter(matcher.matches, by_value):
-            kept[by_value.get(value, [])] = True
-        return kept
+        by_value = self._rows[matcher.name]
+        values = (matcher.value,) if matcher.op == "=" else filter(matcher.matches, by_value)
+        return {row for value in values for row in by_value.get(value, ())}
 
 
 class SharedReads:
@@ -111,7 +110,7 @@ class SharedReads:
             read.family.is_large = True
             return self.select(tenant, alternatives, start_ms, end_ms)
         further = [read.satisfying(series, one) for one in wanted - read.matchers]
-        return series.selected(np.flatnonzero(np.logical_and.reduce(further))) if further else series
+        return series.selected(np.array(sorted(set.intersection(*further)), np.int64)) if further else series
 
     def pages(
         self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int

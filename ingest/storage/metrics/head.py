@@ -7,6 +7,7 @@ from array import array
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from operator import is_
 from typing import Any, Final
 
 import numpy as np
@@ -42,6 +43,7 @@ class _Chunk:
 
     offsets: U32  #: uint32[series + 1], one for each series that there was
     first_ms: int
+    last_ms: int
     times: NDArray[np.integer]  #: milliseconds since the first; uint32 unless they lie seven weeks apart
     values: F64
 
@@ -49,11 +51,9 @@ class _Chunk:
     def of(cls, series: int, columns: _Columns) -> _Chunk:
         """Put samples in order, equal ones once."""
         offsets, times_ms, values = in_order(series, *columns)
-        first_ms = int(times_ms.min())
-        since = times_ms - first_ms
-        return cls(
-            offsets.astype(np.uint32), first_ms, since.astype(np.uint32) if since.max() < 1 << 32 else since, values
-        )
+        first_ms, last_ms = int(times_ms.min()), int(times_ms.max())
+        since: NDArray[Any] = (times_ms - first_ms).astype(np.uint32 if last_ms - first_ms < 1 << 32 else np.int64)
+        return cls(offsets.astype(np.uint32), first_ms, last_ms, since, values)
 
     @property
     def memory_bytes(self) -> int:
@@ -167,22 +167,26 @@ class SampleHead:
         if recent:
             is_chosen = np.zeros(len(table), np.bool_)
             is_chosen[chosen] = True
-            rows, times_ms, values = self._joined_once(recent)
-            kept = np.flatnonzero(is_chosen[rows])
-            if len(kept):
-                chunks = (*chunks, _Chunk.of(len(table), (rows[kept], times_ms[kept], values[kept])))
-        yield together(identities, [chunk.run(chosen, (start_ms, end_ms)) for chunk in chunks])
+            columns = _joined([_of_series(part, is_chosen) for part in self._joined_once(recent)])
+            if len(columns[0]):
+                chunks = (*chunks, _Chunk.of(len(table), columns))
+        in_range = (chunk for chunk in chunks if chunk.first_ms <= end_ms and chunk.last_ms >= start_ms)
+        yield together(identities, [chunk.run(chosen, (start_ms, end_ms)) for chunk in in_range])
         if (found := histograms.select(chosen, start_ms, end_ms)) is not None:
             yield histograms_in_order(identities, *found)
 
-    def _joined_once(self, recent: Sequence[_Columns]) -> _Columns:
-        """Return the columns of these parts as one, which takes their place: who asks next need not copy them again."""
-        if len(recent) == 1:
-            return recent[0]
-        joined = _joined(recent)
+    def _joined_once(self, recent: Sequence[_Columns]) -> Sequence[_Columns]:
+        """Return these parts as one or two, which take their place: who asks next need not copy them again.
+
+        A first one that is much the largest stays as it is, or each read after a small write would copy all.
+        """
+        stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
+        if len(recent) <= stays + 1:
+            return recent
+        joined = [*recent[:stays], _joined(recent[stays:])]
         with self._lock:
-            if self._recent and self._recent[0] is recent[0]:  # nobody else did so, and they are no chunk yet
-                self._recent[: len(recent)] = [joined]
+            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):  # nobody was quicker
+                self._recent[: len(recent)] = joined
         return joined
 
     def _numbers(self, identities: Sequence[bytes]) -> I64:
@@ -198,6 +202,12 @@ class SampleHead:
         is_first = self.max_time_ns < self.min_time_ns
         self.min_time_ns = first_ns if is_first else min(self.min_time_ns, first_ns)
         self.max_time_ns = last_ns if is_first else max(self.max_time_ns, last_ns)
+
+
+def _of_series(part: _Columns, is_chosen: NDArray[np.bool_]) -> _Columns:
+    rows, times_ms, values = part
+    kept = np.flatnonzero(is_chosen[rows])
+    return rows[kept], times_ms[kept], values[kept]
 
 
 def _joined(parts: Sequence[_Columns]) -> _Columns:

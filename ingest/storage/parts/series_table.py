@@ -2,7 +2,7 @@
 
 :class:`SeriesIndex` grows under one writer; :class:`SeriesTable` is a view of its first ``count`` series, which never
 changes. Postings (the ascending series indexes that carry a label pair) answer ``=`` by one lookup; every other
-operator is tried once per distinct value of its label, not once per series.
+operator is tried once per distinct value of its label, or per series that is left where these are fewer.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from ingest.profiles.stacks.columns import I64, U64, Labels
 
 #: Bytes of a dictionary slot with its share of free slots: hash, key, value and index at the usual two thirds of load.
 _DICT_SLOT_BYTES = 100
+#: To try a matcher on the labels of a series takes as long as on so many values.
+_VALUES_A_SERIES = 2
 
 
 class Series(Protocol):
@@ -139,8 +141,15 @@ class SeriesTable:
     def select(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy every matcher, ascending."""
         keep = np.ones(self._count, np.bool_)
-        for matcher in matchers:
-            keep &= self._satisfying(matcher)
+        # Lookups first: they may leave fewer series than another matcher's label has values.
+        for matcher in sorted(matchers, key=_needs_trying):
+            if not _needs_trying(matcher):
+                keep &= self._having(matcher.name, [matcher.value])
+            elif _VALUES_A_SERIES * np.count_nonzero(keep) < len(self._index._postings.get(matcher.name, ())):
+                left = np.flatnonzero(keep)
+                keep[left] = [matcher.matches(dict(self.labels(row)).get(matcher.name, "")) for row in left.tolist()]
+            else:
+                keep &= self._satisfying(matcher)
         return np.flatnonzero(keep).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
@@ -168,22 +177,20 @@ class SeriesTable:
 
     def _satisfying(self, matcher: Matcher) -> NDArray[np.bool_]:
         accepts_missing = matcher.matches("")
-        keep = np.full(self._count, accepts_missing, np.bool_)
-        exact = matcher.value if matcher.op == "=" and matcher.value else None
-        for value, ids in self._postings_of(matcher.name, exact):
-            accepted = matcher.matches(value)
-            if accepted != accepts_missing:
-                keep[ids] = accepted
-        return keep
-
-    def _postings_of(self, name: str, value: str | None = None) -> list[tuple[str, I64]]:
-        """Copy the postings of a label, or of one pair, under the lock: an array that is being read cannot grow."""
         with self._index._lock:
+            values = list(self._index._postings.get(matcher.name, ()))
+        differs = self._having(matcher.name, [value for value in values if matcher.matches(value) != accepts_missing])
+        return ~differs if accepts_missing else differs
+
+    def _having(self, name: str, values: Sequence[str]) -> NDArray[np.bool_]:
+        """Return which series have one of these values of a label."""
+        with self._index._lock:  # an array that is being read cannot grow
             by_value = self._index._postings.get(name, {})
-            if value is not None:
-                found = by_value.get(value)
-                chosen = [] if found is None else [found]
-            else:
-                chosen = list(by_value.values())
-            copies = [(posting.pair[1], np.array(posting.ids, np.int64)) for posting in chosen]
-        return [(text, ids[ids < self._count]) for text, ids in copies]
+            ids = np.frombuffer(b"".join([by_value[one].ids for one in values if one in by_value]), np.uint32)
+        having = np.zeros(self._count, np.bool_)
+        having[ids[ids < self._count]] = True
+        return having
+
+
+def _needs_trying(matcher: Matcher) -> bool:
+    return matcher.op != "=" or not matcher.value
