@@ -27,6 +27,7 @@ if settings.ROLE == "web":
 rarely_collect()
 _site = get_wsgi_application()
 # By name, because what it imports needs the applications that the line above sets up.
+_site = import_string("phlareweb.query_application.QueryApplication")(_site)
 application = import_string("ingest.api.push_application.PushApplication")(_site)
 _why_closed = None
 if settings.ROLE == "web" and compiling.progress() is not None:

@@ -19,7 +19,13 @@ from prometheus_client import REGISTRY
 #: Starts a profiler, which is a thread: no fork takes it along.
 _PROFILER = "PHLARE_AGENT_URL"
 #: What the roles import beyond the addresses of the site.
-_PARTS = ("ingest.api.grpc_process", "ingest.api.push_application", "ingest.bootsteps", "ingest.tasks")
+_PARTS = (
+    "ingest.api.grpc_process",
+    "ingest.api.push_application",
+    "phlareweb.query_application",
+    "ingest.bootsteps",
+    "ingest.tasks",
+)
 
 
 def load() -> None:
