@@ -32,6 +32,7 @@ def read(source: str, request_name: str, reply_to: str) -> None:
 def maintain(flush: bool) -> None:
     """Have this ingester seal what is due and upload; with ``flush`` everything is due."""
     rounds.watch_clock()
+    processes.get_write_times().note({})  # what Redis did not take with the last commit
     processes.ingester_worker().maintain(flush)
 
 

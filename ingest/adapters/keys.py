@@ -20,6 +20,7 @@ inside, see :func:`new_name`. A Redis of ``PHLARE_QUEUE_REDIS_URLS`` has queues 
 | ``phlare:rate:<tenant>`` | hash | token bucket of a tenant: bytes, and when (us) | until it is full, and a minute |
 | ``phlare:series:<tenant>`` | hash | numbers of active series in this window and the one before | three windows |
 | ``phlare:series:<tenant>:<window>:<set>`` | set | 64-bit numbers of series active in a window | three windows |
+| ``phlare:written:<tenant>`` | sorted set | times of its last writes of metrics | ten minutes after its last query |
 | ``phlare:inbox:<tenant>`` | hash | rows of the push inbox, with their counts | a day after the last push |
 | ``phlare:inbox:<tenant>:well`` | sorted set | the order of its rows of pushes that went well | likewise |
 | ``phlare:inbox:<tenant>:trouble`` | sorted set | the order of the others | likewise |
@@ -171,6 +172,11 @@ def rate_key(tenant: str) -> str:
 def series_key(tenant: str) -> str:
     """Key of the count of a tenant's series; its sets begin with it."""
     return f"{_PREFIX}phlare:series:{tenant}"
+
+
+def write_times_key(tenant: str) -> str:
+    """Key of the times of the samples that a tenant wrote lately."""
+    return f"{_PREFIX}phlare:written:{tenant}"
 
 
 def totals_key(tenant: str, name: str) -> str:

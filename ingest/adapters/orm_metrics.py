@@ -9,8 +9,9 @@ from ingest.adapters.database import database, rows_of
 from ingest.adapters.deletion_records import metric_deletions_in
 from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.retention_preview import limits_of_metrics
-from ingest.models import MetricBlockRecord
+from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.limits import Limits
+from ingest.querier.kept_steps import Stored
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import Unavailable
 from ingest.reading.messages import BlockRef
@@ -23,6 +24,13 @@ _BLOCKS = (
     f"SELECT ulid, prefix, size_bytes FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s"
     f" AND min_time_ns < %s AND state = '{BlockState.KEPT}' ORDER BY ulid"
 )
+_STORED = (
+    f"SELECT ulid, min_time_ns, max_time_ns FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s"
+    f" AND max_time_ns >= %s AND min_time_ns < %s AND state = '{BlockState.KEPT}'"
+    f" UNION ALL SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
+    " WHERE tenant = %s AND end_ns > %s AND start_ns < %s"
+)
+_MS_NS = 1_000_000
 
 
 class OrmMetrics:
@@ -42,6 +50,12 @@ class OrmMetrics:
         """Return the deletions of the tenant's metrics in the range."""
         with database(Unavailable):
             return metric_deletions_in(tenant, start_ns, end_ns)
+
+    def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
+        """Return the tenant's blocks and deletions that have a part in a range, both ends inclusive."""
+        with database(Unavailable):
+            rows = rows_of(_STORED, *(tenant, start_ms * _MS_NS, (end_ms + 1) * _MS_NS) * 2)
+        return frozenset([(name, first_ns // _MS_NS, last_ns // _MS_NS) for name, first_ns, last_ns in rows])
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
         """Return nothing: what a query of metrics would read is not told beforehand."""

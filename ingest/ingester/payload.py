@@ -113,6 +113,16 @@ def tenant_bytes(received: Iterable[Received], admission: Admission) -> dict[str
     return sizes
 
 
+def earliest_samples(received: Iterable[Received]) -> dict[str, int]:
+    """Return the time of each tenant's earliest sample of metrics, in Unix milliseconds."""
+    earliest: dict[str, int] = {}
+    for record in (record for one in received for record in one.records):
+        if isinstance(record, SampleRecord) and len(record.samples):
+            time_ms = int(record.samples.times_ms.min())
+            earliest[record.tenant] = min(earliest.get(record.tenant, time_ms), time_ms)
+    return earliest
+
+
 def tenants_of(received: Iterable[Received]) -> set[str]:
     """Return who pushed."""
     return {record.tenant for one in received for record in one.records if not isinstance(record, RecordError)}

@@ -19,7 +19,7 @@ Invariants:
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -32,7 +32,7 @@ from ingest.ingester.head_log import HeadLog
 from ingest.ingester.head_sizes import HeadSizes
 from ingest.ingester.heads import AnyHead
 from ingest.ingester.local_blocks import LocalBlocks
-from ingest.ingester.payload import Received, Record, admit_all, receive, tenant_bytes, tenants_of
+from ingest.ingester.payload import Received, Record, admit_all, earliest_samples, receive, tenant_bytes, tenants_of
 from ingest.ingester.replay import ReplayRoom
 from ingest.ingester.store_status import Opened, StoreStatus
 from ingest.profiles.record.acks import AckCode
@@ -103,6 +103,8 @@ class IngesterStore:
         self._read_only = ReadOnly(now_ns)
         #: Called by the committer after a head was sealed for its size: its memory is wanted back soon.
         self.on_sealed_for_size: Callable[[], None] = _nothing
+        #: Told the earliest time of each tenant's samples in a commit, once they are readable and before it returns.
+        self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
 
     def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> Opened:
         """Open local blocks, replay the write-ahead log and then the write-behind log, and begin a new segment of each.
@@ -153,6 +155,8 @@ class IngesterStore:
             bytes([self._append(*one, logged) for one in zip(found.records, found.admissions, strict=True)])
             for found in received
         ]
+        if Admission.SAMPLES in met:
+            self.on_samples(earliest_samples(received))
         try:
             self._seal_large(tenants_of(received))
         except WalError as error:

@@ -95,15 +95,22 @@ class Evaluator:
         seconds: Callable[[], float] = time.monotonic,
     ) -> None:
         self._source = source
-        self._when = when
+        self.when = when
         self._settings = settings
         self._seconds = seconds
         self._until = seconds() + settings.max_seconds
         self.notes = Notes()
 
-    def evaluate(self, expression: ast.Expr) -> Value:
-        """Return the value at every step. Raises QueryError, and what the source raises."""
-        steps = self._when.steps
+    def evaluate(self, expression: ast.Expr, known: Vector | None = None) -> Value:
+        """Return the value at every step; ``known`` has those of the first. Raises QueryError, and what the source
+        raises.
+        """
+        if known is None:
+            return self._of_steps(expression, self.when.steps)
+        steps = self.when.steps[known.values.shape[1] :]
+        return self._joined([known, self._of_steps(expression, steps)]) if len(steps) else known
+
+    def _of_steps(self, expression: ast.Expr, steps: I64) -> Value:
         try:
             return self._at(expression, steps)
         except TooManySamples:
@@ -158,7 +165,7 @@ class Evaluator:
 
     def samples(self, expression: ast.Expr) -> Series:
         """Return the samples that a range, such as ``x[5m]`` or ``x[5m:30s]``, means at the end of the query."""
-        [windows] = self._windows(expression, self._when.steps[-1:], at_once=True)
+        [windows] = self._windows(expression, self.when.steps[-1:], at_once=True)
         low, high = windows.low[:, 0], windows.high[:, 0]
         chosen = [np.arange(start, stop) for start, stop in zip(low, high, strict=True)]
         places = np.concatenate(chosen) if chosen else np.zeros(0, np.int64)
@@ -334,7 +341,7 @@ class Evaluator:
     def _moved(self, node: Any, steps: I64) -> I64:
         """Return the times that a selector means, with its ``@`` and ``offset``."""
         if node.at is not None:
-            steps = np.full(len(steps), fixed_time_ms(node.at, self._when.start_ms, self._when.end_ms), np.int64)
+            steps = np.full(len(steps), fixed_time_ms(node.at, self.when.start_ms, self.when.end_ms), np.int64)
         return steps - milliseconds(node.offset)
 
     # -------------------------------------------------------------------------------------------------- functions
@@ -400,16 +407,16 @@ class Evaluator:
         return np.full(len(steps), np.pi)
 
     def _call_start(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self._when.start_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.start_ms / _MS_PER_SECOND)
 
     def _call_end(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self._when.end_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.end_ms / _MS_PER_SECOND)
 
     def _call_step(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self._when.step_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.step_ms / _MS_PER_SECOND)
 
     def _call_range(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), (self._when.end_ms - self._when.start_ms) / _MS_PER_SECOND)
+        return np.full(len(steps), (self.when.end_ms - self.when.start_ms) / _MS_PER_SECOND)
 
     def _call_min_of(self, arguments: Sequence[Any], steps: I64) -> Value:
         return value_functions.lesser(self._scalar(arguments[0], steps), self._scalar(arguments[1], steps))
@@ -491,7 +498,7 @@ class Evaluator:
 
     @property
     def _is_instant(self) -> bool:
-        return self._when.step_ms == 0
+        return self.when.step_ms == 0
 
     def _call_histogram_quantile(self, arguments: Sequence[Any], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)

@@ -45,6 +45,10 @@ class Notes:
         """Add an info."""
         self._infos[f"PromQL info: {sentence}"] = None
 
+    def repeat(self, infos: Sequence[str]) -> None:
+        """Add the infos of an earlier result."""
+        self._infos.update(dict.fromkeys(infos))
+
     def warn_of(self, sentence: str, labels: Sequence[Labels], cells: Flags) -> None:
         """Add a warning for each metric that has any of these cells, which are by series and step."""
         for name in _names(labels, cells):

@@ -23,6 +23,8 @@ _NESTING: Final = re.compile(r"[-+*/%^(]|[=!<>]+|\b(?:and|or|unless|atan2)\b", r
 #: Texts, and escaped characters elsewhere, which no expression has: a text without its end would begin anew at each.
 _QUOTED: Final = re.compile(r""" "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | `[^`]*` | \\. """, re.VERBOSE)
 _EQUAL: Final = ast.MatchOp.Equal
+#: Functions whose value at a step depends on the range: the last has the quantile of the first step in a label.
+_OF_THE_RANGE: Final = frozenset({"start", "end", "range", "histogram_quantiles"})
 #: The parser's enumerations have no hash.
 OPERATORS: Final = (
     (ast.MatchOp.Equal, "="),
@@ -81,10 +83,31 @@ def selectors(node: Any) -> Iterator[ast.VectorSelector]:
         yield node
     elif isinstance(node, ast.MatrixSelector):
         yield node.vector_selector
-    inner = [getattr(node, name, None) for name in ("expr", "param", "lhs", "rhs")]
-    for one in (*inner, *getattr(node, "args", ())):
-        if one is not None:
-            yield from selectors(one)
+    for one in _inner(node):
+        yield from selectors(one)
+
+
+def reach_ms(node: Any, lookback_ms: int) -> int | None:
+    """Return how far before a step an expression reads; None if a step depends on later times, or on the range."""
+    own_ms = 0
+    if isinstance(node, ast.MatrixSelector):
+        return reach_ms(node.vector_selector, milliseconds(node.range))
+    if isinstance(node, ast.VectorSelector | ast.SubqueryExpr):
+        if node.at is not None or (offset_ms := milliseconds(node.offset)) < 0:
+            return None
+        if isinstance(node, ast.VectorSelector):
+            return offset_ms + lookback_ms
+        own_ms = offset_ms + milliseconds(node.range)
+    elif isinstance(node, ast.Call) and node.func.name in _OF_THE_RANGE:
+        return None
+    inner = [reach_ms(one, lookback_ms) for one in _inner(node)]
+    return None if None in inner else own_ms + max(filter(None, inner), default=0)
+
+
+def _inner(node: Any) -> list[Any]:
+    """Return the expressions that a node is made of."""
+    named = [getattr(node, name, None) for name in ("expr", "param", "lhs", "rhs")]
+    return [one for one in (*named, *getattr(node, "args", ())) if one is not None]
 
 
 def milliseconds(duration: timedelta | None) -> int:

@@ -91,7 +91,7 @@ class ProfileMetrics:
         return sorted(found)
 
     def _matching(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[Labels, I64, F64]]:
-        names = [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and _are_meant(matchers)]
+        names = [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_meant(matchers)]
         functions = _functions(matchers)
         if not names or start_ms >= end_ms:
             return
@@ -169,7 +169,7 @@ def _functions(matchers: Iterable[Matcher]) -> list[str]:
     return [one.value for one in matchers if (one.name, one.op) == (FUNCTION, "=")]
 
 
-def _are_meant(matchers: Iterable[Matcher]) -> bool:
+def are_meant(matchers: Iterable[Matcher]) -> bool:
     """Return whether a selector asks for these metrics by name. Others, such as ``{__name__=~".*_total"}``, are about
     stored metrics, and would read all profiles.
     """

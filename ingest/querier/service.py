@@ -108,6 +108,13 @@ class Querier:
         """Return a querier for the blocks of another catalogue, within the same limits."""
         return Querier(self._gatherer.over(catalogue, deletions), self._limits_of, self._now_ms)
 
+    def reads_all_of(self, sel: Selection) -> bool:
+        """Return whether the limits of a tenant let a query read the whole range."""
+        try:
+            return self._bounds(sel, required=False) == (sel.start_ms, sel.end_ms)
+        except QueryRefused:
+            return False
+
     def samples(
         self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
     ) -> Answer[tuple[ReadReply, ...]]:

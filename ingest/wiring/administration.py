@@ -19,6 +19,7 @@ from ingest.adapters.redis_orders import RedisIngesters, send_result, take_order
 from ingest.adapters.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.status_publisher import StatusPublisher
 from ingest.adapters.task_queue import TaskQueue
+from ingest.adapters.write_times import NOTES_WRITES
 from ingest.administration.actions import RingActions
 from ingest.administration.types import Actor, Result, Timeouts
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
@@ -97,7 +98,15 @@ def ingester_process() -> IngesterProcess:
         ingester, queue = get_ingester(), write_queue(config.instance_id)
         return IngesterProcess(
             ingester,
-            Lifecycler(get_redis(), ring, config.instance_id, queue, config.zone, queue_redis=settings.QUEUE_REDIS),
+            Lifecycler(
+                get_redis(),
+                ring,
+                config.instance_id,
+                queue,
+                config.zone,
+                versions=(NOTES_WRITES,),
+                queue_redis=settings.QUEUE_REDIS,
+            ),
             StatusPublisher(ingester, get_redis()),
             ShutdownMarker(ingester_directory()),
             ShutdownPlan(config.flush_on_shutdown, ring.unregister_on_shutdown, ring.clear_tokens_on_shutdown),

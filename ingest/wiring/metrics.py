@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import time
 import uuid
 
 from ingest.adapters.orm_metrics import OrmMetrics
+from ingest.adapters.write_times import NOTES_WRITES
 from ingest.distributor.types import PushResult
 from ingest.profiles.formats.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
+from ingest.querier.kept_steps import KeptSteps, State
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
@@ -27,6 +30,22 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     """Return the metrics of these tenants, for one request."""
     profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants)
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
+
+
+def get_kept_steps() -> KeptSteps:
+    """Return the results of range queries that this process keeps."""
+    return once("kept_steps", lambda: KeptSteps(_state, time.monotonic))
+
+
+def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
+    if start_ms <= 0 or not _querier().reads_all_of(Selection((tenant,), (), None, start_ms, end_ms)):
+        return None
+    ring = processes.get_ring()
+    revision = ring.revision
+    if not all(NOTES_WRITES in one.versions for one in ring.snapshot.instances):
+        return None
+    stored = OrmMetrics().stored(tenant, start_ms, end_ms)
+    return State(revision, stored, *processes.get_write_times().since(tenant, mark))
 
 
 def count_deletable(sel: Selection) -> tuple[int, bool]:

@@ -42,6 +42,7 @@ from ingest.adapters.spread_publisher import Lane, SpreadPublisher
 from ingest.adapters.storages_bucket import BLOCKS_ALIAS, blocks_bucket
 from ingest.adapters.unuploaded import Unuploaded
 from ingest.adapters.workers import BlockWorker, IngesterWorker
+from ingest.adapters.write_times import WriteTimes
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Publisher
 from ingest.distributor.push import Distributor
@@ -148,6 +149,12 @@ def read_address(instance: str) -> str:
 def get_placement() -> RingPlacement:
     """Return the placement of series on the ring."""
     return RingPlacement(get_ring(), get_tenant_settings().write_size)
+
+
+def get_write_times() -> WriteTimes:
+    """Return the times of the last writes of metrics. Commits wait for it, and go on without it."""
+    timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
+    return _once("write_times", lambda: WriteTimes(_redis(timeout_seconds), time.monotonic))
 
 
 def get_catalogue() -> OrmCatalogue:
@@ -377,6 +384,7 @@ def _build_ingester() -> Ingester:
         hash_seed=secrets.randbits(63),
         window_ns_of=lambda tenant: get_limits(tenant).out_of_order_window_ns,
     )
+    store.on_samples = get_write_times().note
     return Ingester(
         config.instance_id,
         DirectoryLock(directory),

@@ -14,6 +14,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import product
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -21,7 +22,7 @@ import numpy as np
 
 from tests.bench import month
 from tests.bench.bench_end_to_end import running, show
-from tests.bench.bench_metrics import Asked, labels
+from tests.bench.bench_metrics import AGAIN, Asked, labels
 from tests.bench.bench_versus import Report
 from tests.bench.month import DAY_MS
 from tests.support.cluster.cluster import Cluster
@@ -60,9 +61,9 @@ def both(folder: Path, count: int) -> Iterator[tuple[Cluster, Sequence[Asked], i
 def bench(report: Report, folder: Path, count: int, rounds: int) -> None:
     """Ask both the same in turns, each question once before it counts."""
     with both(folder, count) as (own, servers, end_ms):
-        for name, (query, days, step, goal) in QUESTIONS.items():
+        for (again, how), (name, (query, days, step, goal)) in product(AGAIN.items(), QUESTIONS.items()):
             answers = [
-                [server.ask(query, end_ms - days * DAY_MS, end_ms, step) for server in servers]
+                [server.ask(query, end_ms - days * DAY_MS, end_ms, step, again) for server in servers]
                 for _ in range(1 + rounds)
             ]
             (first_ms, ours), (other_first_ms, theirs) = answers[0]
@@ -70,7 +71,7 @@ def bench(report: Report, folder: Path, count: int, rounds: int) -> None:
                 raise RuntimeError(f"{name}: the answers differ, {ours} and {theirs}")
             took = [statistics.median(one[index][0] for one in answers[1:]) for index in range(len(servers))]
             note = f"asked first: {first_ms:.0f} and {other_first_ms:.0f} ms"
-            report.add(f"{count} series: {name}", "ms", *took, goal, note)
+            report.add(f"{count} series: {name}{how}", "ms", *took, goal, note)
         for role in ("web", "worker"):
             show(f"{count} series: most memory of {role}", max(map(_peak_mib, own.processes()[role])), "MiB")
 

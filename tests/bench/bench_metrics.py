@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode, urlsplit
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import numpy as np
 
@@ -44,6 +44,7 @@ QUESTIONS = {
     "one series": 'http_requests_total{pod="service-3-00013"}',
 }
 GOALS = {"one series": "ratio <= 2"}
+AGAIN = {False: "", True: ", asked again"}
 #: Three panels for each job; a browser asks for six at a time.
 DASHBOARD = [
     panel.replace("JOB", f'job="service-{job}"')
@@ -63,11 +64,18 @@ class Asked(Server):
 
     prefix: str = ""
 
-    def ask(self, query: str, start_ms: int, end_ms: int, step_seconds: int = 60) -> tuple[float, float]:
-        """Return the milliseconds that a question about the range took, and the sum of all values of the answer."""
+    def ask(
+        self, query: str, start_ms: int, end_ms: int, step_seconds: int = 60, again: bool = False
+    ) -> tuple[float, float]:
+        """Return the milliseconds that a question about the range took, and the sum of all values of the answer.
+
+        Only when it is asked ``again`` may steps be used that were kept from before.
+        """
         parameters = urlencode({"query": query, "start": start_ms / 1000, "end": end_ms / 1000, "step": step_seconds})
+        address = f"http://127.0.0.1:{self.port}{self.prefix}/api/v1/query_range?{parameters}"
+        request = Request(address, headers={} if again else {"Cache-Control": "no-store"})
         started = time.perf_counter()
-        with urlopen(f"http://127.0.0.1:{self.port}{self.prefix}/api/v1/query_range?{parameters}") as response:
+        with urlopen(request) as response:
             answer = response.read()
         took_ms = (time.perf_counter() - started) * 1e3
         lines = json.loads(answer)["data"]["result"]
@@ -135,27 +143,25 @@ def bench_writes(report: Report, servers: Sequence[Server], count: int, start_ms
 
 
 def bench_questions(report: Report, servers: Sequence[Asked], where: str, start_ms: int, rounds: int) -> None:
-    """Ask both the same in turns, each question once before it counts."""
-    for name, query in QUESTIONS.items():
-        answers = [
-            [server.ask(query, start_ms + ASKED_MS, start_ms + STEPS * STEP_MS) for server in servers]
-            for _ in range(1 + rounds)
-        ]
-        sums = [found for _, found in answers[0]]
-        note = "" if np.isclose(*sums, rtol=1e-9) else f"the answers differ: {sums[0]} and {sums[1]}"
-        took = [statistics.median(one[index][0] for one in answers[1:]) for index in range(len(servers))]
-        report.add(f"{where}: {name}", "ms", *took, GOALS.get(name, "ratio <= 1.0"), note)
+    """Ask both the same in turns, each question once before it counts: without steps that are kept, and with them."""
     range_ms = start_ms + ASKED_MS, start_ms + STEPS * STEP_MS
-    loads = [[_dashboard_ms(server, *range_ms) for server in servers] for _ in range(1 + rounds)]
-    report.add_rounds(
-        f"{where}: a dashboard of {len(DASHBOARD)} panels", "ms", *zip(*loads[1:], strict=True), "ratio <= 2"
-    )
+    for again, how in AGAIN.items():
+        for name, query in QUESTIONS.items():
+            answers = [[server.ask(query, *range_ms, again=again) for server in servers] for _ in range(1 + rounds)]
+            sums = [found for _, found in answers[-1]]
+            note = "" if np.isclose(*sums, rtol=1e-9) else f"the answers differ: {sums[0]} and {sums[1]}"
+            took = [statistics.median(one[index][0] for one in answers[1:]) for index in range(len(servers))]
+            report.add(f"{where}: {name}{how}", "ms", *took, GOALS.get(name, "ratio <= 1.0"), note)
+        loads = [[_dashboard_ms(server, *range_ms, again) for server in servers] for _ in range(1 + rounds)]
+        name = f"{where}: a dashboard of {len(DASHBOARD)} panels{how}"
+        report.add_rounds(name, "ms", *zip(*loads[1:], strict=True), "ratio <= 2")
 
 
-def _dashboard_ms(server: Asked, start_ms: int, end_ms: int) -> float:
+def _dashboard_ms(server: Asked, start_ms: int, end_ms: int, again: bool) -> float:
     started = time.perf_counter()
     with ThreadPoolExecutor(AT_A_TIME) as browser:
-        assert all(total for _, total in browser.map(lambda panel: server.ask(panel, start_ms, end_ms), DASHBOARD))
+        totals = browser.map(lambda panel: server.ask(panel, start_ms, end_ms, again=again)[1], DASHBOARD)
+        assert all(totals)
     return (time.perf_counter() - started) * 1e3
 
 
@@ -180,7 +186,7 @@ def main() -> None:
     parser.add_argument("--pid", type=int, help="its process, to compare CPU time")
     parser.add_argument("--copies", type=int, default=1, help="replication factor of this database")
     parser.add_argument("--series", type=int, default=10_000)
-    parser.add_argument("--rounds", type=int, default=5, help="how often each question counts")
+    parser.add_argument("--rounds", type=int, default=15, help="how often each question counts")
     arguments = parser.parse_args()
     address = urlsplit(arguments.url)
     if address.hostname not in ("127.0.0.1", "localhost") or not address.port:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from itertools import compress, pairwise
 from typing import Any
 
@@ -76,22 +77,33 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
 def over_time(value: Value, when: Range) -> dict[str, Any]:
     """Return a result at each step."""
     assert not isinstance(value, str)
-    steps = when.steps
+    times, whole_line = _written_steps(when)
     if isinstance(value, np.ndarray):
-        value = Vector([()], value[None, :], np.ones((1, len(steps)), np.bool_))
-    times, floats = _written(steps / _MS_PER_SECOND).split(b","), value.floats()
+        value = Vector([()], value[None, :], np.ones((1, len(times)), np.bool_))
+    floats = value.floats()
     numbers = _number_texts(floats.values[floats.present])
-    bounds = pairwise([0, *np.cumsum(floats.present.sum(axis=1)).tolist()])
-    lines = [
-        _pairs(compress(times, there), numbers[first:last]) if first < last else None
-        for there, (first, last) in zip(floats.present.tolist(), bounds, strict=True)
-    ]
+    lines: list[_Line] = []
+    first = 0
+    for row, count in enumerate(floats.present.sum(axis=1).tolist()):
+        own = numbers[first : first + count]
+        if count == len(times):
+            lines.append(msgspec.Raw(whole_line % tuple(own)))
+        else:
+            lines.append(_pairs(compress(times, floats.present[row].tolist()), own) if count else None)
+        first += count
     if value.histograms is None:
         return _matrix(value.labels, lines, [None] * len(lines))
     cells = value.is_histogram
-    offsets, times_ms = offsets_of(cells.sum(axis=1)), np.broadcast_to(steps, cells.shape)[cells]
+    offsets, times_ms = offsets_of(cells.sum(axis=1)), np.broadcast_to(when.steps, cells.shape)[cells]
     histograms = Series(value.labels, offsets, times_ms, value.values[cells], value.histograms_at(cells))
     return _matrix(value.labels, lines, _histogram_lines(histograms))
+
+
+@lru_cache(16)  # all panels of a dashboard have one range
+def _written_steps(when: Range) -> tuple[list[bytes], bytes]:
+    """Return the time of each step, and the points of a line that has all of them, with a gap for each value."""
+    times = _written(when.steps / _MS_PER_SECOND).split(b",")
+    return times, b"[[" + b',"%b"],['.join(times) + b',"%b"]]'
 
 
 def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Sequence[_Line]) -> dict[str, Any]:

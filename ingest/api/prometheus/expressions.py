@@ -20,6 +20,7 @@ from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
+from ingest.wiring.metrics import get_kept_steps
 
 _NS_PER_MS = 1_000_000
 #: As many points of a line as Prometheus gives.
@@ -38,8 +39,8 @@ class _ExpressionView(PrometheusView):
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
         """Go on without sources that are missing if the request allows it, by the parameter that Thanos has."""
         super().initial(request, *args, **kwargs)
-        allowed = self.given(request).get("partial_response") in BooleanField.TRUE_VALUES
-        self._gaps = self._while_asked.enter_context(accepting_gaps()) if allowed else []
+        self.accepts_gaps = self.given(request).get("partial_response") in BooleanField.TRUE_VALUES
+        self._gaps = self._while_asked.enter_context(accepting_gaps()) if self.accepts_gaps else []
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request."""
@@ -109,14 +110,21 @@ class RangeView(_ExpressionView):
         if (end_ms - start_ms) // step_ms > _MAX_STEPS:
             raise BadParameter(f"more than {_MAX_STEPS} points per line; choose a longer step")
         when = Range(start_ms, end_ms, step_ms)
-        expression = parse(self.given(request).get("query", ""))
+        query = self.given(request).get("query", "")
+        expression = parse(query)
         if is_range(expression):
             raise BadParameter("a range cannot be drawn over time; put it into a function such as rate()")
         evaluator = Evaluator(self.source(), when)
-        value = evaluator.evaluate(expression)
+        tenant, *others = self.tenants()
+        if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
+            value, kept = evaluator.evaluate(expression), 0
+        else:
+            value, kept = get_kept_steps().evaluate(tenant, query, expression, evaluator)
         if isinstance(value, str):
             raise BadParameter("a string cannot be drawn over time")
-        return self.result(request, answers.over_time(value, when), evaluator)
+        response = self.result(request, answers.over_time(value, when), evaluator)
+        response["Phlare-Kept-Steps"] = str(kept)
+        return response
 
     post = both(get)
 

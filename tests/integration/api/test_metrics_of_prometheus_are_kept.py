@@ -66,3 +66,31 @@ def test_acknowledged_samples_outlive_a_kill_of_every_ingester_and_are_read_from
     assert [(one["labels"], one["value"], one["timestamp"]) for one in found["exemplars"]] == [
         ({"trace_id": f"trace{first}"}, "0.5", now - 60 + first) for first in (0, 20, 50)
     ]
+
+
+def test_a_dashboard_gets_its_old_steps_from_memory_until_samples_come_late_or_are_deleted(
+    shared_cluster: Cluster,
+) -> None:
+    now = int(time.time()) // 60 * 60
+    query = urlencode({"query": "sum(refreshed)", "start": now - 240, "end": now, "step": 60})
+
+    def push(pod: str, seconds_ago: int) -> None:
+        body = snappy(series({"__name__": "refreshed", "pod": pod}, [((now - seconds_ago) * 1000, 1.0)]))
+        assert shared_cluster.request("POST", "/api/v1/push", body)[0] == 200
+
+    def panel(**headers: str) -> tuple[str, int]:
+        _, answer, told = shared_cluster.request("GET", f"/prometheus/api/v1/query_range?{query}", headers=headers)
+        [line] = json.loads(answer)["data"]["result"]
+        return "".join(value for _, value in line["values"]), int(told["phlare-kept-steps"])
+
+    def from_memory(values: str) -> None:
+        wait_for(lambda: panel() == (values, 5), 30, "all steps are kept")
+
+    push("a", 250)
+    from_memory("11111")
+    assert panel(**{"Cache-Control": "no-store"}) == ("11111", 0)
+    push("b", 90)
+    assert panel()[0] == "11122"
+    from_memory("11122")
+    shared_cluster.manage("deletions", "create", "anonymous", 'refreshed{pod="b"}', "--from=now-1h")
+    assert panel()[0] == "11111"
