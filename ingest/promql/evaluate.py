@@ -102,13 +102,14 @@ class Evaluator:
         self.notes = Notes()
 
     def evaluate(self, expression: ast.Expr, known: Vector | None = None) -> Value:
-        """Return the value at every step; ``known`` has those of the first. Raises QueryError, and what the source
-        raises.
+        """Return the value at every step; ``known`` has those of the first, not of all.
+
+        Raises QueryError, and what the source raises.
         """
         if known is None:
             return self._of_steps(expression, self.when.steps)
         steps = self.when.steps[known.values.shape[1] :]
-        return self._joined([known, self._of_steps(expression, steps)]) if len(steps) else known
+        return self._joined([known, self._of_steps(expression, steps)])
 
     def _of_steps(self, expression: ast.Expr, steps: I64) -> Value:
         try:

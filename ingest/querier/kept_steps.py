@@ -53,21 +53,25 @@ class _Kept:
     """The result of one query."""
 
     when: Range
+    reach_ms: int  #: how far before a step it read
     vector: Vector
     infos: tuple[str, ...]
     state: State
     since_seconds: float  #: when its oldest step was evaluated
 
-    def valid(self, when: Range, state: State, first_read_ms: int) -> Vector | None:
-        """Return its values at the first steps of a range that begins within its own, as many as still hold."""
-        if state.ring != self.state.ring:
+    def valid(self, when: Range, state: State) -> Vector | None:
+        """Return its values at the first steps of a range, as many as still hold."""
+        if state.ring != self.state.ring or when.start_ms < self.when.start_ms:
             return None
+        first_read_ms = when.start_ms - self.reach_ms
         changed = [first for _, first, last in state.stored ^ self.state.stored if last >= first_read_ms]
         if state.written_ms is not None:
             changed.append(state.written_ms)
         end_ms = min(when.end_ms, self.when.end_ms, *[one - 1 for one in changed])
         if end_ms < when.start_ms:
             return None
+        if (when.start_ms, end_ms) == (self.when.start_ms, self.when.end_ms):
+            return self.vector
         first = (when.start_ms - self.when.start_ms) // when.step_ms
         steps = slice(first, (end_ms - self.when.start_ms) // when.step_ms + 1)
         return Vector(self.vector.labels, self.vector.values[:, steps], self.vector.present[:, steps])
@@ -81,41 +85,41 @@ class KeptSteps:
         self._clock_seconds = clock_seconds
         self._kept = ByteBounded[Hashable, _Kept](max_bytes)
 
-    def evaluate(self, tenant: str, query: str, expression: ast.Expr, evaluator: Evaluator) -> tuple[Value, int]:
-        """Return what ``evaluator`` makes of the parsed ``query``, and how many of its steps were known.
+    def evaluate(
+        self, tenant: str, query: str, parse: Callable[[str], ast.Expr], evaluator: Evaluator
+    ) -> tuple[Value, int]:
+        """Return what ``evaluator`` makes of a query, and how many of its steps were known.
 
         Its source must raise what it cannot read: nothing incomplete may be kept.
         """
         when, now_seconds = evaluator.when, self._clock_seconds()
         key = tenant, query, when.step_ms, when.start_ms % when.step_ms
         kept = self._kept.get(key)
-        back_ms = reach_ms(expression, DEFAULTS.lookback_ms)
-        if back_ms is None or (kept is None and not _is_of_stored_samples(expression)):
-            return evaluator.evaluate(expression), 0
-        first_read_ms = when.start_ms - back_ms
-        state = self._states(tenant, first_read_ms, when.end_ms, kept.state.mark if kept else 0)
-        if state is None:
-            return evaluator.evaluate(expression), 0
-        known = None
-        if kept and kept.when.start_ms <= when.start_ms and now_seconds - kept.since_seconds < MAX_AGE_SECONDS:
-            known = kept.valid(when, state, first_read_ms)
-        if kept and known:
+        expression = None if kept else parse(query)
+        back_ms = kept.reach_ms if kept else _reach_ms(expression)
+        state = known = None
+        if back_ms is not None:
+            state = self._states(tenant, when.start_ms - back_ms, when.end_ms, kept.state.mark if kept else 0)
+        if state and kept and now_seconds - kept.since_seconds < MAX_AGE_SECONDS and (known := kept.valid(when, state)):
             evaluator.notes.repeat(kept.infos)
             now_seconds = kept.since_seconds
-        value = evaluator.evaluate(expression, known)
+        steps = known.values.shape[1] if known else 0
+        if known and when.start_ms + steps * when.step_ms > when.end_ms:
+            return known, steps
+        value = evaluator.evaluate(expression or parse(query), known)
         # A warning is about some of the steps, and would stay when these have left the range.
-        is_new = value is not known and not evaluator.notes.warnings
-        if is_new and isinstance(value, Vector) and value.histograms is None:
+        if state and back_ms and isinstance(value, Vector) and not (value.histograms or evaluator.notes.warnings):
             own = value.selected(np.flatnonzero(value.present.any(axis=1)))
             if (size_bytes := len(query) + _size_bytes(own)) <= _MAX_RESULT_BYTES:
-                self._kept.put(key, _Kept(when, own, tuple(evaluator.notes.infos), state, now_seconds), size_bytes)
-        return value, known.values.shape[1] if known else 0
+                infos = tuple(evaluator.notes.infos)
+                self._kept.put(key, _Kept(when, back_ms, own, infos, state, now_seconds), size_bytes)
+        return value, steps
 
 
-def _is_of_stored_samples(expression: ast.Expr) -> bool:
-    """Return whether an expression reads samples, and none that are made of profiles."""
+def _reach_ms(expression: ast.Expr | None) -> int | None:
+    """Return how far before a step an expression reads; None unless that is stored samples, and nothing else."""
     asked = [matchers for selector in selectors(expression) for matchers in conditions(selector)]
-    return bool(asked) and not any(map(are_meant, asked))
+    return reach_ms(expression, DEFAULTS.lookback_ms) if asked and not any(map(are_meant, asked)) else None
 
 
 def _size_bytes(vector: Vector) -> int:

@@ -7,6 +7,7 @@ import time
 from contextlib import ExitStack
 from typing import Any
 
+import promql_parser as ast
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.fields import BooleanField
@@ -111,15 +112,12 @@ class RangeView(_ExpressionView):
             raise BadParameter(f"more than {_MAX_STEPS} points per line; choose a longer step")
         when = Range(start_ms, end_ms, step_ms)
         query = self.given(request).get("query", "")
-        expression = parse(query)
-        if is_range(expression):
-            raise BadParameter("a range cannot be drawn over time; put it into a function such as rate()")
         evaluator = Evaluator(self.source(), when)
         tenant, *others = self.tenants()
         if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
-            value, kept = evaluator.evaluate(expression), 0
+            value, kept = evaluator.evaluate(_drawable(query)), 0
         else:
-            value, kept = get_kept_steps().evaluate(tenant, query, expression, evaluator)
+            value, kept = get_kept_steps().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
             raise BadParameter("a string cannot be drawn over time")
         response = self.result(request, answers.over_time(value, when), evaluator)
@@ -127,6 +125,13 @@ class RangeView(_ExpressionView):
         return response
 
     post = both(get)
+
+
+def _drawable(query: str) -> ast.Expr:
+    expression = parse(query)
+    if is_range(expression):
+        raise BadParameter("a range cannot be drawn over time; put it into a function such as rate()")
+    return expression
 
 
 class ExemplarsView(PrometheusView):

@@ -57,7 +57,7 @@ class Tenant:
         evaluator, fresh = Evaluator(self, when), Evaluator(self, when)
         expected = fresh.evaluate(parse(query))
         self.reads = 0
-        found, known = self.kept.evaluate(tenant, query, parse(query), evaluator)
+        found, known = self.kept.evaluate(tenant, query, parse, evaluator)
         assert points(found) == points(expected)
         assert (evaluator.notes.infos, evaluator.notes.warnings) == (fresh.notes.infos, fresh.notes.warnings)
         return known
