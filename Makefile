@@ -133,15 +133,12 @@ endef
 # templates that are no Python, so what compileall returns says nothing. What no test imports is left out.
 UNUSED := /(tests|mypyc?|pygments/lexers|moto/(?!core|s3|moto_server|utilities)\w+)/
 
-$(VENV)/runtime.stamp: requirements.txt | $(VENV)/bin/phlare
+# The command phlare is a link to this folder: what is changed here is what runs.
+$(VENV)/runtime.stamp: requirements.txt | $(VENV)/bin/pip
 	@cmp -s requirements.txt $@ || { \
-		echo "installing $$(grep -c == requirements.txt) packages into $(VENV)"; $(INSTALL) -r requirements.txt; }
+		echo "installing $$(grep -c == requirements.txt) packages and the command phlare into $(VENV)"; \
+		$(INSTALL) -r requirements.txt --editable .; }
 	@cp requirements.txt $@
-
-# The command, as a link to this folder: what is changed here is what runs.
-$(VENV)/bin/phlare: | $(VENV)/bin/python
-	@echo "installing the command phlare"
-	@$(INSTALL) --no-deps --editable .
 
 $(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp
 	@cat requirements.txt requirements-dev.txt | cmp -s - $@ || { \
@@ -150,11 +147,19 @@ $(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x '$(UNUSED)' $(VENV)/lib || true
 	@cat requirements.txt requirements-dev.txt > $@
 
-$(VENV)/bin/python:
+# venv would install the same wheel and compile all of it, which takes longer than all other packages do.
+PIP_WHEEL := import ensurepip, glob, sysconfig; \
+	folders = sysconfig.get_config_var("WHEEL_PKG_DIR"), f"{ensurepip.__path__[0]}/_bundled"; \
+	print(*[wheel for folder in folders for wheel in glob.glob(f"{folder}/pip-*.whl")][:1])
+
+$(VENV)/bin/pip:
 	@command -v $(PYTHON) >/dev/null || { echo "make: $(PYTHON) not found; install Python 3.11 or later" >&2; exit 1; }
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 		echo "make: $$($(PYTHON) --version) is too old; phlareweb needs Python 3.11 or later (make PYTHON=python3.12 ...)" >&2; \
 		exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 		echo "make: $(PYTHON) has no venv module; install python3-venv" >&2; exit 1; }
-	@echo "creating $(VENV)" && $(PYTHON) -m venv $(VENV)
+	@echo "creating $(VENV)" && $(PYTHON) -m venv --without-pip $(VENV)
+	@wheel=$$($(PYTHON) -c '$(PIP_WHEEL)'); \
+		$(BIN)/python "$$wheel/pip" --disable-pip-version-check install --quiet --no-compile --retries 0 "$$wheel" $(UV) \
+		2>/dev/null || $(BIN)/python -m ensurepip --default-pip >/dev/null
