@@ -1,7 +1,8 @@
 """``make up`` in a new clone with an empty home: ``python -m tests.bench first_start``. It clones the last commit.
 
 Seconds from the command to the first page, to the first acknowledged push and to its flame graph; then the memory and
-CPU of the idle server. Seconds are worth something on a quiet machine only, and include downloads.
+CPU of the idle server, and all of it once more for a second start.
+Seconds are worth something on a quiet machine only, and include downloads.
 
 ``--installed`` uses this checkout and its environment instead of a clone. ``--kernels FOLDER`` starts from a copy of a
 cache of kernels, such as one from which some were removed.
@@ -70,30 +71,31 @@ def _tell(name: str, value: float, unit: str, goal: float | None, **more: float)
     print(json.dumps({"name": name, "value": round(value, 1), "unit": unit, "goal": goal, **more}), flush=True)
 
 
-def _measure(up: subprocess.Popen[bytes], server: Cluster, started: float) -> None:
-    def everybody() -> list[psutil.Process]:
-        return [psutil.Process(up.pid), *psutil.Process(up.pid).children(recursive=True)]
+def _everybody(up: subprocess.Popen[bytes]) -> list[psutil.Process]:
+    return [psutil.Process(up.pid), *psutil.Process(up.pid).children(recursive=True)]
 
+
+def _measure(up: subprocess.Popen[bytes], server: Cluster, started: float, which: str) -> None:
     def is_shown() -> bool:
         now_ms = time.time_ns() // 1_000_000
-        return bool(counted_marks(server, "first", now_ms - 600_000, now_ms + 60_000)[0])
+        return bool(counted_marks(server, which, now_ms - 600_000, now_ms + 60_000)[0])
 
     def is_compiled() -> bool:
         with suppress(psutil.NoSuchProcess):
-            return not any("compile_kernels" in one.cmdline() for one in everybody())
+            return not any("compile_kernels" in one.cmdline() for one in _everybody(up))
         return False
 
     moments: dict[str, Callable[[], bool]] = {
-        "first_page": lambda: b"<main" in server.request("GET", "/", headers={"Accept": "text/html"})[1],
-        "first_push": lambda: push(server, marked_profile("mark-first"), {"service_name": "first"}) == 200,
-        "first_flame_graph": is_shown,
-        "all_compiled": is_compiled,
+        f"{which}_page": lambda: b"<main" in server.request("GET", "/", headers={"Accept": "text/html"})[1],
+        f"{which}_push": lambda: push(server, marked_profile(f"mark-{which}"), {"service_name": which}) == 200,
+        f"{which}_flame_graph": is_shown,
+        f"{which}_all_compiled": is_compiled,
     }
     for name, holds in moments.items():
         seconds = _seconds_until(holds, up, started)
-        _tell(name, seconds, "s", GOALS.get(name), cpu_seconds=round(_cpu_seconds(everybody()), 1))
+        _tell(name, seconds, "s", GOALS.get(name), cpu_seconds=round(_cpu_seconds(_everybody(up)), 1))
     time.sleep(REST_SECONDS)
-    processes = everybody()
+    processes = _everybody(up)
     before = _cpu_seconds(processes)
     time.sleep(IDLE_SECONDS)
     idle = {
@@ -101,7 +103,7 @@ def _measure(up: subprocess.Popen[bytes], server: Cluster, started: float) -> No
         "idle_memory": (sum(one.memory_full_info().pss for one in processes) / (1 << 20), "MiB"),
     }
     for name, (value, unit) in idle.items():
-        _tell(name, value, unit, IDLE_GOALS[unit])
+        _tell(f"{which}_{name}", value, unit, IDLE_GOALS[unit])
 
 
 def main() -> None:
@@ -114,12 +116,13 @@ def main() -> None:
         folder = Path(name)
         server = Cluster(folder / "data")
         command, checkout, environment = _command(folder, options, server.port)
-        started = time.monotonic()
-        with subprocess.Popen(command, cwd=checkout, env=environment, stdout=sys.stderr) as up:
-            try:
-                _measure(up, server, started)
-            finally:
-                up.send_signal(signal.SIGTERM)  # make passes it on
+        for which in ("first", "second"):
+            started = time.monotonic()
+            with subprocess.Popen(command, cwd=checkout, env=environment, stdout=sys.stderr) as up:
+                try:
+                    _measure(up, server, started, which)
+                finally:
+                    up.send_signal(signal.SIGTERM)  # make passes it on
 
 
 if __name__ == "__main__":
