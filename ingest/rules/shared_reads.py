@@ -2,22 +2,26 @@
 
 Rules come in families: the same metric over the same range for each service, or with several thresholds. What all
 selectors of a family have in common is read, and each takes its series from that. Families are learnt as rules ask.
+Whole metrics that were small last time, such as those that rules record, are read many at once.
 """
 
 from __future__ import annotations
 
+import re
 import threading
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
+from ingest.profiles.labels.labels import label_value
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, select_labels
 from ingest.promql.pages import Alternatives, PagedSource, pages_of
 from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamples
+from ingest.storage.metrics.samples import in_order
 
 #: What a round keeps, 16 bytes a sample; a series counts as so many samples.
 MAX_KEPT_SAMPLES: Final = 4_000_000
@@ -26,6 +30,12 @@ _SERIES_SAMPLES: Final = 20
 _READ_SAMPLES: Final = 20_000
 #: Longer ranges are not shared but read in pages: they may lie in any number of blocks.
 _LONGEST_MS: Final = 6 * 3_600_000
+#: After so many writes to a metric, such as that of alerts, it is quicker to read it anew.
+_MOST_WRITES: Final = 8
+#: Metrics in one read, whose names are alternatives of a regular expression, and the longest range of such a read.
+_MOST_METRICS: Final = 100
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9_:]{1,500}")
+_LONGEST_JOINT_MS: Final = 15 * 60_000
 
 
 class _Key(NamedTuple):
@@ -42,10 +52,11 @@ class Family:
     common: frozenset[Matcher]
     selectors: set[frozenset[Matcher]] = field(default_factory=set)
     is_large: bool = False
+    whole_size: int = 0  #: of the last read of all series of the metric; 0 = there was none
 
 
-#: By tenant, metric and length.
-Families = dict[tuple[str, str, int], Family]
+#: By tenant and length, then by metric.
+Families = dict[tuple[str, int], dict[str, Family]]
 
 
 @dataclass(slots=True)
@@ -55,16 +66,14 @@ class _Read:
     matchers: frozenset[Matcher]
     family: Family | None  #: None for one selector
     series: Series | None = None
+    written: list[Series] = field(default_factory=list)  #: of the metric, by rules, since the read began
     lock: threading.Lock = field(default_factory=threading.Lock)
     _rows: dict[str, Mapping[str, list[int]]] = field(default_factory=dict)
 
     def satisfying(self, series: Series, matcher: Matcher) -> set[int]:
         """Return the rows of the series that satisfy a further matcher, which is tried once for each value."""
         if matcher.name not in self._rows:
-            rows = defaultdict(list)
-            for row, labels in enumerate(series.labels):
-                rows[dict(labels).get(matcher.name, "")].append(row)
-            self._rows[matcher.name] = dict(rows)
+            self._rows[matcher.name] = _rows_by(matcher.name, series)
         by_value = self._rows[matcher.name]
         values = (matcher.value,) if matcher.op == "=" else filter(matcher.matches, by_value)
         return {row for value in values for row in by_value.get(value, ())}
@@ -88,12 +97,19 @@ class SharedReads:
         """Return the source for the rules of a tenant."""
         return _OfTenant(self, tenant)
 
-    def forget(self, tenant: str, metrics: Collection[str]) -> None:
-        """Have metrics read anew, because rules wrote to them."""
+    def wrote(self, tenant: str, samples: Series, is_stored: bool) -> None:
+        """Have what rules wrote be a part of all reads from now on. Unless all of it ``is_stored``, they read anew."""
+        by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
-            for key in [key for key in self._reads if key.metric in metrics and key.tenant == tenant]:
-                del self._reads[key]
-                self._sizes.pop(key, None)
+            for key in [key for key in self._reads if key.metric in by_metric and key.tenant == tenant]:
+                if is_stored and samples.histograms is None:
+                    own = samples.selected(np.array(by_metric[key.metric]))
+                    self._sizes[key] = self._sizes.get(key, 0) + _size(own)
+                    for read in self._reads[key]:
+                        read.written.append(own)
+                if not is_stored or samples.histograms or len(self._reads[key][0].written) > _MOST_WRITES:
+                    del self._reads[key]
+                    self._sizes.pop(key, None)
 
     def select(self, tenant: str, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         """Return and raise what the tenant's source does."""
@@ -110,7 +126,11 @@ class SharedReads:
             read.family.is_large = True
             return self.select(tenant, alternatives, start_ms, end_ms)
         further = [read.satisfying(series, one) for one in wanted - read.matchers]
-        return series.selected(np.array(sorted(set.intersection(*further)), np.int64)) if further else series
+        if further:
+            series = series.selected(np.array(sorted(set.intersection(*further)), np.int64))
+        if read.written and series.histograms is not None:
+            return self._source(tenant).select(alternatives, start_ms, end_ms)
+        return _with_written(series, tuple(read.written), alternatives[0], start_ms, end_ms) if read.written else series
 
     def pages(
         self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
@@ -124,7 +144,7 @@ class SharedReads:
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
         """Return the read that has the wanted series, which may still have to be done."""
         with self._lock:
-            family = self._families.setdefault(key[:3], Family(wanted, is_large=key.metric in self._computed))
+            family = self._beside(key).setdefault(key.metric, Family(wanted, is_large=key.metric in self._computed))
             family.selectors.add(wanted)
             family.common &= wanted
             reads = self._reads.setdefault(key, [])
@@ -136,16 +156,67 @@ class SharedReads:
             reads.append(_Read(family.common, family) if is_shared else _Read(wanted, None))
             return reads[-1]
 
+    def _beside(self, key: _Key) -> dict[str, Family]:
+        """Return the families of a tenant that have one length."""
+        return self._families.setdefault((key.tenant, key.length_ms), {})
+
     def _series(self, key: _Key, read: _Read) -> Series:
         with read.lock:  # whoever wants the same waits for it
+            if read.series is None and len(read.matchers) == 1:
+                with suppress(QueryError):  # one of the others has grown
+                    self._read_with_others(key, read)
             if read.series is None:
                 matchers = sorted(read.matchers, key=lambda one: (one.name != METRIC_NAME_LABEL, one.name, one.value))
-                read.series = self._source(key.tenant).select([matchers], key.end_ms - key.length_ms, key.end_ms)
-                size = len(read.series.times_ms) + _SERIES_SAMPLES * (1 + len(read.series.labels))
-                if read.family is not None and size > _READ_SAMPLES * len(read.family.selectors):
-                    read.family.is_large = True
-                self._count(key, size)
+                self._keep(
+                    key, read, self._source(key.tenant).select([matchers], key.end_ms - key.length_ms, key.end_ms)
+                )
+            assert read.series is not None
             return read.series
+
+    def _read_with_others(self, key: _Key, read: _Read) -> None:
+        """Read a small metric together with others that rules will ask for, if there are any."""
+        with ExitStack() as held:
+            reads = {key: read}
+            with self._lock:
+                for other, family in self._companions(key):
+                    reads[other] = _Read(family.common, family if len(family.selectors) > 1 else None)
+                    held.enter_context(reads[other].lock)
+                    self._reads[other] = [reads[other]]
+            if len(reads) == 1:
+                return
+            for one in reads:  # unless this succeeds, each is read alone next time
+                self._beside(one)[one.metric].whole_size = 0
+            names = Matcher(METRIC_NAME_LABEL, "=~", "|".join(one.metric for one in reads))
+            found = self._source(key.tenant).select([[names]], key.end_ms - key.length_ms, key.end_ms)
+            by_metric = _rows_by(METRIC_NAME_LABEL, found)
+            for one, own in reads.items():
+                self._keep(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
+
+    def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
+        """Yield small metrics that are read whole over the same range and were not yet; none unless this is one."""
+
+        def is_small(metric: str, family: Family) -> bool:
+            is_whole = family.whole_size > 0 and len(family.common) == 1 and not family.is_large
+            return is_whole and family.whole_size <= room and _PLAIN_NAME.fullmatch(metric) is not None
+
+        families, room, count = self._beside(key), _READ_SAMPLES, 1
+        if key.length_ms > _LONGEST_JOINT_MS or not is_small(key.metric, families[key.metric]):
+            return
+        room -= families[key.metric].whole_size
+        for metric, family in list(families.items()):  # to which another round may add
+            if is_small(metric, family) and (other := key._replace(metric=metric)) not in self._reads:
+                yield other, family
+                room, count = room - family.whole_size, count + 1
+                if count == _MOST_METRICS:
+                    return
+
+    def _keep(self, key: _Key, read: _Read, series: Series) -> None:
+        read.series, size = series, _size(series)
+        if len(read.matchers) == 1:
+            self._beside(key)[key.metric].whole_size = size
+        if read.family is not None and size > _READ_SAMPLES * len(read.family.selectors):
+            read.family.is_large = True
+        self._count(key, size)
 
     def _count(self, key: _Key, size: int) -> None:
         """Note the size of a read, and forget what was used longest ago until all fits."""
@@ -155,6 +226,36 @@ class SharedReads:
             beyond = sum(self._sizes.values()) - MAX_KEPT_SAMPLES
             while beyond > 0:
                 beyond -= self._sizes.pop(self._reads.popitem(last=False)[0], 0)
+
+
+def _size(series: Series) -> int:
+    return len(series.times_ms) + _SERIES_SAMPLES * (1 + len(series.labels))
+
+
+def _rows_by(name: str, series: Series) -> dict[str, list[int]]:
+    """Return the rows of the series by their values of a label."""
+    rows = defaultdict(list)
+    for row, labels in enumerate(series.labels):
+        rows[label_value(labels, name)].append(row)
+    return dict(rows)
+
+
+def _with_written(
+    read: Series, written: Sequence[Series], matchers: Sequence[Matcher], start_ms: int, end_ms: int
+) -> Series:
+    """Return floats together with those of the written ones that were asked for, as ingesters would unite them."""
+    numbers = {labels: row for row, labels in enumerate(read.labels)}
+    columns = [(np.arange(len(numbers)).repeat(np.diff(read.offsets)), read.times_ms, read.values)]
+    for one in written:
+        own = one.where((one.times_ms > start_ms) & (one.times_ms <= end_ms))
+        counts = np.diff(own.offsets)
+        targets = [
+            numbers.setdefault(labels, len(numbers)) if count and select_labels(matchers, labels) else -1
+            for labels, count in zip(own.labels, counts.tolist(), strict=True)
+        ]
+        rows = np.array(targets, np.int64).repeat(counts)
+        columns.append((rows[rows >= 0], own.times_ms[rows >= 0], own.values[rows >= 0]))
+    return Series(list(numbers), *in_order(len(numbers), *map(np.concatenate, zip(*columns, strict=True))))
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,6 @@ from ingest.adapters.metrics import show_rule_delay
 from ingest.adapters.receiver_records import Kind, Subject
 from ingest.adapters.receivers import Endpoint
 from ingest.adapters.webhook import Answer
-from ingest.profiles.labels.labels import label_value
-from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
@@ -60,11 +58,12 @@ def evaluate_due() -> None:
         return _evaluated(reads.of(tenant), _parsed(expr), when)
 
     def write(tenant: str, parts: Sequence[Series]) -> None:
-        samples = joined(parts)
+        samples, is_stored = joined(parts), False
         try:
             _write(tenant, samples)
+            is_stored = True
         finally:
-            reads.forget(tenant, {label_value(labels, METRIC_NAME_LABEL) for labels in samples.labels})
+            reads.wrote(tenant, samples, is_stored)
 
     lanes = once("rule_lanes", lambda: ThreadPoolExecutor(LANES - 1, "rules"))
     started = once("rules_started", time.monotonic)

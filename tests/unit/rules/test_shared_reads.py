@@ -33,7 +33,7 @@ class Source:
         if len(rows) > self.most_series:
             raise TooManySamples("too many")
         values = np.repeat(rows, rows).astype(np.float64) if rows else np.zeros(0)
-        times_ms = np.full(len(values), end_ms)
+        times_ms = np.array([end_ms - back for row in rows for back in reversed(range(row))], np.int64)
         return Series([LABELS[row] for row in rows], np.cumsum([0, *rows]), times_ms, values)
 
 
@@ -43,6 +43,12 @@ def check(reads: SharedReads, *selectors: str, tenant: str = "shop", end_ms: int
         assert found.labels == alone.labels
         for column in ("offsets", "times_ms", "values"):
             assert getattr(found, column).tolist() == getattr(alone, column).tolist()
+
+
+def recorded(time_ms: int) -> Series:
+    """Return a sample of a series that the source has, and one of a new series."""
+    labels = [LABELS[1], (("__name__", "a"), ("job", "new"))]
+    return Series(labels, np.arange(3), np.full(2, time_ms), np.array([7.0, 8.0]))
 
 
 def test_a_family_of_selectors_is_learnt_and_then_takes_one_read() -> None:
@@ -63,16 +69,41 @@ def test_a_family_whose_selectors_take_little_of_much_is_read_by_selector(monkey
     assert source.asked[2:] == ['{__name__="a", pod="p1"}', '{__name__="a", pod="p2"}']
 
 
-def test_other_tenants_ranges_and_what_was_written_meanwhile_are_read_anew() -> None:
+def test_other_tenants_ranges_and_what_may_have_been_written_in_part_are_read_anew() -> None:
     source = Source()
     reads = SharedReads(lambda _: source, (), {})
     check(reads, "a")
     check(reads, "a", tenant="other")
     check(reads, "a", end_ms=8)
-    reads.forget("shop", {"a"})
+    reads.wrote("shop", recorded(9), is_stored=False)
     check(reads, "a")
     check(reads, "a", tenant="other")
     assert len(source.asked) == 4
+
+
+def test_what_rules_wrote_is_a_part_of_what_was_read_before() -> None:
+    source = Source()
+    reads = SharedReads(lambda _: source, (), {})
+    check(reads, 'a{job="j1"}', 'a{job="j2"}')
+    reads.wrote("other", recorded(4), is_stored=True)
+    for time_ms in (0, 5, 5, 10):
+        reads.wrote("shop", recorded(time_ms), is_stored=True)
+
+    check(reads, 'a{job="j2"}')
+    found = reads.of("shop").select([parse_selector('a{job=~"j1|new",pod!="p5"}')], 0, 9)
+    assert (found.labels, found.offsets.tolist()) == (recorded(0).labels, [0, 2, 3])
+    assert (found.times_ms.tolist(), found.values.tolist()) == ([5, 9, 5], [7, 1, 8])
+    assert len(source.asked) == 2
+
+
+def test_small_metrics_are_read_together_from_the_second_round_on_until_they_are_too_much() -> None:
+    families, asked = {}, []
+    for most_series in (99, 99, 8):
+        source = Source(most_series)
+        check(SharedReads(lambda _, source=source: source, (), families), "a", "computed", "none", 'a{job="j1"}')
+        asked.append([text.removeprefix("{__name__").removesuffix("}") for text in source.asked])
+    alone, together = ['="a"', '="computed"', '="none"'], ['=~"a|computed|none"']
+    assert asked == [alone, together, together + alone]
 
 
 def test_a_computed_metric_is_asked_for_as_each_rule_asks() -> None:
