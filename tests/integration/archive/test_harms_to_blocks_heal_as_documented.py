@@ -1,6 +1,6 @@
 """Rows of the table of harms in docs/operations.md, one after the other on one cluster.
 
-Those of the database and of damaged blocks with copies have files of their own beside this one.
+Those of a damaged database and of damaged blocks with copies have files of their own beside this one.
 """
 
 from __future__ import annotations
@@ -89,6 +89,12 @@ def status(cluster: Cluster, name: str) -> dict[str, Any]:
     return dict(said)
 
 
+def troubles(cluster: Cluster) -> set[str]:
+    """Return the components of which the status says that something is wrong."""
+    components = json.loads(cluster.request("GET", "/api/v1/status")[1])["components"]
+    return {one["name"] for one in components if one["health"] != "ok"}
+
+
 def test_the_merge_of_a_killed_worker_goes_on_by_itself(cluster: Cluster) -> None:
     with cluster.halted("beat"):
         marks = store(cluster, 0)
@@ -117,9 +123,11 @@ def test_a_catalogue_that_is_behind_and_stale_partial_files_are_mended_when_a_wo
             partial.write_bytes(b"PAR1")
         os.utime(stale, (0, 0))
         assert found(cluster, 1) == ({}, True)
+        assert troubles(cluster) <= {"beat and worker"}, "nothing but the beat that this test halts"
         cluster.kill("worker")
 
     wait_for(lambda: "catalogue_mended" in cluster.log(), PATIENCE_SECONDS, "the log says it")
+    wait_for(lambda: "stale_uploads_removed" in cluster.log(), PATIENCE_SECONDS, "the log says that too")
     merged(cluster, 1)
     assert found(cluster, 1) == (marks, True)
     assert (stale.exists(), fresh.exists()) == (False, True)
@@ -155,3 +163,16 @@ def test_a_missing_block_is_listed_who_allows_it_gets_the_rest_and_one_command_l
     cluster.manage("catalogue", "set-aside", lost.name)
     assert found(cluster, 2, days=2) == (rest, True)
     assert status(cluster, "blocks")["health"] == "ok"
+
+
+def test_without_its_database_the_next_start_has_all_profiles_and_nothing_to_say(cluster: Cluster) -> None:
+    marks = store(cluster, 4)
+    cluster.kill_everything()
+    for file in cluster.data_dir.glob("phlareweb.sqlite3*"):
+        file.unlink()
+    (cluster.data_dir / "phlareweb.sqlite3").touch()  # empty: in place of none, tests get one that has its tables
+    cluster.start()
+    cluster.wait_until_whole(3)
+
+    assert found(cluster, 4) == (marks, True)
+    wait_for(lambda: not troubles(cluster), PATIENCE_SECONDS, "the status is good")
