@@ -7,6 +7,7 @@ looks whether it still is one, and counts it, which costs more than sending and 
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from typing import Any
 
 import redis
@@ -31,24 +32,25 @@ class RedisLine:
         self._connection: Any = None
         self._lock = threading.Lock()
 
-    def ask(self, *commands: Command) -> list[Any]:
+    def ask(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
         """Return the answers. Raises :class:`redis.RedisError`, also when the server refuses any of the commands."""
-        answers = self.ask_each(*commands)
+        answers = self.ask_each(*commands, meanwhile=meanwhile)
         for answer in answers:
             if isinstance(answer, redis.RedisError):
                 raise answer
         return answers
 
-    def ask_each(self, *commands: Command) -> list[Any]:
+    def ask_each(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
         """Return the answers, the server's refusals among them. Raises :class:`redis.RedisError` when it is away.
 
-        Asks once more on a new connection, for one that the server had closed.
+        Asks once more on a new connection, for one that the server had closed. ``meanwhile`` is called each time
+        that the commands are on their way.
         """
         with self._lock:
             try:
-                return self._exchange(commands)
+                return self._exchange(commands, meanwhile)
             except (redis.ConnectionError, redis.TimeoutError):
-                return self._exchange(commands)
+                return self._exchange(commands, meanwhile)
 
     def release(self) -> None:
         """Give the connection back to the client; whoever asks again gets another."""
@@ -56,12 +58,14 @@ class RedisLine:
             self._client.connection_pool.release(self._connection)
             self._connection = None
 
-    def _exchange(self, commands: tuple[Command, ...]) -> list[Any]:
+    def _exchange(self, commands: tuple[Command, ...], meanwhile: Callable[[], object] | None) -> list[Any]:
         if self._connection is None:
             self._connection = self._client.connection_pool.get_connection()
         connection = self._connection
         try:
             connection.send_packed_command(_packed(connection, commands))
+            if meanwhile is not None:
+                meanwhile()
             return [_answer(connection) for _ in commands]
         except BaseException:
             connection.disconnect()  # answers that were not read must not be taken for those to what is asked next

@@ -87,10 +87,10 @@ class WriteTimes:
             else:
                 owed.clear()
 
-    def since(self, tenant: str, mark: int) -> tuple[int, int | None]:
+    def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
         """Return the mark of now, and a time that no sample written since ``mark`` lies before; None if none was.
 
-        Raises Unavailable.
+        ``meanwhile`` is called while Redis answers. Raises Unavailable.
         """
         # A line of its own: queries must not queue up behind one that Redis does not answer.
         try:
@@ -98,7 +98,9 @@ class WriteTimes:
         except IndexError:
             line = RedisLine(self._client)
         try:
-            [(now, earliest_ms)] = line.ask(("EVAL", _SINCE, 1, write_times_key(tenant), mark, round(MAX_AGE_SECONDS)))
+            [(now, earliest_ms)] = line.ask(
+                ("EVAL", _SINCE, 1, write_times_key(tenant), mark, round(MAX_AGE_SECONDS)), meanwhile=meanwhile
+            )
         except redis.RedisError as error:
             raise Unavailable(f"Redis cannot be reached: {error}") from error
         finally:

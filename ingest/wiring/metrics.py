@@ -11,7 +11,7 @@ from ingest.distributor.types import PushResult
 from ingest.profiles.formats.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
-from ingest.querier.kept_steps import KeptSteps, State
+from ingest.querier.kept_steps import KeptSteps, State, Stored
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
@@ -44,8 +44,11 @@ def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
     revision = ring.revision
     if not all(NOTES_WRITES in one.versions for one in ring.snapshot.instances):
         return None
-    stored = OrmMetrics().stored(tenant, start_ms, end_ms)
-    return State(revision, stored, *processes.get_write_times().since(tenant, mark))
+    stored: set[Stored] = set()
+    written = processes.get_write_times().since(
+        tenant, mark, meanwhile=lambda: stored.update(OrmMetrics().stored(tenant, start_ms, end_ms))
+    )
+    return State(revision, frozenset(stored), *written)
 
 
 def count_deletable(sel: Selection) -> tuple[int, bool]:
