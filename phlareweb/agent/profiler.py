@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from importlib import import_module
+from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NoReturn
@@ -91,6 +92,7 @@ class Profiler:
             if self.is_running:  # by another thread since
                 return
             self._since = time.time()
+            keep_code_of_modules()
             self._sampler.start()
             # In a fork Python has the kernel's id of the parent's thread, whose time the sampler would take.
             main = threading.main_thread()
@@ -210,6 +212,22 @@ class Profiler:
         self._since = time.time()
         self._sender.forget()
         self._short_threads.take()
+
+
+def keep_code_of_modules() -> None:
+    """Have the code of each module that is imported from now on stay in memory once it has run.
+
+    The sampler remembers frames by the address of their code. A function that came to lie where a module's code had
+    been would be called ``<module>`` for as long as the process lives.
+    """
+    get_code = SourceFileLoader.get_code
+    kept: dict[str, object] = {}
+
+    def get_and_keep(loader: SourceFileLoader, fullname: str) -> Any:
+        kept[loader.path] = code = get_code(loader, fullname)
+        return code
+
+    setattr(SourceFileLoader, "get_code", get_and_keep)  # noqa: B010  a method for mypy
 
 
 def class_of_locks(make: Callable[[], Any], kinds: tuple[type, ...]) -> type:

@@ -1,11 +1,13 @@
-"""What the sampler puts in place of a class is a class for the program."""
+"""What the profiler changes in Python for the sampler: locks stay classes, and the code of modules stays."""
 
 from __future__ import annotations
 
 import threading
 from dataclasses import dataclass
+from importlib import import_module
+from importlib.machinery import SourceFileLoader
 
-from phlareweb.agent.profiler import class_of_locks
+from phlareweb.agent.profiler import class_of_locks, keep_code_of_modules
 
 
 @dataclass
@@ -27,3 +29,14 @@ def test_watched_locks_have_a_class() -> None:
     assert isinstance(lock, kind)
     assert not isinstance(threading.RLock(), kind)
     assert isinstance(None, kind | None)
+
+
+def test_no_function_can_come_to_lie_where_the_code_of_a_module_was(tmp_path, monkeypatch) -> None:
+    for name in ("imported_before", "imported_after"):
+        (tmp_path / f"{name}.py").write_text("import sys, weakref\ncode = weakref.ref(sys._getframe().f_code)\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(SourceFileLoader, "get_code", SourceFileLoader.get_code)  # to have it put back
+
+    assert import_module("imported_before").code() is None
+    keep_code_of_modules()
+    assert import_module("imported_after").code() is not None
