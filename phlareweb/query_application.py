@@ -15,6 +15,7 @@ from django.http import HttpRequest, HttpResponse
 from django.middleware.security import SecurityMiddleware
 from django.urls import resolve
 
+from ingest.adapters.database import give_back
 from ingest.api.access.middleware import AccessMiddleware
 from phlareweb.base_path import Application
 from phlareweb.request_ids import RequestIdMiddleware
@@ -35,7 +36,10 @@ class QueryApplication:
         """Answer a request."""
         if environ.get("PATH_INFO") not in self._matches or _needs_site(environ):
             return self._site(environ, start_response)
-        response = self._answer(WSGIRequest(environ))
+        try:
+            response = self._answer(WSGIRequest(environ))
+        finally:
+            give_back()  # as the site does at the end of a request: reads of the catalogue rely on it
         content = response.content
         response["Content-Length"] = str(len(content))
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))

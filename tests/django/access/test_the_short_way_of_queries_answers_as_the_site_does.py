@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from django.core.handlers.wsgi import WSGIHandler
+from django.db import connection
 from django.test import RequestFactory
 
 from phlareweb.query_application import PATHS, QueryApplication
@@ -54,3 +55,11 @@ def test_status_headers_and_body_are_those_of_the_site(site: Site, settings: Any
 def test_who_may_be_a_user_goes_through_the_site(meta: dict[str, str]) -> None:
     with pytest.raises(AssertionError, match="through the site"):
         answer(QueryApplication(no_site), "get", PATHS[0], "1", **meta)
+
+
+def test_a_connection_that_threads_share_is_given_back_after_each_query(monkeypatch: pytest.MonkeyPatch) -> None:
+    given_back = []
+    monkeypatch.setitem(connection.settings_dict, "MAX_CONNECTIONS", 1)
+    monkeypatch.setattr("ingest.adapters.database.renew", lambda: given_back.append(True))
+    answer(QueryApplication(no_site), "get", PATHS[0], "1")
+    assert given_back == [True]
