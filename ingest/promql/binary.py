@@ -107,14 +107,14 @@ def of_sets(operator: str, left: Vector, right: Vector, matching: Matching) -> V
 
 def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
     """Return for each cell of a vector whether the other has a series that matches at that step."""
+    is_matched = np.zeros_like(vector.present)
     if not other.present.any():  # as with most alerts at most times
-        return np.zeros_like(vector.present)
-    numbers: dict[Labels, int] = {}
-    groups = [numbers.setdefault(matching.key(labels), len(numbers)) for labels in other.labels]
-    there = np.zeros((len(numbers) + 1, other.present.shape[1]), np.bool_)  # the last row is of series without a match
-    rows, steps = np.nonzero(other.present)
-    there[np.array(groups)[rows], steps] = True
-    return there[[numbers.get(matching.key(labels), -1) for labels in vector.labels]]
+        return is_matched
+    others = _by_key(other, matching)
+    for key, rows in _by_key(vector, matching).items():
+        if key in others:
+            is_matched[rows] = other.present[others[key]].any(axis=0)
+    return is_matched
 
 
 def between_vectors(

@@ -102,12 +102,12 @@ class SharedReads:
         by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
             for key in [key for key in self._reads if key.metric in by_metric and key.tenant == tenant]:
-                if is_stored and samples.histograms is None:
+                if is_stored and samples.histograms is None and len(self._reads[key][0].written) < _MOST_WRITES:
                     own = samples.selected(np.array(by_metric[key.metric]))
                     self._sizes[key] = self._sizes.get(key, 0) + _size(own)
                     for read in self._reads[key]:
                         read.written.append(own)
-                if not is_stored or samples.histograms or len(self._reads[key][0].written) > _MOST_WRITES:
+                else:
                     del self._reads[key]
                     self._sizes.pop(key, None)
 
