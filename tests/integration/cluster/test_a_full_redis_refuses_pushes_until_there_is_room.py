@@ -140,6 +140,8 @@ def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster
 
 def test_at_nine_tenths_both_endpoints_refuse_what_would_still_fit(cluster: Cluster, client: redis.Redis) -> None:
     enough = client.config_get("maxmemory")["maxmemory"]
+    # The buffers of its clients come and go by a tenth of an empty Redis, which would take it below the mark.
+    client.setrange("ballast", 32 << 20, b"x")
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
     try:
         wait_for(lambda: refusal(cluster) == "redis_full", 90, "the plain endpoint refuses")
@@ -162,6 +164,7 @@ def test_at_nine_tenths_both_endpoints_refuse_what_would_still_fit(cluster: Clus
         assert 'phlare_ingester_queue_messages{ingester="ingester-0"} 0.0' in page
     finally:
         client.config_set("maxmemory", enough)
+        client.delete("ballast")
     wait_for(lambda: refusal(cluster) == "", 90, "pushes are taken again")
 
 
