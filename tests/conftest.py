@@ -56,6 +56,12 @@ def corpus_dir() -> Path:
     return folder
 
 
+@pytest.fixture(scope="session")
+def cases_dir(corpus_dir: Path) -> Path:
+    """The folder beside the recorded profiles with small files that are easily misread, and their right values."""
+    return corpus_dir.parent / "cases"
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Collecting makes a million objects that stay: to look for garbage among them takes a quarter of the time."""

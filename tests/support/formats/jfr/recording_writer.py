@@ -174,6 +174,15 @@ class Writer:
         self.out += head.out + content.out
 
 
+def run_of(event: str, **settings: int) -> list[Event]:
+    """Return the settings that async-profiler writes at the begin of a run, intervals in nanoseconds."""
+    said = [("event", event, 0), *((name, str(value), IDS["jdk.ExecutionSample"]) for name, value in settings.items())]
+    return [
+        Event("jdk.ActiveSetting", numbers={"id": type_id}, texts={"name": name, "value": value})
+        for name, value, type_id in said
+    ]
+
+
 def recording(*chunks: bytes) -> bytes:
     return b"".join(chunks)
 

@@ -16,7 +16,7 @@ from ingest.profiles.formats.jfr.sampling import parsed_ns
 from ingest.profiles.formats.parameters import IngestParameters, parse_parameters
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.jfr.folding import LIMITS, message_of, sums_of
-from tests.support.formats.jfr.recording_writer import IDS, NO_STACK, Event, recording, write_chunk
+from tests.support.formats.jfr.recording_writer import IDS, NO_STACK, Event, recording, run_of, write_chunk
 
 FOLDER = Path(__file__).parent / "recordings"
 STACK = (("Billing", "sum", 12),)
@@ -68,15 +68,6 @@ def test_a_sample_is_worth_the_interval(
     settings: list[tuple[str, str, int]], hints: ImportHints, expected: int
 ) -> None:
     assert cpu_of(settings, hints) == expected
-
-
-def run_of(event: str, **settings: int) -> list[Event]:
-    """Return the settings that async-profiler writes at the begin of a run, intervals in nanoseconds."""
-    said = [("event", event, 0), *((name, str(value), SAMPLES) for name, value in settings.items())]
-    return [
-        Event("jdk.ActiveSetting", numbers={"id": type_id}, texts={"name": name, "value": value})
-        for name, value, type_id in said
-    ]
 
 
 SAMPLE, BATCH = Event("jdk.ExecutionSample", state=2), Event("profiler.WallClockSample", numbers={"samples": 3})
