@@ -43,6 +43,7 @@ MODULES = (
     "compare",
     "attention",
     "first_page",
+    "programs",
 )
 ROOT = Path(__file__).resolve().parents[2]
 _GOAL = re.compile(r"(<=|>=|<|>)? *([0-9.]+)")
