@@ -16,7 +16,7 @@ from asyncio import AbstractEventLoop, current_task, events
 from asyncio import _get_running_loop as _running_loop
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
-from functools import partial
+from functools import partial, wraps
 from importlib import import_module
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
@@ -170,9 +170,10 @@ class Profiler:
         What the sampler puts in place of them is no class. So its semaphores and conditions are left out, of which
         programs have subclasses, and Lock, which is a class since Python 3.13, becomes one again.
         """
-        lock = threading.Lock
+        lock, rlock = threading.Lock, threading.RLock
         self._locks.ThreadingLockCollector().start()
         self._locks.ThreadingRLockCollector().start()
+        spare_conditions(rlock)
         if isinstance(lock, type):
             kinds = (lock, self._locks._ProfiledThreadingLock)
             setattr(threading, "Lock", class_of_locks(threading.Lock, kinds))  # noqa: B010  a type for mypy
@@ -228,6 +229,21 @@ def keep_code_of_modules() -> None:
         return code
 
     setattr(SourceFileLoader, "get_code", get_and_keep)  # noqa: B010  a method for mypy
+
+
+def spare_conditions(plain: Callable[[], Any]) -> None:
+    """Have conditions get their own locks from ``plain``, for as long as ``threading.RLock`` is what it is now.
+
+    The sampler does not watch those either, but takes a per cent of a small request to find that out, for each future.
+    Libraries of green threads put their own in its place, which conditions have to use.
+    """
+    watching, set_up = threading.RLock, threading.Condition.__init__
+
+    @wraps(set_up)
+    def __init__(condition: threading.Condition, lock: Any = None) -> None:
+        set_up(condition, plain() if lock is None and threading.RLock is watching else lock)
+
+    setattr(threading.Condition, "__init__", __init__)  # noqa: B010  a method for mypy
 
 
 def class_of_locks(make: Callable[[], Any], kinds: tuple[type, ...]) -> type:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from importlib.machinery import SourceFileLoader
 
-from phlareweb.agent.profiler import class_of_locks, keep_code_of_modules
+from phlareweb.agent.profiler import class_of_locks, keep_code_of_modules, spare_conditions
 
 
 @dataclass
@@ -29,6 +29,17 @@ def test_watched_locks_have_a_class() -> None:
     assert isinstance(lock, kind)
     assert not isinstance(threading.RLock(), kind)
     assert isinstance(None, kind | None)
+
+
+def test_conditions_pass_the_sampler_by_but_not_what_took_its_place(monkeypatch) -> None:
+    plain, given, green = (threading.RLock() for _ in range(3))
+    monkeypatch.setattr(threading.Condition, "__init__", threading.Condition.__init__)  # to have it put back
+    spare_conditions(Maker(plain))
+
+    assert threading.Condition()._lock is plain
+    assert threading.Condition(lock=given)._lock is given
+    monkeypatch.setattr(threading, "RLock", Maker(green))
+    assert threading.Condition()._lock is green
 
 
 def test_no_function_can_come_to_lie_where_the_code_of_a_module_was(tmp_path, monkeypatch) -> None:
