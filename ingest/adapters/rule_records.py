@@ -91,6 +91,13 @@ def take(busy: Collection[str]) -> Kept | None:
                 return _kept(row, now_ms)
 
 
+def until_due_ms() -> int | None:
+    """Return how long it is until the next group is due; None without any group. Raises NotNow."""
+    with database(NotNow):
+        [(due_ms,)] = rows_of(f"SELECT MIN(due_ms) FROM {_TABLE}")
+        return None if due_ms is None else int(due_ms) - _now_ms()
+
+
 def _first_due(now_ms: int, but: Collection[str]) -> RuleGroup | None:
     others = " AND tenant <> %s" * len(but)
     rows = rows_of(f"{_DUE}{others} ORDER BY due_ms, id LIMIT 1", now_ms, *but)

@@ -46,7 +46,8 @@ class OwnThread:
     would read these blocks.
     """
 
-    def __init__(self, name: str, work: Callable[[], object]) -> None:
+    def __init__(self, name: str, work: Callable[[], float | None]) -> None:
+        """``work`` may return after how many seconds it is to be done again, whether or not anybody asks."""
         self._work = work
         self._wanted = threading.Event()
         threading.Thread(target=self._run, name=name, daemon=True).start()
@@ -56,10 +57,12 @@ class OwnThread:
         self._wanted.set()
 
     def _run(self) -> None:
+        pause_seconds = None
         while True:
-            self._wanted.wait()
+            self._wanted.wait(pause_seconds)
             self._wanted.clear()
             try:
-                self._work()
+                pause_seconds = self._work()
             except Exception:  # the next round may fare better
                 log.exception("round_failed", thread=threading.current_thread().name)
+                pause_seconds = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -22,6 +22,8 @@ _MAX_CHARS: Final = 262_144
 _NESTING: Final = re.compile(r"[-+*/%^(]|[=!<>]+|\b(?:and|or|unless|atan2)\b", re.IGNORECASE)
 #: Texts, and escaped characters elsewhere, which no expression has: a text without its end would begin anew at each.
 _QUOTED: Final = re.compile(r""" "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | `[^`]*` | \\. """, re.VERBOSE)
+#: How the names of metrics begin that are made of profiles.
+_OF_PROFILES: Final = "profile_"
 _EQUAL: Final = ast.MatchOp.Equal
 #: Functions whose value at a step depends on the range: the last has the quantile of the first step in a label.
 _OF_THE_RANGE: Final = frozenset({"start", "end", "range", "histogram_quantiles"})
@@ -137,6 +139,19 @@ def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
         return [[*named, *map(_matcher, group)] for group in groups]
     except ValueError as error:
         raise QueryError(str(error)) from error
+
+
+def are_of_profiles(matchers: Iterable[Matcher]) -> bool:
+    """Return whether conditions ask for metrics of profiles by name. Others, such as ``{__name__=~".*_total"}``, are
+    about stored metrics, and would read all profiles.
+    """
+    asked = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
+    return any(one.value.startswith(_OF_PROFILES) for one in asked)
+
+
+def reads_profiles(node: Any) -> bool:
+    """Return whether an expression asks for metrics of profiles. Raises QueryError."""
+    return any(are_of_profiles(matchers) for selector in selectors(node) for matchers in conditions(selector))
 
 
 def metric_name(selector: ast.VectorSelector) -> str:

@@ -16,8 +16,7 @@ import promql_parser as ast
 
 from ingest.promql.evaluate import DEFAULTS, Evaluator, Range, Value
 from ingest.promql.series import Vector
-from ingest.promql.syntax import conditions, reach_ms, selectors
-from ingest.querier.profile_metrics import are_meant
+from ingest.promql.syntax import reach_ms, reads_profiles, selectors
 from ring.core.byte_bounded import ByteBounded
 
 #: For all results of a process, and for one: a single large one must not push out those of all dashboards.
@@ -118,8 +117,8 @@ class KeptSteps:
 
 def _reach_ms(expression: ast.Expr | None) -> int | None:
     """Return how far before a step an expression reads; None unless that is stored samples, and nothing else."""
-    asked = [matchers for selector in selectors(expression) for matchers in conditions(selector)]
-    return reach_ms(expression, DEFAULTS.lookback_ms) if asked and not any(map(are_meant, asked)) else None
+    is_stored = next(selectors(expression), None) is not None and not reads_profiles(expression)
+    return reach_ms(expression, DEFAULTS.lookback_ms) if is_stored else None
 
 
 def _size_bytes(vector: Vector) -> int:

@@ -18,6 +18,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.series import F64, I64, Labels, QueryError, Series, with_label
+from ingest.promql.syntax import are_of_profiles
 from ingest.querier.history import HOUR_MS, History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
@@ -36,7 +37,6 @@ METRICS: Final[Mapping[str, str]] = {
     "profile_function_total": "The same of one function with all that it calls.",
     "profile_function_share": "The part of the whole that is in one function with all that it calls, 0 to 1.",
 }
-_PREFIX: Final = "profile_"
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"
 
@@ -91,7 +91,7 @@ class ProfileMetrics:
         return sorted(found)
 
     def _matching(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[Labels, I64, F64]]:
-        names = [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_meant(matchers)]
+        names = [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_of_profiles(matchers)]
         functions = _functions(matchers)
         if not names or start_ms >= end_ms:
             return
@@ -167,14 +167,6 @@ def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequenc
 def _functions(matchers: Iterable[Matcher]) -> list[str]:
     """Return the functions that are named."""
     return [one.value for one in matchers if (one.name, one.op) == (FUNCTION, "=")]
-
-
-def are_meant(matchers: Iterable[Matcher]) -> bool:
-    """Return whether a selector asks for these metrics by name. Others, such as ``{__name__=~".*_total"}``, are about
-    stored metrics, and would read all profiles.
-    """
-    asked = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
-    return any(one.value.startswith(_PREFIX) for one in asked)
 
 
 def _matches(matchers: Iterable[Matcher], name: str, value: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -12,8 +13,8 @@ import yaml
 
 from ingest.profiles.plain_yaml import NotPlain, compose
 from ingest.profiles.units import no_count, no_duration, parse_count, parse_duration
-from ingest.promql.series import QuerySyntaxError
-from ingest.promql.syntax import parse
+from ingest.promql.series import QueryError, QuerySyntaxError
+from ingest.promql.syntax import parse, reads_profiles
 from ingest.rules.template_syntax import TemplateFault
 from ingest.rules.templates import compiled
 
@@ -21,8 +22,10 @@ from ingest.rules.templates import compiled
 Texts = tuple[tuple[str, str], ...]
 
 DEFAULT_INTERVAL_MS: Final = 60_000
-#: How long profiles take to arrive: rules look at a moment that is so long ago.
-DEFAULT_OFFSET_MS: Final = 60_000
+#: Rules look at a moment that is so long ago, for what they read to arrive. Prometheus and Alloy collect samples for
+#: five seconds before they send them; a profile is sent at its end, up to a minute after its time.
+METRICS_OFFSET_MS: Final = 10_000
+PROFILES_OFFSET_MS: Final = 60_000
 MAX_CHARS: Final = 1 << 20
 MAX_RULES: Final = 200
 _MAX_NAME: Final = 255
@@ -78,7 +81,9 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def behind_ms(self) -> int:
         """Delay between a moment and its evaluation."""
-        return DEFAULT_OFFSET_MS if self.offset_ms is None else self.offset_ms
+        if self.offset_ms is not None:
+            return self.offset_ms
+        return PROFILES_OFFSET_MS if any(_reads_profiles(rule.expr) for rule in self.rules) else METRICS_OFFSET_MS
 
     def labels_of(self, rule: Rule) -> Texts:
         """Return the labels that a rule adds."""
@@ -93,6 +98,14 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
             found.append(f"{key}{seen[key] or ''}")
             seen[key] += 1
         return found
+
+
+@lru_cache(10_000)
+def _reads_profiles(expr: str) -> bool:
+    try:
+        return reads_profiles(parse(expr))
+    except QueryError:  # the rule says so when it is evaluated
+        return False
 
 
 def parse_file(text: str) -> tuple[Group, ...]:

@@ -27,6 +27,8 @@ log = structlog.get_logger(__name__)
 LANES: Final = 4
 #: Least time until the same group is evaluated again, or tried again if somebody was away.
 _PAUSE_MS: Final = 10_000
+#: Least time between two rounds: groups that are due at nearly the same time share what they read.
+_SOONEST_MS: Final = 100
 #: After so long a group is looked at again of which a receiver did not hear.
 _AGAIN_MS: Final = 60_000
 #: After so long a worker says that it still evaluates a group.
@@ -62,6 +64,9 @@ class Records(Protocol):
         """Return the group whose turn it is, for this worker alone; None if none is due. Those of ``busy`` tenants come
         last.
         """
+
+    def until_due_ms(self) -> int | None:
+        """Return how long it is until the next group is due; None without any group."""
 
     def hold(self, kept: Kept, after_ms: int) -> bool:
         """Renew the worker's claim, so long after it took the group; returns whether it still has it."""
@@ -100,8 +105,8 @@ class RuleWorker:
     _busy: list[str] = field(default_factory=list)  #: the tenant of each group that is being evaluated
     _turn: threading.Lock = field(default_factory=threading.Lock)
 
-    def evaluate_due(self) -> None:
-        """Evaluate all groups that are due. What is in the way is logged."""
+    def evaluate_due(self) -> float | None:
+        """Evaluate all groups that are due; returns the seconds until the next is. What is in the way is logged."""
         try:
             first = self._take()
             if first is not None:
@@ -109,8 +114,11 @@ class RuleWorker:
                 self._evaluate_all(first)
                 for one in others:
                     one.result()
+            until_ms = self.records.until_due_ms()
         except NotNow as error:
             log.warning("rules_not_evaluated", problem=str(error))
+            return None
+        return None if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
     def _evaluate_all(self, first: Kept | None) -> None:
         """Evaluate a group that was taken, and then all that are due."""
@@ -136,8 +144,8 @@ class RuleWorker:
     def _evaluate(self, kept: Kept) -> None:
         group, now_ms = kept.group, kept.now_ms
         started, before = self.seconds(), kept.states()
-        early_ms = min(_BACKLOG_MS, group.behind_ms) - 1000 * (started - self.started_seconds)
-        if early_ms > 0 and _might_resolve_wrongly(group, before, now_ms):
+        early_ms = _backlog_ms(group, before, now_ms) - 1000 * (started - self.started_seconds)
+        if early_ms > 0:
             self.records.keep(kept, kept.state, now_ms + round(early_ms))
             return
 
@@ -167,10 +175,18 @@ class RuleWorker:
             self.records.forget(kept)
 
 
-def _might_resolve_wrongly(group: Group, states: States, now_ms: int) -> bool:
-    """Return whether alerts fire, and a whole round was missed: if the server was away, its samples are not there."""
+def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
+    """Return how long after a start a group waits for the samples that senders kept while the server was away.
+
+    At the short offset of metrics any moment may lack them. At others, alerts that fire wait if a round was missed.
+    """
+    late_ms = lag_ms(group, states, now_ms)
+    if late_ms is None:
+        return 0
+    if group.offset_ms is None and group.behind_ms < _BACKLOG_MS:
+        return _BACKLOG_MS
     fires = any(alert.state is AlertState.FIRING for state in states.values() for alert in state.alerts)
-    return fires and (lag_ms(group, states, now_ms) or 0) >= group.every_ms
+    return min(_BACKLOG_MS, group.behind_ms) if fires and late_ms >= group.every_ms else 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,8 +47,8 @@ save_groups = rule_records.save_groups
 delete_groups = rule_records.delete_groups
 
 
-def evaluate_due() -> None:
-    """Evaluate the groups that are due, and tell of alerts. What is in the way is logged."""
+def evaluate_due() -> float | None:
+    """Evaluate the groups that are due, and tell of alerts; returns the seconds until the next is, if that is known."""
     receivers.announce()
     reads = SharedReads(
         lambda tenant: get_metrics((tenant,)), METRICS, _families(int(time.monotonic()) // _LEARNT_SECONDS)
@@ -66,11 +66,15 @@ def evaluate_due() -> None:
             reads.wrote(tenant, samples, is_stored)
 
     lanes = once("rule_lanes", lambda: ThreadPoolExecutor(LANES - 1, "rules"))
-    started = once("rules_started", time.monotonic)
     worker = RuleWorker(
-        rule_records, ask, write, _messengers(), _about, lanes, show_rule_delay, time.monotonic, started
+        rule_records, ask, write, _messengers(), _about, lanes, show_rule_delay, time.monotonic, _started_seconds()
     )
-    worker.evaluate_due()
+    return worker.evaluate_due()
+
+
+def _started_seconds() -> float:
+    """Return since when this process sees to rules."""
+    return once("rules_started", time.monotonic)
 
 
 @lru_cache(1)
@@ -94,6 +98,7 @@ def repeat_alerts() -> None:
         thread.start()
         return thread
 
+    _started_seconds()  # the wait for what senders kept begins now, not with the first tick
     once("repeated_alerts", start)
 
 

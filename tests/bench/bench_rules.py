@@ -31,6 +31,7 @@ import dataclasses, json, time
 from msgspec import msgpack, structs
 from ingest.adapters import rule_records
 from ingest.models import RuleGroup
+from ingest.rules.evaluation import last_moment_ms
 from ingest.wiring import rules
 
 take = rule_records.take
@@ -41,7 +42,7 @@ def timed(minutes):
     groups, now_ms = rules.groups_of(["anonymous"]), time.time_ns() // 10**6
     for kept in groups:
         assert not [one.error for one in kept.states().values() if one.error], kept.states()
-        until_ms = (now_ms // 60_000 - 1 - minutes) * 60_000
+        until_ms = last_moment_ms(kept.group, now_ms) - minutes * 60_000
         earlier = {{key: structs.replace(one, until_ms=until_ms) for key, one in kept.states().items()}}
         RuleGroup.objects.filter(id=kept.id).update(state=msgpack.encode(earlier), due_ms=0)
     turns = iter(groups)
@@ -93,13 +94,18 @@ def stock(cluster: Cluster, seconds_ahead: int) -> None:
         assert status == 200, answer
 
 
-def bench(cluster: Cluster, count: int, rounds: int) -> None:
-    """Measure rounds of so many rules."""
+def load_rules(cluster: Cluster, count: int, *more: dict[str, Any]) -> None:
+    """Have so many rules, and more groups behind theirs."""
     rules = [rule(number) for number in range(count)]
     groups = [{"name": f"g{at}", "rules": rules[at : at + GROUP_RULES]} for at in range(0, count, GROUP_RULES)]
     file = cluster.data_dir / "bench.yaml"
-    file.write_text(yaml.safe_dump({"groups": groups}))
+    file.write_text(yaml.safe_dump({"groups": [*groups, *more]}))
     cluster.manage("rules", "load", str(file))
+
+
+def bench(cluster: Cluster, count: int, rounds: int) -> None:
+    """Measure rounds of so many rules."""
+    load_rules(cluster, count)
     code = _IN_WORKER.format(rounds=rounds, missed=MISSED_MINUTES)
     found, (late_seconds, late_cpu) = json.loads(cluster.manage("shell", "-v0", "-c", code).splitlines()[-1])
     show(f"{count} rules: a round", statistics.median(seconds for seconds, _ in found), "s", GOAL)

@@ -111,6 +111,18 @@ def test_a_worker_evaluates_a_group_and_prometheus_api_shows_it(site: Site) -> N
     assert not RuleGroup.objects.exists()
 
 
+def test_it_is_known_when_the_next_group_is_due(site: Site) -> None:
+    assert rule_records.until_due_ms() is None
+    for namespace in ("shop", "mail"):
+        site.call(Persona.ADMIN, "POST", f"/{RULES}/{namespace}", GROUP)
+    for after_ms in (900_000, 600_000):
+        taken = rule_records.take(())
+        assert taken is not None
+        rule_records.keep(taken, b"", taken.now_ms + after_ms)
+
+    assert rule_records.until_due_ms() == pytest.approx(600_000, abs=60_000)
+
+
 def test_a_group_is_one_workers_at_a_time(site: Site) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
     first = rule_records.take(())

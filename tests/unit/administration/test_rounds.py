@@ -61,3 +61,15 @@ def test_a_round_on_its_own_thread_holds_up_nobody_and_goes_on_after_a_failure()
     may_end.set()
     assert done.acquire(timeout=10), "those asked for meanwhile are one more"
     assert not done.acquire(timeout=0.1)
+
+
+def test_a_round_may_ask_for_the_next_one_itself() -> None:
+    pauses, done = iter([0.01, None]), threading.Semaphore(0)
+
+    def work() -> float | None:
+        done.release()
+        return next(pauses)
+
+    OwnThread("eager", work).start_round()
+
+    assert [done.acquire(timeout=seconds) for seconds in (10, 10, 0.1)] == [True, True, False]

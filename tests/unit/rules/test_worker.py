@@ -8,7 +8,6 @@ from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -23,8 +22,8 @@ NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
 
 
-def group(name: str, expr: str = "vector(1)", tenant: str = "shop") -> Kept:
-    text = f"{{name: {name}, query_offset: 0s, rules: [{{alert: Busy, expr: {expr}}}]}}"
+def group(name: str, expr: str = "vector(1)", tenant: str = "shop", offset: str = "0s") -> Kept:
+    text = f"{{name: {name}, query_offset: {offset}, rules: [{{alert: Busy, expr: {expr}}}]}}"
     return Kept(1, 1, tenant, "x", parse_group(text), False, b"", NOW_MS)
 
 
@@ -43,6 +42,9 @@ class Records:
         if turns:
             self.due.remove(turns[0])
         return turns[0] if turns else None
+
+    def until_due_ms(self) -> int | None:
+        return min((one - NOW_MS for one in self.due_ms.values()), default=None)
 
     def hold(self, kept: Kept, after_ms: int) -> bool:
         return self.is_latest(kept)
@@ -101,12 +103,12 @@ class Scene:
             raise ZeroDivisionError
         return np.ones(len(when.steps))
 
-    def run(self, started_seconds: float = -math.inf) -> None:
+    def run(self, started_seconds: float = -math.inf) -> float | None:
         def about(tenant: str, every_ms: int) -> About:
             return About("", tenant, every_ms)
 
         with ThreadPoolExecutor(3) as lanes:
-            RuleWorker(
+            return RuleWorker(
                 self.records,
                 self.ask,
                 lambda *_: None,
@@ -149,7 +151,7 @@ def test_no_more_is_asked_for_a_group_that_was_lost_during_a_long_evaluation() -
 
 def test_the_round_ends_where_the_database_is_away() -> None:
     scene = Scene(Away([group(f"g{number}") for number in range(9)]))
-    scene.run()
+    assert scene.run() is None
     assert (len(scene.asked), scene.heard) == (4, [])
     assert len(scene.records.due) == 5
 
@@ -190,14 +192,43 @@ def test_a_deleted_group_is_forgotten_once_its_receivers_know(is_deleted: bool) 
     assert scene.records.forgotten == ["a"] * is_deleted
 
 
-@pytest.mark.parametrize(("away_minutes", "up_seconds", "waits_ms"), [(3, 10, 20_000), (3, 31, 0), (1, 10, 0)])
-def test_after_a_start_alerts_are_not_judged_before_senders_have_sent_what_they_kept(
-    away_minutes: int, up_seconds: int, waits_ms: int
+@pytest.mark.parametrize(
+    ("expr", "offset", "seconds"),
+    [
+        ("up", "null", 10),
+        ("up * profile_value", "null", 60),
+        ("'{__name__=~\"profile_.+\"}'", "null", 60),
+        ("profile_value", "25s", 25),
+    ],
+)
+def test_the_next_round_is_as_soon_as_what_a_group_reads_has_arrived(expr: str, offset: str, seconds: int) -> None:
+    assert Scene(Records([group("a", expr, offset=offset), group("later", offset="60s")])).run() == seconds
+
+
+def test_without_groups_there_is_no_next_round() -> None:
+    assert Scene(Records([])).run() is None
+
+
+@pytest.mark.parametrize(
+    ("expr", "offset", "away_minutes", "up_seconds", "waits_ms"),
+    [
+        ("profile_value", "null", 3, 10, 20_000),
+        ("profile_value", "null", 3, 31, 0),
+        ("profile_value", "null", 1, 10, 0),
+        ("up", "null", 1, 10, 20_000),
+        ("up", "null", 1, 31, 0),
+        ("up", "0s", 3, 10, 0),
+    ],
+)
+def test_after_a_start_rules_are_not_evaluated_before_senders_have_sent_what_they_kept(
+    expr: str, offset: str, away_minutes: int, up_seconds: int, waits_ms: int
 ) -> None:
-    fresh = group("a")
-    first = Scene(Records([replace(fresh, group=msgspec.structs.replace(fresh.group, offset_ms=None))]))
-    first.run()
+    first = Scene(Records([group("a", expr, offset=offset)]))
+    first.run(started_seconds=0)
     now_ms = NOW_MS + away_minutes * MINUTE_MS
     later = Scene(Records([replace(first.records.kept["a"], now_ms=now_ms)]))
+
     later.run(started_seconds=-up_seconds)
-    assert (bool(later.asked), later.records.due_ms["a"] - now_ms) == (not waits_ms, waits_ms or MINUTE_MS)
+
+    assert first.asked, "a new group has nothing to lose"
+    assert (0 if later.asked else later.records.due_ms["a"] - now_ms) == waits_ms
