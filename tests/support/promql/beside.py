@@ -139,6 +139,26 @@ def keeping_prometheus(folder: Path, *more: str) -> Iterator[Api]:
 
 
 @contextmanager
+def alerting_prometheus(
+    folder: Path, target: int, group: object, alertmanager: str, remote_write: str, labels: Mapping[str, str]
+) -> Iterator[Api]:
+    """Run a Prometheus that scrapes a port every second, sends that on, and gives the alerts of a group ``labels``."""
+    (folder / "rules.yml").write_text(yaml.safe_dump({"groups": [group]}))
+    document = {
+        "global": {"scrape_interval": "1s"},
+        "rule_files": ["rules.yml"],
+        "scrape_configs": [{"job_name": "target", "static_configs": [{"targets": [f"127.0.0.1:{target}"]}]}],
+        "alerting": {
+            "alert_relabel_configs": [{"target_label": name, "replacement": text} for name, text in labels.items()],
+            "alertmanagers": [{"static_configs": [{"targets": [alertmanager.removeprefix("http://")]}]}],
+        },
+        "remote_write": [{"url": remote_write}],
+    }
+    with _running(folder, document, free_port()) as api:
+        yield api
+
+
+@contextmanager
 def _running(folder: Path, document: Mapping[str, object], port: int, *options: str) -> Iterator[Api]:
     config = folder / "prometheus.yml"
     config.write_text(yaml.safe_dump(document))
@@ -156,14 +176,15 @@ def _running(folder: Path, document: Mapping[str, object], port: int, *options: 
         )
     api = Api(f"http://127.0.0.1:{port}")
     try:
-        wait_for(lambda: _is_ready(api.url), 60, f"Prometheus is ready (see {folder / 'prometheus.log'})")
+        wait_for(lambda: is_ready(api.url), 60, f"Prometheus is ready (see {folder / 'prometheus.log'})")
         yield api
     finally:
         process.terminate()
         process.wait(30)
 
 
-def _is_ready(url: str) -> bool:
+def is_ready(url: str) -> bool:
+    """Return whether a Prometheus or an Alertmanager says so."""
     try:
         with urlopen(f"{url}/-/ready", timeout=5):
             return True

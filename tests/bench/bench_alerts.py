@@ -1,0 +1,175 @@
+"""Alerts beside a Prometheus, through a killed ingester, a restart and heavy queries:
+``make bench ARGS="alerts --rules 250 2000"``. Needs ``prometheus`` and ``prometheus-alertmanager``, and nine minutes
+for each number of rules.
+
+Prometheus scrapes gauges of which another one rises every few seconds, and sends them here. Both have the same rule
+with the defaults, and tell one Alertmanager, whose alerts are watched. This database also has the rules and series of
+``bench rules``; the watched one is its last.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from urllib.parse import urlencode
+from urllib.request import urlopen
+
+from prometheus_client import CollectorRegistry, Gauge, start_http_server
+
+from ingest.rules.groups import METRICS_OFFSET_MS
+from tests.bench.bench_end_to_end import show
+from tests.bench.bench_rules import load_rules, stock
+from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.promql.beside import alerting_prometheus, is_ready
+
+INTERVAL_SECONDS = 60
+#: Longer than an interval, so that each trouble meets a round. Gauges stay high for longer than any alert may take.
+PHASE_SECONDS, HIGH_SECONDS, BETWEEN_RISES_SECONDS = 70, 200, 3
+GROUP = {"name": "watched", "rules": [{"alert": "Hot", "expr": "heat > 0"}]}
+HEAVY = 'sum by (__name__, job) ({__name__=~"m.*_total"})'
+OWN, OTHER = "phlareweb", "prometheus"
+
+
+class Watch:
+    """Lets gauges rise, and notes what Alertmanager knows of them. Times are monotonic seconds."""
+
+    def __init__(self, registry: CollectorRegistry, alertmanager: str) -> None:
+        self.phase = ""  #: the trouble of the moment
+        self.is_rising = True
+        self.rises: list[float] = []  #: by the number of the gauge
+        #: After how many seconds an alert was there, and in which phase; by sender and gauge.
+        self.heard: dict[tuple[str, int], tuple[float, str]] = {}
+        self.lost: set[tuple[str, int]] = set()  #: alerts that were gone while their gauge was high
+        self._gauge = Gauge("heat", "High for a while.", ["number"], registry=registry)
+        self._address = f"{alertmanager}/api/v2/alerts?filter=alertname%3DHot"
+
+    def run(self, stop: threading.Event) -> None:
+        """Look twice a second."""
+        while not stop.wait(0.5):
+            if self.is_rising and time.monotonic() - max(self.rises, default=0) >= BETWEEN_RISES_SECONDS:
+                self.rises.append(time.monotonic())
+            with urlopen(self._address, timeout=30) as answer:
+                there = {(one["labels"].get("by", OWN), int(one["labels"]["number"])) for one in json.load(answer)}
+            now = time.monotonic()
+            are_high = [now - since < HIGH_SECONDS for since in self.rises]
+            self.heard = {alert: (now - self.rises[alert[1]], self.phase) for alert in there} | self.heard
+            self.lost |= {alert for alert in self.heard.keys() - there if are_high[alert[1]]}
+            for number, is_high in enumerate(are_high):
+                self._gauge.labels(number).set(is_high)
+
+    def slowest_seconds(self, sender: str) -> dict[str, float]:
+        """Return the longest time from a rise to its alert, for each phase in which alerts came."""
+        found: dict[str, float] = {}
+        for (its, _), (seconds, phase) in self.heard.items():
+            if its == sender:
+                found[phase] = max(seconds, found.get(phase, 0))
+        return found
+
+
+@contextmanager
+def meanwhile(*jobs: Callable[[threading.Event], None]) -> Iterator[None]:
+    """Run jobs on threads, until the event that they are given is set at the end of the block."""
+    stop = threading.Event()
+    with ThreadPoolExecutor(len(jobs)) as threads:
+        running = [threads.submit(job, stop) for job in jobs]
+        try:
+            yield
+        finally:
+            stop.set()
+    for one in running:
+        one.result()
+
+
+@contextmanager
+def alertmanager(folder: Path) -> Iterator[str]:
+    """Run one that tells nobody; yields its address."""
+    address, config = f"127.0.0.1:{free_port()}", folder / "alertmanager.yml"
+    config.write_text("{route: {receiver: nobody}, receivers: [{name: nobody}]}")
+    options = [f"--config.file={config}", f"--storage.path={folder}", f"--web.listen-address={address}"]
+    command = ["prometheus-alertmanager", *options, "--cluster.listen-address="]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_for(lambda: is_ready(f"http://{address}"), 60, "Alertmanager is ready")
+            yield f"http://{address}"
+        finally:
+            process.terminate()
+
+
+def cause_troubles(cluster: Cluster, watch: Watch) -> None:
+    """Cause one after the other; the last goes on until all alerts have come."""
+
+    def lasts(phase: str, seconds: float = PHASE_SECONDS) -> None:
+        watch.phase = phase
+        time.sleep(seconds)
+
+    def restart(_stop: threading.Event) -> None:
+        began = time.monotonic()
+        cluster.stop()
+        cluster.start()
+        show("a restart takes", time.monotonic() - began, "s")
+
+    def ask_heavily(stop: threading.Event) -> None:
+        while not stop.is_set():
+            query = urlencode({"query": HEAVY, "start": time.time() - 1500, "end": time.time(), "step": 5})
+            path = f"/prometheus/api/v1/query_range?{query}"
+            status, answer, _ = cluster.request("GET", path, headers={"Cache-Control": "no-store"})
+            assert status == 200, answer
+
+    lasts("no trouble", INTERVAL_SECONDS + PHASE_SECONDS)  # the first round has not a whole interval behind it
+    cluster.kill("ingester-1")
+    lasts("an ingester killed")
+    # Just before a round, which then has to wait longest.
+    time.sleep((METRICS_OFFSET_MS / 1000 - 1 - time.time()) % INTERVAL_SECONDS)
+    with meanwhile(restart):
+        lasts("a restart")
+    cluster.manage("flush")  # so that queries are work for the worker, which also evaluates the rules
+    with meanwhile(*[ask_heavily] * 4):
+        lasts("heavy queries")
+        watch.is_rising = False
+        wait_for(lambda: len(watch.heard) == 2 * len(watch.rises), HIGH_SECONDS, "all alerts have come")
+
+
+def bench(folder: Path, count: int) -> None:
+    """Measure with so many other rules."""
+    with ExitStack() as running:
+        told, registry, port = running.enter_context(alertmanager(folder)), CollectorRegistry(), free_port()
+        cluster = Cluster(folder / "cluster", environment={"PHLARE_ALERTMANAGER_URL": told})
+        cluster.start()
+        running.callback(cluster.kill_everything)
+        cluster.wait_until_whole(3)
+        stock(cluster, seconds_ahead=540)
+        load_rules(cluster, count, GROUP)
+        watch = Watch(registry, told)
+        running.callback(start_http_server(port, "127.0.0.1", registry)[0].shutdown)
+        push = f"http://127.0.0.1:{cluster.port}/api/v1/push"
+        running.enter_context(alerting_prometheus(folder, port, GROUP, told, push, {"by": OTHER}))
+        with meanwhile(watch.run):
+            cause_troubles(cluster, watch)
+    other = max(watch.slowest_seconds(OTHER).values())
+    for phase, own in watch.slowest_seconds(OWN).items():
+        name = f"{count} rules, {phase}: the slowest alert, later than Prometheus' slowest"
+        show(name, own - other, "s", f"<= {INTERVAL_SECONDS}", f"{own:.0f} and {other:.0f} s after their gauges rose")
+    lost = sum(sender == OWN for sender, _ in watch.lost)
+    show(f"{count} rules: alerts resolved while they fire", lost, "", "<= 0", f"of {len(watch.rises)}")
+
+
+def main() -> None:
+    """Measure and print."""
+    parser = argparse.ArgumentParser(prog="bench alerts", description=__doc__)
+    parser.add_argument("--rules", type=int, nargs="+", default=[250, 2000])
+    for count in parser.parse_args().rules:
+        with tempfile.TemporaryDirectory(prefix="phlareweb-bench-") as name:
+            bench(Path(name), count)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
