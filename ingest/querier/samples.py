@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import copy_context
+from functools import lru_cache, partial
 from itertools import pairwise
 from typing import Any, Final
 
@@ -28,6 +31,8 @@ TENANT_LABEL: Final = "__tenant_id__"
 _HIDDEN: Final = frozenset({METADATA, EXEMPLAR})
 #: Samples of a page, copies included. Below what a source sends at once, because the weights of series are estimates.
 PAGE_SAMPLES: Final = 2_000_000
+#: Pages that are asked for while one is evaluated: a source reads one while the other is on its way.
+_PAGES_AHEAD: Final = 2
 
 #: Series whose labels are kept, because pages and rules ask for the same ones again and again: some 15 MiB. Those with
 #: longer labels are left out.
@@ -70,7 +75,7 @@ class StoredSamples(PagedSource):
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
-        """Yield the same in pages, each asked for when the one before it is done.
+        """Yield the same in pages, of which few are in memory at a time.
 
         Sources answer the first question with their samples if these are few, which is the usual case. Otherwise they
         say how many each run of series has, and are asked for one stretch of series after the other.
@@ -83,9 +88,9 @@ class StoredSamples(PagedSource):
                 yield self._series(tenant, _merged(replies))
                 continue
             stretches, replies = _stretches(replies), []
-            for stretch in stretches:
-                kinds = _merged(self._asked(*asked, msgspec.structs.replace(first, stretch=stretch, most=0)))
-                yield self._series(tenant, [_within(one, stretch) for one in kinds])
+            pages = [msgspec.structs.replace(first, stretch=stretch, most=0) for stretch in stretches]
+            for stretch, replies in zip(stretches, _read_ahead(partial(self._asked, *asked), pages), strict=True):
+                yield self._series(tenant, [_within(one, stretch) for one in _merged(replies)])
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
@@ -171,6 +176,21 @@ class StoredSamples(PagedSource):
 
     def _labelled(self, labels: Labels, tenant: str) -> Labels:
         return with_label(labels, TENANT_LABEL, tenant) if len(self._tenants) > 1 else labels
+
+
+def _read_ahead(ask: Callable[[Page], list[ReadReply]], pages: Sequence[Page]) -> Iterator[list[ReadReply]]:
+    """Yield the replies to each page, and have sources read the next ones meanwhile."""
+    readers = ThreadPoolExecutor(_PAGES_AHEAD, "pages")
+    coming: deque[Future[list[ReadReply]]] = deque()
+    try:
+        for page in pages:
+            coming.append(readers.submit(copy_context().run, ask, page))
+            if len(coming) > _PAGES_AHEAD:
+                yield coming.popleft().result()
+        while coming:
+            yield coming.popleft().result()
+    finally:
+        readers.shutdown(cancel_futures=True)
 
 
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:

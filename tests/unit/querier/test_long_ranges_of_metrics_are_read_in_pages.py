@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import threading
 from dataclasses import dataclass, field
 
 import msgspec
@@ -15,7 +16,7 @@ from ingest.promql.series import QueryError, TooManySamples
 from ingest.promql.syntax import parse
 from ingest.querier import samples as querying
 from ingest.querier.samples import StoredSamples
-from ingest.querier.types import Answer, SourceReport
+from ingest.querier.types import Answer, MissingSource, SourceReport, Unavailable, accepting_gaps
 from ingest.reading import samples as reading
 from ingest.reading import slices
 from ingest.reading.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
@@ -122,6 +123,47 @@ def test_pages_give_the_same_answer(parts, text, when, is_head_old):
     assert found == {labels: pytest.approx(row, rel=1e-12) for labels, row in expected.items()}
     assert len(sources.sent) > 3
     assert is_head_old or max(sources.sent) <= 1.5 * PAGE
+
+
+@pytest.mark.usefixtures("small_pages")
+def test_two_pages_are_read_ahead_and_no_more(parts):
+    answered = threading.Semaphore(0)
+
+    class Telling(Sources):
+        def samples(self, *asked):
+            answer = super().samples(*asked)
+            answered.release()
+            return answer
+
+    sources = Telling(*parts)
+    pages = StoredSamples(lambda: sources, ("a",)).pages([[]], 0, DAYS * DAY_MS, MINUTE_MS, MINUTE_MS)
+
+    next(pages)
+
+    assert all(answered.acquire(timeout=10) for _ in ("weights", "the page", "the next", "the one after"))
+    pages.close()
+    assert len(sources.sent) == 4
+
+
+@pytest.mark.usefixtures("small_pages")
+def test_a_source_that_is_missing_from_a_later_page_is_told(parts):
+    missing = SourceReport((), (MissingSource("ingester-2", "timeout"),), False)
+
+    class Failing(Sources):
+        def samples(self, selection, op, names, page):
+            answer = super().samples(selection, op, names, page)
+            is_last = page.stretch.after and not page.stretch.until
+            return Answer(answer.value, missing, 0) if is_last else answer
+
+    def ask():
+        sources = Failing(*parts)
+        return result(StoredSamples(lambda: sources, ("a",)), "sum(x_total)", EVERY_MINUTE)
+
+    with pytest.raises(Unavailable, match="ingester-2"):
+        ask()
+    with accepting_gaps() as gaps:
+        ask()
+    assert gaps == [missing]
 
 
 @pytest.mark.usefixtures("small_pages")
