@@ -137,8 +137,11 @@ class EarlierQueuesStep(bootsteps.StartStopStep):
     terminate = stop
 
 
-class RepeatAlertsStep(bootsteps.StartStopStep):
-    """Tells Alertmanagers of alerts that fire before the first tick: after a restart they are about to expire."""
+class RulesStep(bootsteps.StartStopStep):
+    """Keeps alerts on time over a restart.
+
+    Alertmanagers hear of those that fire before the first tick, for they are about to expire.
+    """
 
     requires = ("celery.worker.components:Pool",)
 
@@ -146,3 +149,9 @@ class RepeatAlertsStep(bootsteps.StartStopStep):
         """Begin to repeat alerts, if this worker is one of those that evaluate rules."""
         if any(GENERAL_QUEUE.endswith(name) for name in parent.app.amqp.queues.consume_from):
             rules.repeat_alerts()
+
+    def stop(self, parent: Any) -> None:
+        """Leave the groups that are being evaluated to the next worker."""
+        rules.hand_over()
+
+    terminate = stop

@@ -87,6 +87,38 @@ class Records(Protocol):
         """Remove a deleted group, unless it was made anew meanwhile."""
 
 
+class Claims:
+    """The groups that one process is evaluating. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._taken: list[Kept] = []
+        self._is_ending = False
+        self._lock = threading.Lock()
+
+    def take(self, records: Records) -> Kept | None:
+        """Return the group whose turn it is; None if none is due, or the process is ending."""
+        with self._lock:  # or two threads would take groups of one tenant while others wait
+            kept = None if self._is_ending else records.take([one.tenant for one in self._taken])
+            if kept is not None:
+                self._taken.append(kept)
+            return kept
+
+    def done(self, kept: Kept) -> None:
+        """Note that the evaluation of a group has ended."""
+        with self._lock:
+            self._taken.remove(kept)
+
+    def give_up(self, records: Records) -> None:
+        """Take no more groups, and let others have those under way at once, not when the claims on them expire."""
+        with self._lock:
+            self._is_ending = True
+            try:
+                for kept in self._taken:
+                    records.hasten(kept, kept.now_ms)
+            except NotNow as error:
+                log.warning("rules_not_handed_over", problem=str(error))
+
+
 @dataclass(frozen=True, slots=True)
 class RuleWorker:
     """Evaluates groups, some side by side. ``ask`` and ``write`` are given the tenant and raise as those of
@@ -102,13 +134,12 @@ class RuleWorker:
     show_delay: Callable[[float], None]  #: given how many seconds after its moment a group was done
     seconds: Callable[[], float] = time.monotonic
     started_seconds: float = -math.inf  #: when the process began, by ``seconds``
-    _busy: list[str] = field(default_factory=list)  #: the tenant of each group that is being evaluated
-    _turn: threading.Lock = field(default_factory=threading.Lock)
+    claims: Claims = field(default_factory=Claims)
 
     def evaluate_due(self) -> float | None:
         """Evaluate all groups that are due; returns the seconds until the next is. What is in the way is logged."""
         try:
-            first = self._take()
+            first = self.claims.take(self.records)
             if first is not None:
                 others = [self.lanes.submit(self._evaluate_all, None) for _ in range(LANES - 1)]
                 self._evaluate_all(first)
@@ -122,7 +153,7 @@ class RuleWorker:
 
     def _evaluate_all(self, first: Kept | None) -> None:
         """Evaluate a group that was taken, and then all that are due."""
-        kept = first or self._take()
+        kept = first or self.claims.take(self.records)
         while kept is not None:
             try:
                 self._evaluate(kept)
@@ -131,15 +162,8 @@ class RuleWorker:
             except Exception:  # one group must not keep the others from being evaluated
                 log.exception("rules_failed", tenant=kept.tenant, namespace=kept.namespace, group=kept.group.name)
             finally:
-                self._busy.remove(kept.tenant)
-            kept = self._take()
-
-    def _take(self) -> Kept | None:
-        with self._turn:  # or two threads would take groups of one tenant while others wait
-            kept = self.records.take(tuple(self._busy))
-            if kept is not None:
-                self._busy.append(kept.tenant)
-            return kept
+                self.claims.done(kept)
+            kept = self.claims.take(self.records)
 
     def _evaluate(self, kept: Kept) -> None:
         group, now_ms = kept.group, kept.now_ms

@@ -28,7 +28,7 @@ from ingest.rules.evaluation import NotNow
 from ingest.rules.repeating import LOOK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
 from ingest.rules.telling import About, Messenger, Receiver, ReceiverAway
-from ingest.rules.worker import LANES, RuleWorker
+from ingest.rules.worker import LANES, Claims, RuleWorker
 from ingest.wiring import processes, receivers
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.once import once
@@ -67,9 +67,23 @@ def evaluate_due() -> float | None:
 
     lanes = once("rule_lanes", lambda: ThreadPoolExecutor(LANES - 1, "rules"))
     worker = RuleWorker(
-        rule_records, ask, write, _messengers(), _about, lanes, show_rule_delay, time.monotonic, _started_seconds()
+        rule_records,
+        ask,
+        write,
+        _messengers(),
+        _about,
+        lanes,
+        show_rule_delay,
+        time.monotonic,
+        _started_seconds(),
+        once("rule_claims", Claims),
     )
     return worker.evaluate_due()
+
+
+def hand_over() -> None:
+    """Evaluate no more groups in this process, and leave those under way to others."""
+    once("rule_claims", Claims).give_up(rule_records)
 
 
 def _started_seconds() -> float:

@@ -16,7 +16,7 @@ from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import NotNow
 from ingest.rules.groups import parse_group
 from ingest.rules.telling import About, News, Receiver
-from ingest.rules.worker import Kept, RuleWorker
+from ingest.rules.worker import Claims, Kept, RuleWorker
 
 NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
@@ -85,6 +85,7 @@ class Scene:
     asked: list[str] = field(default_factory=list)
     heard: list[str] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
+    claims: Claims = field(default_factory=Claims)
 
     def __post_init__(self) -> None:
         self.receiver = Receiver("chat", None, self.send)
@@ -118,6 +119,7 @@ class Scene:
                 self.delays.append,
                 lambda: self.seconds,
                 started_seconds,
+                self.claims,
             ).evaluate_due()
 
 
@@ -173,6 +175,19 @@ def test_groups_are_evaluated_side_by_side_those_of_other_tenants_first() -> Non
     scene.run()
     assert {*scene.tenants[:4]} == {"large", "b", "c", "d"}
     assert len(scene.records.kept) == 8
+
+
+def test_a_worker_that_ends_hands_over_what_it_evaluates_and_takes_no_more() -> None:
+    scene = Scene(Records([group("done")]))
+    scene.run()
+    scene.records.due = [group("begun"), group("waiting")]
+    assert scene.claims.take(scene.records) == group("begun")
+
+    scene.claims.give_up(scene.records)
+    scene.run()
+
+    assert scene.records.due_ms == {"done": NOW_MS + MINUTE_MS, "begun": NOW_MS}
+    assert scene.records.due == [group("waiting")]
 
 
 def test_it_is_shown_how_late_a_group_was_done() -> None:
