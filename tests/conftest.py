@@ -59,7 +59,10 @@ def corpus_dir() -> Path:
 @pytest.fixture(scope="session")
 def cases_dir(corpus_dir: Path) -> Path:
     """The folder beside the recorded profiles with small files that are easily misread, and their right values."""
-    return corpus_dir.parent / "cases"
+    folder = corpus_dir.parent / "cases"
+    if not folder.is_dir():
+        pytest.skip(f"no cases beside {corpus_dir}; set PHLARE_CORPUS_DIR")
+    return folder
 
 
 @pytest.hookimpl(wrapper=True)

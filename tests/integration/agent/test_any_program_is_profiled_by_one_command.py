@@ -9,7 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.agent.workloads import MANY_SAMPLES, PYTHON, SECONDS, WORKLOADS, Profiled, below_phlare_run
+from tests.integration.agent.workloads import (
+    MANY_SAMPLES,
+    PYTHON,
+    SECONDS,
+    WORKLOADS,
+    Profiled,
+    Script,
+    below_phlare_run,
+)
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import ROOT, Cluster
 
@@ -36,13 +44,9 @@ def test_work_is_seen_with_its_labels_children_and_last_seconds(cluster: Cluster
     seconds = workload.work(profiled)
 
     assert profiled.seen(workload.labels) == pytest.approx(seconds, rel=0.1)
-
-
-@pytest.mark.parametrize("kind", ["spawned pool", "terminated pool", "gevent"])
-def test_the_profiler_says_one_line(cluster: Cluster, kind: str) -> None:
-    [line] = below_phlare_run(cluster, "run-quietly").run(PYTHON, "work.py", kind, "0.01").splitlines()
-
-    assert "run-quietly" in line
+    if isinstance(workload, Script) and "work.py" in workload.arguments:
+        [line] = profiled.said  # that program says nothing, and the profiler one line
+        assert profiled.service in line
 
 
 def test_asyncio_tasks_have_their_shares(cluster: Cluster) -> None:
@@ -65,10 +69,11 @@ def test_a_program_may_start_its_profiler_itself(cluster: Cluster) -> None:
 def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     watched = (require("strace"), "-f", "-e", "trace=connect", "-o", str(calls))
+    profiled = below_phlare_run(cluster, "run-calls")
 
-    told = below_phlare_run(cluster, "run-calls").run(*watched, PYTHON, "work.py", "forked pool", "0.2")
+    profiled.run(*watched, PYTHON, "work.py", "forked pool", "0.2")
 
-    assert set(re.findall(r"htons\(([0-9]+)\)", calls.read_text("utf-8"))) == {str(cluster.port)}, told
+    assert set(re.findall(r"htons\(([0-9]+)\)", calls.read_text("utf-8"))) == {str(cluster.port)}, profiled.said
 
 
 def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> None:

@@ -36,6 +36,7 @@ class Profiled:
     service: str
     before: Sequence[str] = ()  #: what stands before each command
     variables: Mapping[str, str] = field(default_factory=dict)
+    said: list[str] = field(default_factory=list)  #: lines of the commands that ran to their end, and of the profiler
 
     def start(self, *command: str, **more: str) -> subprocess.Popen[str]:
         """Start a command in the folder of the programs."""
@@ -49,12 +50,12 @@ class Profiled:
             text=True,
         )
 
-    def run(self, *command: str, **more: str) -> str:
-        """Run a command to its end; returns what it and the profiler said."""
+    def run(self, *command: str, **more: str) -> None:
+        """Run a command to its end."""
         program = self.start(*command, **more)
         _, told = program.communicate(timeout=120)
         assert program.returncode == 0, told
-        return told
+        self.said.extend(told.splitlines())
 
     def seen(self, labels: str = "") -> float:
         """Return the processor seconds that the server has for ``burn`` and what it calls."""
