@@ -18,7 +18,7 @@ from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
 from ingest.rules.alerts import AlertState
 from ingest.rules.evaluation import NotNow, RuleState, States, evaluate, lag_ms, last_moment_ms
-from ingest.rules.groups import Group
+from ingest.rules.groups import METRICS_OFFSET_MS, Group
 from ingest.rules.telling import About, Messenger, News, is_known
 
 log = structlog.get_logger(__name__)
@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 LANES: Final = 4
 #: Least time until the same group is evaluated again, or tried again if somebody was away.
 _PAUSE_MS: Final = 10_000
-#: Least time between two rounds: groups that are due at nearly the same time share what they read.
+#: Least time between two rounds, or a process that is ending would spin on the groups that it leaves to others.
 _SOONEST_MS: Final = 100
 #: After so long a group is looked at again of which a receiver did not hear.
 _AGAIN_MS: Final = 60_000
@@ -207,7 +207,7 @@ def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:
         return 0
-    if group.offset_ms is None and group.behind_ms < _BACKLOG_MS:
+    if group.offset_ms is None and group.behind_ms == METRICS_OFFSET_MS:
         return _BACKLOG_MS
     fires = any(alert.state is AlertState.FIRING for state in states.values() for alert in state.alerts)
     return min(_BACKLOG_MS, group.behind_ms) if fires and late_ms >= group.every_ms else 0
