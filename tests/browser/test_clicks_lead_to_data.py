@@ -60,7 +60,7 @@ def test_the_menu_leads_to_what_was_looked_at(page: Page) -> None:
 def test_a_service_on_the_list_of_all_leads_to_its_graph(page: Page) -> None:
     page.goto("/overview")
     checkout = page.get_by_role("row", name="checkout")
-    expect(checkout).to_contain_text("1.5.0")
+    expect(checkout).to_contain_text(re.compile(r"1\.[45]\.0"))  # the demo rolls 1.5.0 out and back by the clock
     expect(checkout).to_contain_text("too little before")  # the demo has one hour
     checkout.get_by_role("link", name="checkout").click()
     has_state(page, query=CHECKOUT, type=CPU)
