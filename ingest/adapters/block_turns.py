@@ -8,13 +8,11 @@ by rounds: the first of a new question stands beside the next ones of those unde
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 import msgspec
-import redis
-from redis.client import Pipeline
 
 from ingest.adapters.keys import TURNS_KEY, turns_key
+from ingest.adapters.redis_line import Command, RedisLine
 
 #: KEYS: tenants, slices of this one. ARGV: the tenant, seconds to keep, then the slices in order.
 _ADD = """
@@ -59,19 +57,13 @@ class Slice(msgspec.Struct, array_like=True, frozen=True):
 _decoder = msgspec.msgpack.Decoder(Slice)
 
 
-class BlockTurns:
-    """The slices that wait."""
+def adding(tenant: str, slices: Sequence[Slice], keep_seconds: int) -> Command:
+    """Return the command that has the slices of a question wait for their turns."""
+    encoded = [msgspec.msgpack.encode(one) for one in slices]
+    return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, keep_seconds, *encoded
 
-    def __init__(self, client: redis.Redis) -> None:
-        self._add = client.register_script(_ADD)
-        self._take = client.register_script(_TAKE)
 
-    def add(self, tenant: str, slices: Sequence[Slice], keep_seconds: int, pipeline: Pipeline) -> None:
-        """Have the slices of a question wait for their turns once ``pipeline`` is executed."""
-        encoded = [msgspec.msgpack.encode(one) for one in slices]
-        self._add(keys=[TURNS_KEY, turns_key(tenant)], args=[tenant, keep_seconds, *encoded], client=pipeline)
-
-    def take(self) -> Slice | None:
-        """Return the slice whose turn it is; it is the caller's now. Raises redis.RedisError."""
-        found: Any = self._take(keys=[TURNS_KEY], args=[turns_key("")])
-        return None if found is None else _decoder.decode(found)
+def take_turn(line: RedisLine) -> Slice | None:
+    """Return the slice whose turn it is; it is the caller's now. Raises redis.RedisError."""
+    [found] = line.ask(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
+    return None if found is None else _decoder.decode(found)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import msgspec
 import redis
 
-from ingest.adapters.block_turns import BlockTurns, Slice
+from ingest.adapters.block_turns import Slice, adding
 from ingest.adapters.celery_messages import task_message
 from ingest.adapters.database import give_back
 from ingest.adapters.keys import BLOCKS_QUEUE, REPLY_KEEP_SECONDS, new_name, payload_key, read_queue, reply_key
@@ -73,6 +73,10 @@ class _Round:
         self.labels.append(label)
         return name
 
+    def keep(self, name: str, request: ReadRequest) -> None:
+        """Have Redis keep a request under its name."""
+        self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.keep_seconds))
+
     def take_back(self) -> None:
         """Remove the requests that nobody has answered; an answer that comes all the same expires."""
         if self.unanswered:
@@ -86,7 +90,6 @@ class RedisSources:
         """``queue_of`` says where an ingester takes its reads."""
         self._client = client
         self._queue_of = queue_of
-        self._turns = BlockTurns(client)
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
@@ -177,26 +180,25 @@ class RedisSources:
                 self._send_to_workers(asked, request)
                 continue
             name, queue = asked.name(source), self._queue_of(source)
-            message = task_message(READ_TASK, [source, name, reply_key(asked.query)], queue)
-            asked.unsent += [
-                ("SET", payload_key(name), encode_request(request), "EX", asked.keep_seconds),
-                ("LPUSH", queue, message),
-            ]
+            asked.keep(name, request)
+            asked.unsent.append(
+                ("LPUSH", queue, task_message(READ_TASK, [source, name, reply_key(asked.query)], queue))
+            )
 
     def _send_to_workers(self, asked: _Round, request: ReadRequest) -> None:
-        pipeline = self._client.pipeline(transaction=False)
         slices = []
         for number, one in enumerate(sliced(request)):
             label = f"{BUCKET}/{number}"
             slices.append(Slice(label, asked.name(label), reply_key(asked.query)))
-            pipeline.set(payload_key(slices[-1].request_name), encode_request(one), ex=asked.keep_seconds)
+            asked.keep(slices[-1].request_name, one)
             if one.op not in LIGHT:
                 asked.blocks[label] = len(one.blocks)
         if asked.blocks:
             current().begin(sum(asked.blocks.values()))
-        self._turns.add(request.tenant, slices, asked.keep_seconds, pipeline)
-        pipeline.lpush(BLOCKS_QUEUE, *(slice_message(one) for one in slices))
-        pipeline.execute()
+        asked.unsent += [
+            adding(request.tenant, slices, asked.keep_seconds),
+            ("LPUSH", BLOCKS_QUEUE, *map(slice_message, slices)),
+        ]
 
     def _collect(
         self,

@@ -12,7 +12,7 @@ import redis
 import structlog
 
 from ingest.adapters.block_cache import BlockCache
-from ingest.adapters.block_turns import BlockTurns, Slice
+from ingest.adapters.block_turns import Slice, take_turn
 from ingest.adapters.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis_line import RedisLine
 from ingest.adapters.redis_sources import send_reply, slice_message
@@ -64,7 +64,6 @@ class BlockWorker:
         self._cache = cache
         self._client = client
         self._line = RedisLine(client)
-        self._turns = BlockTurns(client)
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
@@ -75,7 +74,7 @@ class BlockWorker:
             if request is not None:
                 self._answer(called, request)
             return
-        while (chosen := self._turns.take()) is not None:
+        while (chosen := take_turn(self._line)) is not None:
             request = _fetch_request(self._line, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):

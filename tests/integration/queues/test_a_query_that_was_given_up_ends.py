@@ -10,7 +10,7 @@ import pytest
 import redis
 
 from ingest.adapters import query_progress
-from ingest.adapters.block_turns import BlockTurns
+from ingest.adapters.block_turns import take_turn
 from ingest.adapters.given_up import GivenUpQueries
 from ingest.adapters.keys import BLOCKS_QUEUE, TURNS_KEY, read_queue
 from ingest.adapters.query_progress import QueryProgress
@@ -72,7 +72,7 @@ def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytes
         asked = pool.submit(ask_bucket)
         for read in (SLICE_BLOCKS, len(blocks)):
             wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
-            taken = BlockTurns(client).take()
+            taken = take_turn(RedisLine(client))
             assert taken is not None
             send_reply(RedisLine(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
             wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "it is told")

@@ -11,9 +11,10 @@ import pytest
 import redis
 
 from ingest.adapters.block_cache import BlockCache
-from ingest.adapters.block_turns import BlockTurns, Slice
+from ingest.adapters.block_turns import Slice, take_turn
 from ingest.adapters.celery_messages import parse_task_message
 from ingest.adapters.keys import BLOCKS_QUEUE, payload_key, reply_key
+from ingest.adapters.redis_line import RedisLine
 from ingest.adapters.redis_sources import RedisSources
 from ingest.adapters.workers import BlockWorker, ReadOutcome
 from ingest.querier.ports import BUCKET
@@ -84,6 +85,7 @@ def ask(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
     waiting = RedisSources(client)
     with waiting._round(60.0) as asked:
         waiting._send(asked, {BUCKET: request})
+        asked.line.ask(*asked.unsent)
         asked.unanswered.clear()  # so that nothing is taken back
 
 
@@ -132,6 +134,21 @@ def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, wo
     assert (worker.cache.read, worker.outcomes) == ([], [])
 
 
+def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
+    client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent, ask_each = [], RedisLine.ask_each
+
+    def noting(line, *commands, **options):
+        sent.append([command[0] for command in commands])
+        return ask_each(line, *commands, **options)
+
+    monkeypatch.setattr(RedisLine, "ask_each", noting)
+    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
+    RedisSources(client).ask({BUCKET: request}, 0.3, lambda silent: False)
+    assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
+
+
 def test_reading_stops_soon_after_the_asker_left(client: redis.Redis, worker: Worker) -> None:
     ask(client, "team", 1)
     worker.cache.is_endless = True
@@ -161,4 +178,4 @@ def test_workers_that_know_no_turns_find_a_call_for_every_slice(client: redis.Re
         Slice(*(parse_task_message(raw) or ("", []))[1]).request_name for raw in client.lrange(BLOCKS_QUEUE, 0, -1)
     }
     assert {payload_key(name).encode() for name in called} >= set(client.keys("phlare:payload:*"))
-    assert BlockTurns(client).take() is not None
+    assert take_turn(RedisLine(client)) is not None
