@@ -243,7 +243,8 @@ class SampleBlock:
         columns = _COLUMNS[name]
         for file, group, rows, series in self._matching(name, matchers, stretch, is_scan=stretch != ALL_SERIES):
             with reading(self.part_id, name):
-                found = columns.read(file.read_row_group(group, columns=columns.of_samples), rows, series, range_ms)
+                table = _first_rows(file, group, int(rows[-1]) + 1, columns.of_samples)
+                found = columns.read(table, rows, series, range_ms)
             yield found
 
     def _matching(
@@ -253,11 +254,10 @@ class SampleBlock:
 
         The series that a scan reads are not kept: they would push out those of all other questions.
         """
-        metrics = [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
         is_ordered = self.block.meta.is_by_job
         with reading(self.part_id, name):
             known = self._series(name)
-            groups = known.groups(metrics)
+            groups = known.groups(matchers)
             file = known.open() if groups else None
             if is_ordered:
                 groups = known.within(file, groups, stretch)
@@ -284,3 +284,11 @@ class SampleBlock:
             if self.keeps_series:
                 self.block.attached = kept
         return kept.files[name]
+
+
+def _first_rows(file: Any, group: int, count: int, columns: Sequence[str]) -> Any:
+    """Return the beginning of a row group: decoding is most of what a few series cost, and stops behind the last."""
+    batch = next(file.iter_batches(count, [group], columns, use_threads=False), None)
+    if batch is None or len(batch) != count:
+        raise ValueError("a row group has fewer rows of samples than of labels")
+    return pa.Table.from_batches([batch])

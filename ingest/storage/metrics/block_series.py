@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I32, I64
 from ingest.storage.metrics.order import Place, Stretch, place_of
 
@@ -38,10 +38,14 @@ class GroupSeries:
         self.memory_bytes = 3 * self._row.nbytes + sum(map(sys.getsizeof, self.identities))
         self.memory_bytes += sum(_ENTRY_BYTES + sys.getsizeof(text) for text in (*self._names, *self._values))
 
+    def has_all(self, values: Set[str]) -> bool:
+        """Return whether each of these is the value of some label."""
+        return self._values.keys() >= values
+
     def select(self, matchers: Sequence[Matcher]) -> I64:
         """Return the rows that satisfy all matchers, which are tried once for each value."""
-        if any(one.op == "=" and one.value and one.value not in self._values for one in matchers):
-            return np.zeros(0, np.int64)  # most row groups do not have a value that few series have
+        if not self.has_all(_needed_values(matchers)):
+            return np.zeros(0, np.int64)
         kept = np.ones(len(self.identities), np.bool_)
         for matcher in matchers:
             pairs = np.flatnonzero(self._name == self._names.get(matcher.name, -1))
@@ -77,15 +81,16 @@ class BlockSeries:
 
     def open(self) -> Any:
         """Open the file."""
-        return pq.ParquetFile(self._path, metadata=self._metadata, memory_map=True, page_checksum_verification=True)
+        mapped = pa.memory_map(str(self._path))
+        return pq.ParquetFile(mapped, metadata=self._metadata, pre_buffer=False, page_checksum_verification=True)
 
-    def groups(self, metrics: Sequence[str]) -> list[int]:
-        """Return the row groups that may have a series with all these names, of which a selector has one or none."""
-        return [
-            group
-            for group, bounds in enumerate(self._metrics)
-            if bounds is None or all(bounds[0] <= name <= bounds[1] for name in metrics)
-        ]
+    def groups(self, matchers: Sequence[Matcher]) -> list[int]:
+        """Return the row groups that may have series which satisfy all matchers."""
+        groups: Sequence[int] = range(len(self._metrics))
+        for name in [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]:
+            groups = [at for at in groups if (ends := self._metrics[at]) is None or ends[0] <= name <= ends[1]]
+        values = _needed_values(matchers)  # most row groups do not have a value that few series have
+        return [at for at in groups if (known := self._groups.get(at)) is None or known.has_all(values)]
 
     def within(self, file: Any, groups: list[int], stretch: Stretch) -> list[int]:
         """Return those of some row groups that may have series of a stretch, in a file that has them in order."""
@@ -120,6 +125,10 @@ class KeptSeries:
     def memory_bytes(self) -> int:
         """Bytes that this takes."""
         return sum(one.memory_bytes for one in list(self.files.values()))
+
+
+def _needed_values(matchers: Sequence[Matcher]) -> set[str]:
+    return {one.value for one in matchers if one.op == "=" and one.value}
 
 
 def _coded(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:

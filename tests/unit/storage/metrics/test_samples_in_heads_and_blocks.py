@@ -8,6 +8,7 @@ from pathlib import Path
 import duckdb
 import msgspec
 import numpy as np
+import pyarrow.parquet as pq
 import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
@@ -87,6 +88,26 @@ def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
     assert 6_000 < part.block.memory_bytes <= 12_000
     part.block.forget()
     assert part.block.memory_bytes == 0
+
+
+def test_one_series_costs_its_row_group_up_to_its_row(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(blocks, "ROW_GROUP_SAMPLES", 15)
+    samples: Spelled = {f"m;pod=p{pod:02}": [(time, float(pod)) for time in range(3)] for pod in range(20)}
+    part = SampleBlock(written(filled(samples), tmp_path).block, keeps_series=True)
+    assert read(part) == samples
+    decoded_rows, iter_batches = [], pq.ParquetFile.iter_batches
+
+    def counting(*arguments, **options):
+        for batch in iter_batches(*arguments, **options):
+            decoded_rows.append(len(batch))
+            yield batch
+
+    monkeypatch.setattr(pq.ParquetFile, "iter_batches", counting)
+    for name, points in samples.items():
+        assert read(part, Matcher("pod", "=", name[-3:])) == {name: points}
+    assert decoded_rows == [1, 2, 3, 4, 5] * 4
+    monkeypatch.delattr(pq, "ParquetFile")  # for a value that no series has the file is not even opened
+    assert read(part, Matcher("pod", "=", "p20")) == {}
 
 
 def test_of_two_values_for_one_moment_the_same_stays_whoever_comes_first() -> None:
