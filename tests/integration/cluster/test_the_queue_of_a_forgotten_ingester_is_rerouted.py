@@ -18,7 +18,7 @@ from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import TICK_KEY, payload_key, read_queue, write_queue
 from ingest.profiles.record.record import encode_record
 from tests.support.cluster.asking import client_of, held_by, push_numbered
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster, runs, wait_for
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.storage.pushes import CPU, Group, push, samples
@@ -49,10 +49,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         os.kill(made.supervisor_pid, signal.SIGSTOP)
         for pid in workers:
             os.kill(pid, signal.SIGSTOP)
-        (pid,) = made.processes()[GONE]
+        (killed,) = map(psutil.Process, made.processes()[GONE])
         made.kill(GONE)
         # Until Redis has seen the end of its connection, it would hand it one message more.
-        wait_for(lambda: psutil.Process(pid).status() == psutil.STATUS_ZOMBIE, 60, "it is dead")
+        wait_for(lambda: not runs(killed), 60, "it is dead")
         with client_of(made) as probe:
             probe.ping()
         yield made

@@ -181,7 +181,7 @@ class Cluster:
         for pid in [self._supervisor.pid, *(process.pid for process in victims)]:
             _kill(pid)
         self._supervisor.wait(30)
-        wait_for(lambda: not any(map(_runs, victims)), 90, "killed processes are still there")
+        wait_for(lambda: not any(map(runs, victims)), 90, "killed processes are still there")
 
     def manage(self, *arguments: str) -> str:
         """Run a management command on this cluster's data; returns what it printed."""
@@ -281,10 +281,13 @@ def _role(process: psutil.Process) -> str:
     return "web" if found[1] == "granian" else found[1]
 
 
-def _runs(process: psutil.Process) -> bool:
-    """Whether a process has not ended, whoever has its number now or has yet to hear of the end."""
+def runs(process: psutil.Process) -> bool:
+    """Whether a process has not ended, whoever has its number now or has yet to hear of the end.
+
+    It is a zombie from the end of its first thread, and has its connections and locks until that of the last.
+    """
     try:
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+        return process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1)
     except psutil.NoSuchProcess:
         return False
 
