@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from urllib.parse import urlencode
 
 from playwright.sync_api import Page, Route, expect
@@ -58,9 +59,15 @@ def test_the_menu_leads_to_what_was_looked_at(page: Page) -> None:
 
 
 def test_a_service_on_the_list_of_all_leads_to_its_graph(page: Page) -> None:
-    page.goto("/overview")
+    # The demo rolls 1.5.0 out and back by the clock, so page and API are asked about the same hour.
+    until_ms = time.time_ns() // 10**6
+    hour = urlencode({"from": until_ms - 3_600_000, "until": until_ms})
+    services = page.request.get(f"/api/v1/overview?{hour}").json()["services"]
+    [release] = [one["release"] for one in services if one["name"] == "checkout"]
+    assert release in ("1.4.0", "1.5.0")
+    page.goto(f"/overview?{hour}")
     checkout = page.get_by_role("row", name="checkout")
-    expect(checkout).to_contain_text(re.compile(r"1\.[45]\.0"))  # the demo rolls 1.5.0 out and back by the clock
+    expect(checkout).to_contain_text(release)
     expect(checkout).to_contain_text("too little before")  # the demo has one hour
     checkout.get_by_role("link", name="checkout").click()
     has_state(page, query=CHECKOUT, type=CPU)
