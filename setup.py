@@ -64,7 +64,7 @@ setup(
         "server": requirements(),
         # What `phlareweb.agent` needs in a project that is profiled, whose other packages are its own.
         # pyroscope-io takes the samples of PHLARE_AGENT_CLOCK=wall.
-        "agent": ["ddtrace>=4.16,<5", "pyroscope-io>=1.4"],
+        "agent": ["ddtrace==4.16.1", "pyroscope-io>=1.4"],
         # What `phlareweb.open` and `phlare sql` read with.
         "sql": ["duckdb>=2.0", "pyarrow>=26.0"],
         # What names native code: read by general workers and web processes.
