@@ -1,0 +1,32 @@
+"""The profiles that a sampler hands over for delivery."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+# These are sent with `marshal`, which accepts exact built-in types only: no subclasses of tuple, dict, str or int.
+Frame: TypeAlias = tuple[str, str, int]  #: function, file, line (0 if unknown)
+Stack: TypeAlias = tuple[Frame, ...]  #: innermost frame first, as in pprof
+LabelPairs: TypeAlias = tuple[tuple[str, str], ...]
+Samples: TypeAlias = dict[tuple[Stack, LabelPairs], list[int]]  #: one value per sample type
+ValueType: TypeAlias = tuple[str, str]  #: type and unit
+
+
+class ProfileSchema(NamedTuple):
+    """What the values of a profile measure. Each sample type becomes one profile type on the server."""
+
+    name: str  #: the label ``__name__``
+    sample_types: tuple[ValueType, ...]
+    period_type: ValueType = ("", "")
+    period: int = 0
+    #: Whether a profile is a snapshot that replaces the previous one (memory in use). Otherwise profiles add up.
+    is_gauge: bool = False
+
+
+class ProcessProfile(NamedTuple):
+    """The samples of one process between two Unix timestamps."""
+
+    schema: ProfileSchema
+    start_ns: int
+    end_ns: int
+    samples: Samples
