@@ -6,6 +6,7 @@ import os
 import sys
 from dataclasses import replace
 from importlib import import_module
+from importlib.metadata import distributions
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from phlareweb.agent.profiler import Profiler
 from phlareweb.agent.sampler import Sampler
 from phlareweb.local_servers import server_url
 from phlareweb.variables import Problem, Variables
+
+_DDTRACE = "4.16.1"
 
 
 def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list[Problem]]:
@@ -29,7 +32,7 @@ def package(clock: Clock) -> str:
     # Its settings are those of the process: a program that traces with it needs its own.
     is_in_use = "ddtrace" in sys.modules or any(name.startswith("DD_") for name in os.environ)
     can_use = {
-        "ddtrace": not is_in_use and find_spec("ddtrace") is not None,
+        "ddtrace": not is_in_use and _has_supported_ddtrace(),
         "pyroscope": find_spec("pyroscope") is not None,
     }
     for name in ("pyroscope", "ddtrace") if clock is Clock.WALL else ("ddtrace", "pyroscope"):
@@ -37,7 +40,12 @@ def package(clock: Clock) -> str:
             return name
     if is_in_use:
         raise ImportError("this program uses ddtrace itself, whose profiles DD_TRACE_AGENT_URL can send to the server")
-    raise ImportError(f"no package here can take samples. Help: {sys.executable} -m pip install 'ddtrace>=4.16,<5'")
+    raise ImportError(f"no package here can take samples. Help: {sys.executable} -m pip install 'ddtrace=={_DDTRACE}'")
+
+
+def _has_supported_ddtrace() -> bool:
+    """The profiler calls private functions of ddtrace during requests; in other versions they raise."""
+    return find_spec("ddtrace") is not None and all(one.version == _DDTRACE for one in distributions(name="ddtrace"))
 
 
 def what_is_missing(config: AgentConfig) -> str:
