@@ -9,7 +9,7 @@ import { numbering } from './flame_tree.js';
 export function hasHidden({ names, name, first, total }, node) {
   const other = names.indexOf('other');
   if (other < 0) return false;
-  for (let at = [node]; at.length;) {
+  for (const at = [node]; at.length;) {
     const one = at.pop();
     if (name[one] === other && total[one]) return true;
     for (let child = first[one]; child < first[one + 1]; child++) at.push(child);
