@@ -86,6 +86,12 @@ def pytest_make_parametrize_id(val: object) -> str | None:
     return "gzip" if isinstance(val, bytes) and val.startswith(b"\x1f\x8b") else None
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark the tests that may be skipped as external, because ``make test`` runs only what every machine can."""
+    if _has(item, "skipif") or "corpus_dir" in item.fixturenames:  # type: ignore[attr-defined]
+        item.add_marker(pytest.mark.external)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Say which tests one worker runs together, and begin with what takes long, so that all workers end together."""
     if "PYTEST_XDIST_WORKER" not in os.environ:

@@ -21,7 +21,7 @@ from tests.support.formats.native_programs import program
 from tests.support.site.fakes import default_settings
 from tests.support.storage.memory_bucket import MemoryBucket
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.external]  # compilers
 
 SERVICE = "/debuginfo.v1alpha1.DebuginfoService"
 

@@ -10,6 +10,8 @@ from ingest.profiles.formats.detect import FileFormat
 from ingest.ui.files import CREATED_BY
 from tests.support.site.page_modules import in_node
 
+pytestmark = pytest.mark.external  # node
+
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SAMPLES = "process_cpu:samples:count:cpu:nanoseconds"
 WALL = "wall:wall:nanoseconds::"

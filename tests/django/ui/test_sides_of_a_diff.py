@@ -10,6 +10,8 @@ import pytest
 from ingest.profiles.labels.selector import parse_selector
 from tests.support.site.page_modules import in_node
 
+pytestmark = pytest.mark.external  # node
+
 NOW = 1_760_000_000_000
 STATE = {
     "type": "process_cpu:cpu:nanoseconds:cpu:nanoseconds",

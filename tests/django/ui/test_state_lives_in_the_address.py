@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.site.page_modules import in_node
 
+pytestmark = pytest.mark.external  # node
+
 DEFAULTS = {"type": "", "range": "1h", "label": [], "view": ["flame"]}
 
 

@@ -11,6 +11,8 @@ from ring.core.tokens import RING_SIZE
 from tests.support.ring.rings import random_ring, snapshot
 from tests.support.site.page_modules import in_node
 
+pytestmark = pytest.mark.external  # node
+
 QUARTER = RING_SIZE // 4
 
 

@@ -14,6 +14,8 @@ from ingest.profiles.flamegraph.flamegraph import build_flamegraph
 from tests.support.profiles.stack_model import build_profile, plain
 from tests.support.site.page_modules import in_node
 
+pytestmark = pytest.mark.external  # node
+
 EMPTY = {"names": ["total"], "levels": [[0, 0, 0, 0]]}
 DECODED = "await load('flame_data').then(({ decode, functions }) => %s)"
 Node = tuple[int, int, int, int]

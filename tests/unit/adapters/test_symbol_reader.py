@@ -14,6 +14,8 @@ from ingest.profiles.reasons import Rejection
 from tests.support.clients.toolchains import require, run
 from tests.support.formats.native_programs import Program, program
 
+pytestmark = pytest.mark.external  # compilers
+
 SOURCES = ("shop.cpp", "shop.rs")
 
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from ingest.cli.main import cli
 from tests.support.clients.scripted_server import Answer, serving
 from tests.support.formats.native_programs import program
+
+pytestmark = pytest.mark.external  # compilers
 
 
 def offered(state: str = "", reason: str = "") -> Answer:

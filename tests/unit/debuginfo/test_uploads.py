@@ -14,6 +14,8 @@ from tests.support.formats.native_programs import program
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.debug_files import MemoryDebugFiles
 
+pytestmark = pytest.mark.external  # compilers
+
 ID = "abcdef01"
 UNREADABLE = Rejection(Reason.BAD_REQUEST, "The file is stripped.")
 

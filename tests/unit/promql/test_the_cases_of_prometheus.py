@@ -114,6 +114,7 @@ def judged() -> Iterator[tuple[Case, str | None]]:
             yield case, why_wrong(case, loaded)
 
 
+@pytest.mark.external
 def test_answers_are_those_of_prometheus() -> None:
     if not SCRIPTS:
         pytest.skip(f"no scripts of Prometheus beside {CORPUS}; set PHLARE_CORPUS_DIR")
