@@ -181,6 +181,7 @@ class OrmCompaction:
                 self._deletions(row.tenant, times["first"], times["last"] + 1),
                 now_ms,
                 row.is_rewrite,
+                self._neighbours(row),
             )
 
     def renew(self, claim: Claim) -> None:
@@ -285,6 +286,23 @@ class OrmCompaction:
     def _deletions(self, tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
         return deletions_in(tenant, start_ns, end_ns)
 
+    def _neighbours(self, job: CompactionJob) -> tuple[str, ...]:
+        """Return the compacted blocks outside a job that overlap its level-1 sources. Those that retention has marked
+        are included, because their roll-ups stay.
+        """
+        uploads = BlockRecord.objects.filter(ulid__in=job.sources, level=1)
+        times = uploads.aggregate(first=Min("min_time_ns"), last=Max("max_time_ns"))
+        if times["first"] is None:
+            return ()
+        overlapping = BlockRecord.objects.filter(
+            tenant=job.tenant,
+            level__gt=1,
+            state__in=[BlockState.KEPT, BlockState.MARKED],
+            min_time_ns__lte=times["last"],
+            max_time_ns__gte=times["first"],
+        )
+        return tuple(overlapping.exclude(ulid__in=job.sources).order_by("ulid").values_list("ulid", flat=True))
+
     def _columns(self, block: BlockMeta, prefix: str) -> dict[str, Any]:
         return block_columns(block, prefix)
 
@@ -306,6 +324,9 @@ class OrmMetricCompaction(OrmCompaction):
 
     def _deletions(self, tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
         return metric_deletions_in(tenant, start_ns, end_ns)
+
+    def _neighbours(self, job: CompactionJob) -> tuple[str, ...]:
+        return ()
 
     def _columns(self, block: BlockMeta, prefix: str) -> dict[str, Any]:
         return metric_columns(block, prefix)

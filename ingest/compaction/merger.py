@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from ingest.compaction.ports import HeldSource
@@ -11,6 +12,7 @@ from ingest.profiles.retention_rules import periods_of
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
+from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
 
 
@@ -32,9 +34,16 @@ class BlockMerger:
         self._compact = compact
 
     def merge(
-        self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+        self,
+        sources: Sequence[HeldSource],
+        deletions: Sequence[Deletion],
+        window_ns: int,
+        scratch: Path,
+        duplicates: RowKeys,
     ) -> list[BlockMeta]:
         """Write blocks that hold each profile of the sources once, as :class:`ingest.compaction.ports.Merger` says."""
         blocks = [Block.open(source.folder) for source in sources]
         rule_for = periods_of(self._limits_of(sources[0].meta.tenant)).selector_for
-        return list(self._compact(blocks, window_ns, scratch, self._new_ulid, rule_for=rule_for, deletions=deletions))
+        # Blocks of metrics have no roll-ups, so nothing looks for their duplicates.
+        compact = partial(self._compact, duplicates=duplicates) if len(duplicates) else self._compact
+        return list(compact(blocks, window_ns, scratch, self._new_ulid, rule_for=rule_for, deletions=deletions))

@@ -15,8 +15,9 @@ So each rewrite of a profile goes into a job of at least twice the size: a late 
 day, and a profile is written some log2(day / late block) times at most. As each job uses up fresh blocks and makes
 none, planning ends.
 
-A window of which a block is in a job already waits for that job. Blocks that span more than a day would fall into many
-small ones and stay as they are.
+A window waits while one of its blocks is in a job. So does a job whose level-1 blocks overlap those of another job in
+time: they may be replicas, and the second job must see the output of the first to drop its duplicates. Blocks that span
+more than a day would fall into many small ones and stay as they are.
 """
 
 from __future__ import annotations
@@ -89,7 +90,7 @@ def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, b
     days = _old_days(known, now_ns, bounds)
     for start_ns, sources in days.items():
         ulids = tuple(sorted(block.ulid for block in sources))
-        if len(planned) < bounds.jobs and taken.isdisjoint(ulids):
+        if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, known, taken):
             taken.update(ulids)
             planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
     # Those that did not get their turn wait for it: a neighbouring day has one of them, or the plan is full.
@@ -102,7 +103,7 @@ def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, b
                 is_over = now_ns - (start_ns + length_ns) >= bounds.settle_ns + (HOURS_STAY_NS if level == 3 else 0)
                 most_bytes = min(bounds.job_bytes, HOURS_BYTES) if level == 3 else bounds.job_bytes
                 sources = _sources(inside, level, is_over, most_bytes)
-                if sources:
+                if sources and not _may_share_rows(sources, known, taken):
                     ulids = tuple(sorted(block.ulid for block in sources))
                     taken.update(ulids)
                     planned.append(PlannedJob(level, start_ns, ulids, _size(sources)))
@@ -150,6 +151,18 @@ def _by_window(blocks: Iterable[Candidate], length_ns: int) -> dict[int, list[Ca
         for number in range(block.min_time_ns // length_ns, block.max_time_ns // length_ns + 1):
             windows.setdefault(number * length_ns, []).append(block)
     return windows
+
+
+def _may_share_rows(sources: Sequence[Candidate], blocks: Iterable[Candidate], taken: Collection[str]) -> bool:
+    """Return whether a level-1 source overlaps in time with a level-1 block that is in a job."""
+    uploads = [block for block in sources if block.level == 1]
+    if not uploads:
+        return False
+    first_ns, last_ns = min(one.min_time_ns for one in uploads), max(one.max_time_ns for one in uploads)
+    return any(
+        one.level == 1 and one.ulid in taken and one.min_time_ns <= last_ns and one.max_time_ns >= first_ns
+        for one in blocks
+    )
 
 
 def _at_work(inside: Iterable[Candidate], level: int) -> set[str]:

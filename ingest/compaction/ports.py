@@ -10,6 +10,7 @@ from typing import Protocol
 from ingest.compaction.plan import Candidate, JobState, PlannedJob
 from ingest.profiles.units import counted, quantity, shown_ns
 from ingest.storage.block.meta import BlockMeta
+from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
 
 
@@ -26,6 +27,7 @@ class Claim:
     deletions: tuple[Deletion, ...] = ()  #: of profiles from the time of the sources
     deletions_ms: int = 0  #: when they were read, by the database's clock
     is_rewrite: bool = False  #: planned for the sake of deletions alone
+    neighbours: tuple[str, ...] = ()  #: compacted blocks outside the job that overlap its level-1 sources in time
 
     @property
     def folder(self) -> str:
@@ -77,11 +79,16 @@ class Merger(Protocol):
     """Merges blocks."""
 
     def merge(
-        self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+        self,
+        sources: Sequence[HeldSource],
+        deletions: Sequence[Deletion],
+        window_ns: int,
+        scratch: Path,
+        duplicates: RowKeys,
     ) -> list[BlockMeta]:
         """Write blocks that hold each profile of the sources once, each within one window of ``window_ns``.
 
-        Profiles that are deleted are left out.
+        Deleted profiles are left out, and so are the rows ``duplicates`` of level-1 sources.
 
         Each is the folder ``scratch/<its ULID>``, complete with its meta. May raise anything: the job has failed then.
         BlockDamaged names the source that cannot be read.

@@ -19,10 +19,12 @@ from ingest.compaction.plan import WINDOW_NS, JobState
 from ingest.compaction.ports import Catalogue, Claim, HeldSource, Merger, NotAsPlanned, Unreadable
 from ingest.storage.block.errors import BlockDamaged
 from ingest.storage.block.meta import COMPACTED, META_FILE, BlockMeta
+from ingest.storage.block.reader import Block
 from ingest.storage.block.series_list import ListedSeries, is_any_deleted, listed_series
 from ingest.storage.block.shipper import block_key, ship_block
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.merge.duplicates import NO_ROWS, RowKeys, find_duplicates
 from ingest.storage.merge.errors import CompactionTooLarge
 
 log = structlog.get_logger(__name__)
@@ -71,11 +73,12 @@ class Compactor:
         renew_seconds: float,
         make_rollups: Callable[[Sequence[BlockMeta], Path], None] | None = None,
         series_of: Callable[[Bucket, str, str], Iterable[ListedSeries]] = listed_series,
+        duplicates_of: Callable[[Sequence[Block], Bucket, str, Sequence[str]], RowKeys] = find_duplicates,
     ) -> None:
         """``renew_seconds``: pause between two signs of life, a small part of a lease.
 
         ``make_rollups``: uploads the roll-ups of merged blocks that lie in a folder, if they have any. ``series_of``:
-        returns the series of a block in the bucket.
+        returns the series of a block in the bucket. ``duplicates_of``: returns the rows that other blocks have.
         """
         self._catalogue = catalogue
         self._bucket = bucket
@@ -84,6 +87,7 @@ class Compactor:
         self._renew_seconds = renew_seconds
         self._make_rollups = make_rollups
         self._series_of = series_of
+        self._duplicates_of = duplicates_of
 
     def run(self, job: int) -> Done | None:
         """Take a job and carry it out; None if it is not to be had. Raises Unreadable."""
@@ -121,8 +125,10 @@ class Compactor:
         sources = [self._fetch(claim, prefix, ulid, folder / "sources" / ulid) for ulid in claim.sources]
         merged = folder / "merged"
         merged.mkdir()
-        made = self._merger.merge(sources, claim.deletions, WINDOW_NS[claim.level], merged) if sources else []
-        check_outputs(claim, [source.meta for source in sources], made)
+        duplicates = self._duplicates(claim, prefix, sources)
+        window_ns = WINDOW_NS[claim.level]
+        made = self._merger.merge(sources, claim.deletions, window_ns, merged, duplicates) if sources else []
+        check_outputs(claim, [source.meta for source in sources], made, len(duplicates))
         outputs += made
         self._catalogue.register(claim, outputs, prefix)
         for block in outputs:
@@ -130,6 +136,13 @@ class Compactor:
         if self._make_rollups is not None:
             self._make_rollups(outputs, merged)
         self._catalogue.commit(claim, outputs)
+
+    def _duplicates(self, claim: Claim, prefix: str, sources: Sequence[HeldSource]) -> RowKeys:
+        """Return the rows of the level-1 sources that are already in a compacted block outside the job."""
+        uploads = [Block(source.folder, source.meta) for source in sources if source.meta.level == 1]
+        if not (uploads and claim.neighbours):
+            return NO_ROWS
+        return self._duplicates_of(uploads, self._bucket, prefix, claim.neighbours)
 
     def _may_hold_deleted(self, claim: Claim, prefix: str, ulid: str) -> bool:
         """Return whether a source has to be read for deleted profiles, by its list of series."""
@@ -193,10 +206,12 @@ class Compactor:
             thread.join()
 
 
-def check_outputs(claim: Claim, sources: Sequence[BlockMeta], outputs: Sequence[BlockMeta]) -> None:
+def check_outputs(
+    claim: Claim, sources: Sequence[BlockMeta], outputs: Sequence[BlockMeta], duplicates: int = 0
+) -> None:
     """Raise WrongOutput unless the outputs can be the sources without what these have in common, by their metas.
 
-    What was deleted of them may be missing too.
+    Deleted profiles may be missing too, and ``duplicates`` rows that other blocks have.
     """
     window_ns = WINDOW_NS[claim.level]
     level_1 = {ulid for block in sources for ulid in block.sources}
@@ -208,10 +223,10 @@ def check_outputs(claim: Claim, sources: Sequence[BlockMeta], outputs: Sequence[
             raise WrongOutput(f"block {block.ulid} does not lie in one window")
     rows = [_rows(block) for block in sources]
     found = sum(map(_rows, outputs))
-    least = 0 if claim.deletions else max(rows, default=0)
+    least = 0 if claim.deletions else max(rows, default=0) - duplicates
     if not least <= found <= sum(rows):
         raise WrongOutput(f"{found} rows were made of blocks with {rows}")
-    if _span(sources) != _span(outputs) and not claim.deletions:
+    if _span(sources) != _span(outputs) and not (claim.deletions or duplicates):
         raise WrongOutput(
             f"the profiles of the sources are from {_span(sources)}, those of the outputs {_span(outputs)}"
         )

@@ -16,6 +16,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.merge.bounds import BOUNDS, Bounds
+from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.merge.errors import CompactionTooLarge, CompactionWrong
 from ingest.storage.merge.merged import MergedContent
 from ingest.storage.merge.rows import Piece, rows_of, windows_of
@@ -37,6 +38,7 @@ def compact(
     *,
     rule_for: Callable[[Labels], str] = lambda _: "",
     deletions: Sequence[Deletion] = (),
+    duplicates: RowKeys = NO_ROWS,
     files: Files = DISK,
     bounds: Bounds = BOUNDS,
 ) -> tuple[BlockMeta, ...]:
@@ -44,7 +46,8 @@ def compact(
 
     No output reaches over the end of a window of ``window_ns`` (HOUR_NS or DAY_NS, counted from 1970), and each is
     named by ``new_ulid``. Series for which ``rule_for`` returns different retention rules do not share a block. What is
-    returned was read again and holds what the sources do, without ``deletions``.
+    returned was read again and holds what the sources do, without ``deletions``, and without the rows of ingesters'
+    blocks that have the sorted keys ``duplicates``.
 
     Raises BlockDamaged for a damaged source, CompactionTooLarge for one that does not fit into memory, CompactionWrong,
     and OSError when the disk fails or is full. Nothing is left in ``folder`` then.
@@ -52,7 +55,7 @@ def compact(
     if len({block.tenant for block in blocks}) > 1:
         raise ValueError("blocks of several tenants")
     ordered = sorted(blocks, key=lambda block: block.part_id)  # so that equal sources make equal blocks
-    sources, series = open_sources(ordered, rule_for, deletions, bounds)
+    sources, series = open_sources(ordered, rule_for, deletions, bounds, duplicates)
     job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
     starts = [window * window_ns for window in reversed(windows_of(sources, window_ns))]
     shares = series.shares()[::-1]

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.merge.bounds import Bounds
+from ingest.storage.merge.duplicates import contains, row_keys
 from ingest.storage.merge.errors import CompactionTooLarge
 from ingest.storage.merge.sources import AllSeries, Source
 
@@ -78,7 +79,7 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
     for number, source in enumerate(sources):
         for rows in _rows_of_source(source, number, series, piece):
             read[number] += len(rows)
-            held.append(_without_deleted(rows, series))
+            held.append(_without_duplicates(_without_deleted(rows, series), source, series))
             waiting += len(held[-1])
             if waiting > bounds.rows_read:
                 held = [_distinct(held)]
@@ -117,6 +118,13 @@ def _without_deleted(rows: Rows, series: AllSeries) -> Rows:
     for one in series.deleted:
         rows = rows[~one.rows(rows["series"], rows["time_ns"])]
     return rows
+
+
+def _without_duplicates(rows: Rows, source: Source, series: AllSeries) -> Rows:
+    if not len(source.duplicates):
+        return rows
+    keys = row_keys(series.fingerprints[rows["series"]], rows["id_hi"], rows["id_lo"])
+    return rows[~contains(source.duplicates, keys)]
 
 
 def _distinct(held: list[Rows]) -> Rows:

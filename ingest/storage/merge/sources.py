@@ -16,6 +16,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import RowGroups
 from ingest.storage.block.writer import service_first
 from ingest.storage.merge.bounds import Bounds, check_size
+from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.merge.errors import CompactionTooLarge
 from ingest.storage.parts.deletions import DeletedSeries, Deletion, deleted_series
 
@@ -27,6 +28,7 @@ class Source:
     block: Block
     groups: RowGroups
     series: I64  #: int64[series of the block], their numbers in :class:`AllSeries`
+    duplicates: RowKeys  #: sorted; rows to drop because a block outside the job has them
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,11 @@ class AllSeries:
 
 
 def open_sources(
-    blocks: Sequence[Block], rule_for: Callable[[Labels], str], deletions: Sequence[Deletion], bounds: Bounds
+    blocks: Sequence[Block],
+    rule_for: Callable[[Labels], str],
+    deletions: Sequence[Deletion],
+    bounds: Bounds,
+    duplicates: RowKeys,
 ) -> tuple[tuple[Source, ...], AllSeries]:
     """Check and open the blocks and number their series. Raises BlockDamaged and CompactionTooLarge."""
     groups = [block.row_groups() for block in blocks]
@@ -76,7 +82,12 @@ def open_sources(
         deleted_series(deletions, ordered),
     )
     sources = (
-        Source(block, its_groups, np.array([numbers[one] for one in labels], np.int64))
+        Source(
+            block,
+            its_groups,
+            np.array([numbers[one] for one in labels], np.int64),
+            duplicates if block.meta.level == 1 else NO_ROWS,
+        )
         for block, its_groups, labels in zip(blocks, groups, found, strict=True)
     )
     return tuple(sources), every

@@ -20,6 +20,7 @@ from ingest.models import BlockRecord
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import COMPACTED, FORMATS, BlockFile, BlockMeta, BlockStats
 from ingest.storage.files.bucket import Bucket
+from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.parts.deletions import Deletion
 from tests.support.storage.memory_bucket import MemoryBucket
 
@@ -53,7 +54,12 @@ class SetMerger:
         self.made = 0
 
     def merge(
-        self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+        self,
+        sources: Sequence[HeldSource],
+        deletions: Sequence[Deletion],
+        window_ns: int,
+        scratch: Path,
+        duplicates: RowKeys,
     ) -> list[BlockMeta]:
         times = {time for source in sources for time in json.loads((source.folder / ROWS).read_text())}
         level_1 = sorted({ulid for source in sources for ulid in source.meta.sources})
@@ -127,6 +133,7 @@ class Scene:
             scratch,
             self.renew_seconds,
             make_rollups=lambda blocks, folder: None,
+            duplicates_of=lambda *_: NO_ROWS,  # these blocks have no Parquet files
         ).run(job)
 
     def compact(self) -> list[str]:

@@ -19,6 +19,7 @@ from ingest.compaction.ports import Claim, HeldSource
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import BucketError
+from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
 from tests.django.compaction.conftest import Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -67,10 +68,15 @@ class FusedMerger(SetMerger):
     fuse: Fuse
 
     def merge(
-        self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+        self,
+        sources: Sequence[HeldSource],
+        deletions: Sequence[Deletion],
+        window_ns: int,
+        scratch: Path,
+        duplicates: RowKeys,
     ) -> list[BlockMeta]:
         self.fuse.burn()
-        made = super().merge(sources, deletions, window_ns, scratch)
+        made = super().merge(sources, deletions, window_ns, scratch, duplicates)
         self.fuse.burn()
         return made
 

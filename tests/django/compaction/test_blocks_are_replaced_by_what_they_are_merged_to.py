@@ -18,6 +18,7 @@ from ingest.compaction.ports import Claim, HeldSource, Unreadable
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.errors import BlockDamaged
 from ingest.storage.block.meta import BlockMeta
+from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
 from tests.django.compaction.conftest import START_NS, Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -36,10 +37,15 @@ class Meddling(SetMerger):
         self.happens = happens
 
     def merge(
-        self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+        self,
+        sources: Sequence[HeldSource],
+        deletions: Sequence[Deletion],
+        window_ns: int,
+        scratch: Path,
+        duplicates: RowKeys,
     ) -> list[BlockMeta]:
         self.happens(sources)
-        return super().merge(sources, deletions, window_ns, scratch)
+        return super().merge(sources, deletions, window_ns, scratch, duplicates)
 
 
 def test_three_copies_become_one_an_hour_then_one_a_day(scene: Scene, replicas: list[str]) -> None:
@@ -246,9 +252,14 @@ def test_a_damaged_block_is_set_aside_alone(scene: Scene, replicas: list[str]) -
 def test_a_merge_that_lost_something_replaces_nothing(scene: Scene, replicas: list[str]) -> None:
     class Forgetful(SetMerger):
         def merge(
-            self, sources: Sequence[HeldSource], deletions: Sequence[Deletion], window_ns: int, scratch: Path
+            self,
+            sources: Sequence[HeldSource],
+            deletions: Sequence[Deletion],
+            window_ns: int,
+            scratch: Path,
+            duplicates: RowKeys,
         ) -> list[BlockMeta]:
-            return super().merge(sources, deletions, window_ns, scratch)[1:]
+            return super().merge(sources, deletions, window_ns, scratch, duplicates)[1:]
 
     scene.merger = Forgetful()
     done = scene.run(scene.plan()[0])

@@ -1,0 +1,90 @@
+"""Finds the rows of ingesters' blocks that a compacted block outside the job already has.
+
+A job deduplicates its own sources. Replicas also end up in different jobs: an ingester uploads late, or a job is full.
+Queries on profiles deduplicate those, but roll-ups are sums and cannot. So compaction drops such rows, and each profile
+is in one compacted block only. Rows of compacted blocks are never dropped, so two jobs cannot drop both copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import numpy as np
+import pyarrow.parquet as pq
+import structlog
+from numpy.typing import NDArray
+
+from ingest.profiles.stacks.columns import U64
+from ingest.storage.block import schema
+from ingest.storage.block.errors import BlockDamaged, reading
+from ingest.storage.block.meta import META_FILE, BlockMeta
+from ingest.storage.block.reader import Block
+from ingest.storage.block.row_groups import RowGroups
+from ingest.storage.block.shipper import block_key
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import NotFound
+from ingest.storage.files.object_file import open_object
+
+log = structlog.get_logger(__name__)
+
+#: 16 bytes per row that identify its profile and its series.
+RowKeys = NDArray[np.bytes_]
+NO_ROWS: Final[RowKeys] = np.zeros(0, "S16")
+
+
+def row_keys(fingerprint: U64, id_hi: U64, id_lo: U64) -> RowKeys:
+    """Return the keys of rows. The sample types of a profile share its id, but not always its block."""
+    return np.stack((id_hi ^ fingerprint, id_lo), axis=1).view("S16").ravel()
+
+
+def contains(sorted_keys: RowKeys, keys: RowKeys) -> NDArray[np.bool_]:
+    """Return which of ``keys`` are among ``sorted_keys``, which is not empty."""
+    found: NDArray[np.bool_] = sorted_keys.take(np.searchsorted(sorted_keys, keys), mode="clip") == keys
+    return found
+
+
+def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neighbours: Sequence[str]) -> RowKeys:
+    """Return the sorted keys of the rows of ``sources`` that one of the blocks ``neighbours`` has.
+
+    Only the row metadata of the neighbours is read, one row group at a time. A neighbour that is lost or damaged is
+    skipped: then the sources may have the only readable copy. Raises BlockDamaged for a source, and BucketError.
+    """
+    first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
+    own = NO_ROWS
+    for block in sources:
+        own = np.unique(
+            np.concatenate([own, *_keys(block.row_groups(), block.series.fingerprints(), first_ns, last_ns)])
+        )
+        block.forget()
+    is_duplicate = np.zeros(len(own), np.bool_)
+    for ulid in neighbours if len(own) else ():
+        try:
+            shared = [keys[contains(own, keys)] for keys in _keys(*_open(bucket, prefix, ulid), first_ns, last_ns)]
+        except (NotFound, BlockDamaged) as error:
+            log.warning("compaction_neighbour_skipped", block=ulid, problem=str(error))
+        else:
+            is_duplicate[np.searchsorted(own, np.concatenate([NO_ROWS, *shared]))] = True
+    return own[is_duplicate]
+
+
+def _open(bucket: Bucket, prefix: str, ulid: str) -> tuple[RowGroups, U64]:
+    """Return the row groups of a block in the bucket, and the fingerprints of its series."""
+    meta = BlockMeta.from_json(bucket.get(block_key(prefix, ulid, META_FILE)), ulid)
+
+    def parquet(name: str) -> Any:
+        file = open_object(bucket, block_key(prefix, ulid, name), meta.file(name).size_bytes)
+        return pq.ParquetFile(file, page_checksum_verification=True, pre_buffer=True)
+
+    with reading(ulid, schema.SERIES):
+        fingerprints = parquet(schema.SERIES).read(["fingerprint"])["fingerprint"].to_numpy().astype(np.uint64)
+    with reading(ulid, schema.PROFILES):
+        return RowGroups(meta, parquet(schema.PROFILES)), fingerprints
+
+
+def _keys(groups: RowGroups, fingerprints: U64, first_ns: int, last_ns: int) -> Iterator[RowKeys]:
+    """Yield the keys of each row group that overlaps a range, whose ends are inclusive."""
+    for number, extent in enumerate(groups.extents):
+        if extent.min_time_ns <= last_ns and extent.max_time_ns >= first_ns:
+            rows = groups.rows(number)
+            yield row_keys(fingerprints[rows.series], rows.id_hi, rows.id_lo)
