@@ -22,6 +22,7 @@ from ingest.querier.types import Unavailable
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
+from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 _MS_NS = 1_000_000
@@ -61,9 +62,14 @@ class OrmRollups:
         rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).order_by("min_time_ns", "ulid")
         with database(Unavailable):
             found = list(rows)
+            deletions = dated_deletions(tenant, start_ns, end_ns) if found else []
         return [
             StoredRollup(
-                block_key(row.prefix, row.ulid, FUNCTIONS_1H), row.size_bytes, row.min_time_ns, row.max_time_ns
+                block_key(row.prefix, row.ulid, FUNCTIONS_1H),
+                row.size_bytes,
+                row.min_time_ns,
+                row.max_time_ns,
+                _unapplied(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
             )
             for row in found
         ]
@@ -82,7 +88,7 @@ class OrmRollups:
                 state == BlockState.KEPT,
                 block_key(prefix, ulid, COSTS),
                 (first_ns, last_ns),
-                tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns)),
+                _unapplied(deletions, applied_ms, first_ns, last_ns),
             )
             for ulid, prefix, size_bytes, applied_ms, first_ns, last_ns, state in found
         ]
@@ -100,6 +106,13 @@ class OrmRollups:
         rows = _in_range(BlockRecord.objects, tenant, start_ns, end_ns).filter(~Exists(has_one))
         with database(Unavailable):
             return list(rows.values_list("min_time_ns", "max_time_ns"))
+
+
+def _unapplied(
+    deletions: Sequence[tuple[int, Deletion]], applied_ms: int, first_ns: int, last_ns: int
+) -> tuple[Deletion, ...]:
+    """Return the deletions in a roll-up's time range that its compaction, at ``applied_ms``, may not have applied."""
+    return tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns))
 
 
 def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySet:

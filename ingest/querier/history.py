@@ -12,7 +12,7 @@ from typing import Final, Protocol, TypeVar
 import structlog
 from pyarrow import ArrowException
 
-from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
@@ -22,6 +22,7 @@ from ingest.reading.progress import current
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
+from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.interruption import Abandoned, check_wanted
 from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups.reader import HourSums, Wanted, read_function
@@ -48,6 +49,7 @@ class StoredRollup:
     size_bytes: int
     min_time_ns: int
     max_time_ns: int
+    deletions: tuple[Deletion, ...] = ()  #: that the sums may not reflect yet
 
 
 class RollupCatalogue(Protocol):
@@ -197,7 +199,8 @@ class History:
         missing: list[Span] = []
         repeated: list[Span] = []
         copies = _Copies()
-        for tenant, rollup, found in self.read_each(query.tenants, asked, read, missing):
+        for tenant, rollup, stored in self.read_each(query.tenants, asked, read, missing):
+            found = _without_deleted(stored, rollup, query.profile_type, missing)
             repeated += copies.add(tenant, rollup, found)
             if query.profile_type.is_level:
                 found = _standing(found)
@@ -294,6 +297,23 @@ def join_spans(spans: Iterable[Span], within: Span) -> tuple[Span, ...]:
 
 def _labels_of(sums: HourSums) -> Labels:
     return ((LABEL_PRIVATE_SERVICE_NAME, sums.service), (LABEL_SERVICE_NAME, sums.service), *sums.labels)
+
+
+def _without_deleted(
+    stored: Sequence[HourSums], rollup: StoredRollup, profile_type: ProfileType, missing: list[Span]
+) -> list[HourSums]:
+    """Return the sums that cannot include deleted profiles, and add the hours of the others to ``missing``.
+
+    Deleted profiles cannot be subtracted from a sum. The hours return when compaction has rewritten the block.
+    """
+    found = []
+    for sums in stored:
+        labels = (*_labels_of(sums), (LABEL_PROFILE_TYPE, profile_type.id))
+        if any(one.may_affect(labels, sums.time_ns, sums.time_ns + HOUR_NS - 1) for one in rollup.deletions):
+            missing.append(_hours_of(sums.time_ns, sums.time_ns))
+        else:
+            found.append(sums)
+    return found
 
 
 def _add(lines: dict[Labels, dict[int, _Step]], sums: HourSums, query: HistoryQuery) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 import msgspec
 import numpy as np
@@ -24,6 +25,19 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
     def overlaps(self, min_time_ns: int, max_time_ns: int) -> bool:
         """Return whether the deletion applies to any time in this range, ends included."""
         return min_time_ns < self.end_ns and max_time_ns >= self.start_ns
+
+    def may_affect(self, known: Labels, min_time_ns: int, max_time_ns: int) -> bool:
+        """Return whether a sum over this time range may include deleted profiles.
+
+        ``known`` are the labels that all its profiles share. They may have had any value of any other label.
+        """
+        if not self.overlaps(min_time_ns, max_time_ns):
+            return False
+        values = dict(known)
+        return all(one.name not in values or one.matches(values[one.name]) for one in _parsed(self.matchers))
+
+
+_parsed = lru_cache(maxsize=1024)(matchers_from_json)
 
 
 class Visible:

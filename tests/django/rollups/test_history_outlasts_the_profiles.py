@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import pytest
 
+from ingest.adapters.deletion_records import new_deletion, save_deletion
+from ingest.administration.types import Actor
+from ingest.compaction.plan import HOUR_NS
 from ingest.models import BlockRecord, RollupRecord
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.querier.history import HOUR_MS, HistoryPoint, Span
 from ingest.querier.types import QueryRefused, Unavailable
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.parts.interruption import reading_while
 from ingest.storage.rollups.schema import FUNCTIONS_1H
-from tests.django.rollups.conftest import DAY_NS, START_MS, Scene, profile
+from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
 
 
@@ -52,16 +55,37 @@ def test_late_profiles_are_added_and_said_to_be_missing_until_then(scene: Scene)
     assert (scene.totals(), scene.missing()) == ({0: 40, 1: 400}, [(47, 48)])
 
 
-def test_hours_in_which_late_copies_count_twice_are_named_until_they_are_merged(scene: Scene) -> None:
+def test_replicas_that_are_uploaded_late_count_once(scene: Scene) -> None:
     scene.upload([profile(minute) for minute in (*range(30), 70)], owners="ab")
     scene.compact()
-    assert (scene.totals(), scene.history().repeated) == ({0: 300, 1: 10}, ())
     scene.upload([profile(7)], owners="c")
-    scene.compact()
-    assert (scene.totals(), scene.history().repeated) == ({0: 310, 1: 10}, (Span(START_MS, START_MS + HOUR_MS),))
-    scene.now_ns += 3 * DAY_NS
-    scene.compact()
+    assert scene.compact() == ["done"]
     assert (scene.totals(), scene.history().repeated) == ({0: 300, 1: 10}, ())
+    scene.upload([profile(8), profile(45)], owners="c")
+    scene.compact()
+    assert scene.totals() == {0: 310, 1: 10}
+
+
+def test_a_late_replica_stays_if_the_compacted_block_is_damaged(scene: Scene) -> None:
+    scene.upload([profile(minute) for minute in range(30)], owners="ab")
+    scene.compact()
+    [compacted] = BlockRecord.objects.filter(level=2)
+    scene.bucket.put(f"{compacted.prefix}/{compacted.ulid}/profiles.parquet", b"damaged")
+    scene.upload([profile(7)], owners="c")
+    assert scene.compact() == ["done"]
+    assert BlockRecord.objects.filter(level=2, min_time_ns=profile(7).time_ns).count() == 1
+    assert scene.history().repeated == (Span(START_MS, START_MS + HOUR_MS),)
+
+
+def test_deleted_profiles_leave_the_history_at_once(scene: Scene) -> None:
+    scene.upload([profile(0), profile(1), profile(70), profile(2, version="1.6")])
+    scene.compact()
+    deletion = new_deletion(TENANT, parse_selector('{pod="1",version="1.5"}'), START_NS, START_NS + HOUR_NS)
+    save_deletion(deletion, Actor("admin", "test"))
+    assert (scene.totals(), scene.missing()) == ({0: 10, 1: 10}, [(0, 1), (47, 48)])
+    scene.now_ns = deletion.created_ms * 10**6 + HOUR_NS
+    scene.compact()
+    assert (scene.totals(), scene.missing()) == ({0: 20, 1: 10}, [])
 
 
 def test_what_a_worker_of_an_earlier_version_merged_counts_once(scene: Scene) -> None:
