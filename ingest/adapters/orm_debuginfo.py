@@ -8,7 +8,7 @@ from typing import Final
 from django.db.models import Q
 
 from ingest.adapters.database import database
-from ingest.debuginfo.types import MISSING_MS, STALE_MS, DebugFile, DebugState, is_build_id
+from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugState, is_build_id
 from ingest.models import DebugFileRecord
 from ingest.querier.types import Unavailable
 
@@ -57,7 +57,8 @@ class OrmDebugFiles:
 
     def claim(self, now_ms: int, most: int) -> Sequence[tuple[str, str]]:
         is_due = (
-            Q(state=DebugState.WANTED.value)
+            Q(state=DebugState.WANTED.value, problem="")
+            | Q(state=DebugState.WANTED.value, changed_at_ms__lt=now_ms - RETRY_MS)
             | Q(state=DebugState.MISSING.value, changed_at_ms__lt=now_ms - MISSING_MS)
             | Q(state=DebugState.UPLOADING.value, size_bytes=0, changed_at_ms__lt=now_ms - STALE_MS)
         )

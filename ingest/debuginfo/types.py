@@ -19,6 +19,8 @@ STATE_HEADER: Final = "Phlare-Debuginfo-State"
 STALE_MS: Final = 7 * 60_000
 #: A debuginfod server is not asked again for what it did not have.
 MISSING_MS: Final = 86_400_000
+#: Pause before a debuginfod server that failed is asked again for the same binary.
+RETRY_MS: Final = 5 * 60_000
 
 
 class DebugState(StrEnum):
@@ -40,7 +42,7 @@ class DebugFile:
     name: str  #: as whoever brought it calls it; may be empty
     state: DebugState
     has_names: bool = False  #: symbols are in the bucket; also while a newer file is on its way
-    problem: str = ""  #: why it is unusable
+    problem: str = ""  #: why it is unusable, or why it could not be fetched
     size_bytes: int = 0
     changed_at_ms: int = 0
 

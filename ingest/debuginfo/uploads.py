@@ -107,9 +107,16 @@ class DebugUploads:
 
     def lack(self, tenant: str, build_id: str, why: str) -> None:
         """Store that the debug information of a binary is missing everywhere."""
+        self._end_fetch(tenant, build_id, why, DebugState.MISSING)
+
+    def postpone(self, tenant: str, build_id: str, why: str) -> None:
+        """Store that the debuginfod server failed. The binary is still wanted, and is fetched again after a pause."""
+        self._end_fetch(tenant, build_id, why, DebugState.WANTED)
+
+    def _end_fetch(self, tenant: str, build_id: str, problem: str, state: DebugState) -> None:
         known = self._files.get(tenant, build_id)
         if known is not None and known.state is DebugState.UPLOADING:
-            self._put(tenant, replace(known, problem=why), DebugState.MISSING)
+            self._put(tenant, replace(known, problem=problem), state)
 
     def all(self, tenant: str) -> Sequence[DebugFile]:
         """Return the debug files of a tenant."""

@@ -18,6 +18,7 @@ from ingest.adapters.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.symbol_reader import make_symbols
 from ingest.debuginfo.uploads import DebugUploads
+from ingest.profiles.reasons import Reason
 from ingest.querier.types import Unavailable
 from ingest.storage.files.errors import BucketError
 from ingest.wiring import processes
@@ -74,6 +75,9 @@ def fetch(tenant: str, build_id: str) -> None:
             problem = problem or uploads.receive(tenant, build_id, file, Path(file.name))
         if problem is None:
             uploads.finish(tenant, build_id)
+        elif problem.reason in (Reason.NO_ANSWER, Reason.INTERNAL):
+            log.warning("debuginfo_not_fetched", tenant=tenant, build_id=build_id, problem=problem.message)
+            uploads.postpone(tenant, build_id, problem.message)
         else:
             uploads.lack(tenant, build_id, problem.message)
     except (OSError, Unavailable) as error:
