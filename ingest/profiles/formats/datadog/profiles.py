@@ -20,21 +20,24 @@ from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
 from ingest.profiles.formats.datadog.short_threads import with_short_threads
 from ingest.profiles.formats.datadog.upload import Upload
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
+from ingest.profiles.formats.message_fields import Damaged, Fields
 from ingest.profiles.formats.refused import Refused, malformed
 from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.pprof.decode import Decoded, decode_pprof
 from ingest.profiles.pprof.message import SampleColumns
 from ingest.profiles.pprof.rewrite import with_samples, with_time, without_samples
+from ingest.profiles.pprof.varint_kernels import VARINT
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, SampleType
 
 _SPAN: Final = "span_id"
+_SENT_SPAN: Final = "span id"
 #: Labels that the profilers set, by the names that they have here.
 _LABELS: Final = {
     "thread name": "thread",
     "task name": "task",
     "trace endpoint": "endpoint",
-    "span id": _SPAN,
+    _SENT_SPAN: _SPAN,
     "exception type": "exception",
     "lock name": "lock",
     "event": "event",
@@ -46,6 +49,8 @@ _NUMBERED: Final = frozenset({"thread", "task"})
 #: Labels by which the profiler of this project tells which labels a sample has.
 _STAND_FOR_SETS: Final = frozenset({"task", "endpoint"})
 _NUMBER: Final = re.compile(r"[0-9]+")
+#: Numbers of the pprof fields Profile.sample, Sample.label and Label.num.
+_SAMPLE_FIELD, _LABEL_FIELD, _NUMBER_FIELD = 2, 3, 3
 _ID_BYTES: Final = 8
 _MAX_SPAN: Final = 1 << 64
 _MAX_LOCATION: Final = 1 << 32
@@ -142,13 +147,31 @@ def _label_rows(decoded: Decoded, upload: Upload, texts: dict[str, int]) -> tupl
     def index_of(text: str) -> int:
         return len(decoded.strings) + texts.setdefault(text, len(texts))
 
-    unique, inverse = np.unique(decoded.labels, axis=0, return_inverse=True)
-    found = [_labels_of(decoded.string(key), decoded.string(value), upload) for key, value in unique.tolist()]
+    sent = np.column_stack((decoded.labels, _numeric_spans(decoded, upload)))
+    unique, inverse = np.unique(sent, axis=0, return_inverse=True)
+    found = [
+        _labels_of(decoded.string(key), str(span % _MAX_SPAN) if span else decoded.string(value), upload)
+        for key, value, span in unique.tolist()
+    ]
     pairs = [(index_of(name), index_of(text)) for labels in found for name, text in labels.items()]
     counts = np.array([len(labels) for labels in found], np.int64)
     starts = offsets_of(counts)[inverse.reshape(-1)]
     ends = starts + counts[inverse.reshape(-1)]
     return np.array(pairs, np.int64).reshape(-1, 2)[rows_of(starts, ends)], ends - starts
+
+
+def _numeric_spans(decoded: Decoded, upload: Upload) -> I64:
+    """Return, for each label, the span id that it has as a number, else 0. The decoder reads only string values."""
+    spans = np.zeros(len(decoded.labels), np.int64)
+    keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]
+    places = np.flatnonzero(np.isin(decoded.labels[:, 0], keys) & (decoded.labels[:, 1] == 0))
+    if len(places) and upload.label_sets is None:
+        try:
+            labels = Fields.of_message(decoded.raw.tobytes()).of(_SAMPLE_FIELD).inner().of(_LABEL_FIELD)
+            spans[places] = labels.at(places).inner().of(_NUMBER_FIELD, VARINT).numbers(len(places))
+        except Damaged as error:
+            raise malformed(f"malformed profile: {error}") from error
+    return spans
 
 
 def _labels_of(sent: str, text: str, upload: Upload) -> Mapping[str, str]:
