@@ -239,6 +239,8 @@ class Evaluator:
         assert not isinstance(parameter, Vector)
         if str(node.op) == "quantile" and isinstance(parameter, np.ndarray):
             self._check_quantile(parameter)
+        if str(node.op) == "limit_ratio" and isinstance(parameter, np.ndarray):
+            self._check_ratio(parameter)
         by = node.modifier
         names = [] if by is None else list(by.labels)
         group_of = grouping(names, are_dropped=by is not None and by.type == ast.AggModifierType.Without)
@@ -385,9 +387,13 @@ class Evaluator:
         return part
 
     def _check_quantile(self, part: Scalar) -> None:
-        outside = part[~((part >= 0) & (part <= 1))]
-        if len(outside):
-            self.notes.warn(f"quantile value should be between 0 and 1, got {number_text(outside[0])}")
+        for value in (*part[np.isnan(part)][:1], *_extremes_outside(part, 0, 1)):
+            self.notes.warn(f"quantile value should be between 0 and 1, got {number_text(value)}")
+
+    def _check_ratio(self, ratio: Scalar) -> None:
+        for value in _extremes_outside(ratio, -1, 1):
+            used = number_text(np.sign(value))
+            self.notes.warn(f"ratio value should be between -1 and 1, got {number_text(value)}, capping to {used}")
 
     def _of_values(self, name: str, arguments: Sequence[Any], steps: I64) -> Vector:
         vector = self._vector(arguments[0], steps).floats()
@@ -484,7 +490,7 @@ class Evaluator:
 
     def _sorted(self, vector: Vector, sign: int) -> Vector:
         """Order by value where there is one step; results over time are ordered by their labels."""
-        return vector.selected(np.argsort(sign * vector.values[:, 0], kind="stable")) if self._is_instant else vector
+        return vector.selected(np.argsort(sign * vector.values[:, 0], kind="stable")) if self._can_sort() else vector
 
     def _call_sort_by_label(self, arguments: Sequence[Any], steps: I64) -> Value:
         return self._sorted_by_label(arguments, steps, descending=False)
@@ -495,10 +501,12 @@ class Evaluator:
     def _sorted_by_label(self, arguments: Sequence[Any], steps: I64, *, descending: bool) -> Value:
         vector = self._vector(arguments[0], steps)
         names = [self._text(one, steps) for one in arguments[1:]]
-        return label_functions.sorted_by_label(vector, names, descending=descending) if self._is_instant else vector
+        return label_functions.sorted_by_label(vector, names, descending=descending) if self._can_sort() else vector
 
-    @property
-    def _is_instant(self) -> bool:
+    def _can_sort(self) -> bool:
+        """Return whether the query is an instant query, and warn if it is not."""
+        if self.when.step_ms:
+            self.notes.warn("sort is ineffective for range queries since results are always ordered by labels")
         return self.when.step_ms == 0
 
     def _call_histogram_quantile(self, arguments: Sequence[Any], steps: I64) -> Value:
@@ -521,6 +529,12 @@ class Evaluator:
     def _call_histogram_fraction(self, arguments: Sequence[Any], steps: I64) -> Value:
         low, high = (self._scalar(one, steps) for one in arguments[:2])
         return histogram_functions.histogram_fraction(low, high, self._vector(arguments[2], steps), self.notes)
+
+
+def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:
+    """Return the largest value if it is above ``high``, and the smallest if it is below ``low``."""
+    above, below = values[values > high], values[values < low]
+    return [*np.sort(above)[-1:].tolist(), *np.sort(below)[:1].tolist()]
 
 
 def _float_text(value: float) -> str:

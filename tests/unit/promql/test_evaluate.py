@@ -30,6 +30,8 @@ class Stored:
         ("rate(sold_total[1m]) + quantile(0.5, heat)", [], []),
         ("rate(heat[1m]) + increase({__name__='heat'}[1m])", ['not be a counter.*: "heat"'], []),
         ("rate(nothing[1m])", [], []),
+        ("limit_ratio(1, heat) or limit_ratio(-1, heat)", [], []),
+        ("limit_ratio(1.5, heat) or limit_ratio(-2, heat)", [], ["got 1.5, capping to 1$", "got -2, capping to -1$"]),
         ("quantile(2, heat)", [], ["between 0 and 1, got 2"]),
         (
             "histogram_quantile(-1, heat) or quantile_over_time(NaN, heat[1m])",
