@@ -8,6 +8,8 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.frame_filter import FrameFilter
+
 
 class ExemplarKind(StrEnum):
     """Kind of exemplar for a point of a timeline; also the unit that a heatmap counts."""
@@ -45,6 +47,12 @@ class SampleChoice:
     #: In stacks by name, frames without a name keep what they can be named by later: their build ids.
     keep_places: bool = False
     band: Band | None = None  #: merges have only profiles, or spans, with such a total; older versions ignore it
+    frame_filter: FrameFilter | None = None  #: older versions ignore it
+
+    @property
+    def picks_stacks(self) -> bool:
+        """Return whether the choice depends on the stack of a sample."""
+        return bool(self.call_site) or self.frame_filter is not None
 
     @property
     def span_band(self) -> Band | None:
@@ -59,7 +67,7 @@ class SampleChoice:
     @property
     def picks_samples(self) -> bool:
         """Return whether the choice may leave out some samples of a row and keep others."""
-        return bool(self.picks_spans or self.traces or self.call_site)
+        return bool(self.picks_spans or self.traces or self.picks_stacks)
 
     @property
     def changes_stacks(self) -> bool:

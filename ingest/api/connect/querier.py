@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from ingest.api.connect.answers import NamesBody, SeriesBody
@@ -13,12 +15,13 @@ from ingest.api.connect.stacktraces import (
     select_merge_span_profile,
     select_merge_stacktraces,
 )
+from ingest.api.connect.strict_decoding import decode_strictly
 from ingest.api.connect.timelines import select_heatmap, select_series
 from ingest.api.label_names import shown_label_names, wants_utf8
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Call, Reply, RequestT, Rpc
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Holding, Selection
@@ -128,17 +131,21 @@ def _with_type(matcher: Matcher) -> Matcher:
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher
 
 
+def _rpc(method: str, request_type: type[RequestT], handler: Callable[[Call, RequestT], Reply]) -> Rpc[RequestT]:
+    return Rpc(f"{SERVICE}/{method}", request_type, handler, parse=partial(decode_strictly, request_type))
+
+
 RPCS: tuple[Rpc[Any], ...] = (
-    Rpc(f"{SERVICE}/ProfileTypes", querier_pb2.ProfileTypesRequest, profile_types),
-    Rpc(f"{SERVICE}/LabelNames", types_pb2.LabelNamesRequest, label_names),
-    Rpc(f"{SERVICE}/LabelValues", types_pb2.LabelValuesRequest, label_values),
-    Rpc(f"{SERVICE}/Series", querier_pb2.SeriesRequest, series),
-    Rpc(f"{SERVICE}/SelectMergeStacktraces", querier_pb2.SelectMergeStacktracesRequest, select_merge_stacktraces),
-    Rpc(f"{SERVICE}/SelectMergeSpanProfile", querier_pb2.SelectMergeSpanProfileRequest, select_merge_span_profile),
-    Rpc(f"{SERVICE}/SelectHeatmap", querier_pb2.SelectHeatmapRequest, select_heatmap),
-    Rpc(f"{SERVICE}/SelectMergeProfile", querier_pb2.SelectMergeProfileRequest, select_merge_profile),
-    Rpc(f"{SERVICE}/GetProfileStats", types_pb2.GetProfileStatsRequest, get_profile_stats),
-    Rpc(f"{SERVICE}/AnalyzeQuery", querier_pb2.AnalyzeQueryRequest, analyze_query),
-    Rpc(f"{SERVICE}/Diff", querier_pb2.DiffRequest, diff),
-    Rpc(f"{SERVICE}/SelectSeries", querier_pb2.SelectSeriesRequest, select_series),
+    _rpc("ProfileTypes", querier_pb2.ProfileTypesRequest, profile_types),
+    _rpc("LabelNames", types_pb2.LabelNamesRequest, label_names),
+    _rpc("LabelValues", types_pb2.LabelValuesRequest, label_values),
+    _rpc("Series", querier_pb2.SeriesRequest, series),
+    _rpc("SelectMergeStacktraces", querier_pb2.SelectMergeStacktracesRequest, select_merge_stacktraces),
+    _rpc("SelectMergeSpanProfile", querier_pb2.SelectMergeSpanProfileRequest, select_merge_span_profile),
+    _rpc("SelectHeatmap", querier_pb2.SelectHeatmapRequest, select_heatmap),
+    _rpc("SelectMergeProfile", querier_pb2.SelectMergeProfileRequest, select_merge_profile),
+    _rpc("GetProfileStats", types_pb2.GetProfileStatsRequest, get_profile_stats),
+    _rpc("AnalyzeQuery", querier_pb2.AnalyzeQueryRequest, analyze_query),
+    _rpc("Diff", querier_pb2.DiffRequest, diff),
+    _rpc("SelectSeries", querier_pb2.SelectSeriesRequest, select_series),
 )

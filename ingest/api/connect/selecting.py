@@ -11,6 +11,7 @@ from django.conf import settings
 from ingest.api.proto import types_pb2
 from ingest.api.rpc.errors import invalid, refused
 from ingest.api.rpc.method import Call
+from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Rejection
@@ -82,7 +83,22 @@ def _choice(request: Any) -> SampleChoice:
         call_site=tuple(one.name for one in stacks.call_site),
         keep_locations=stacks.go_pgo.keep_locations,
         aggregate_callees=stacks.go_pgo.aggregate_callees,
+        frame_filter=_frame_filter(stacks.frame_filter),
     )
+
+
+def _frame_filter(sent: types_pb2.StackFrameFilter) -> FrameFilter | None:
+    if not sent.ListFields():
+        return None
+    try:
+        return FrameFilter(
+            tuple(sent.include_function_names),
+            tuple(sent.exclude_function_names),
+            tuple(sent.include_function_name_regexes),
+            tuple(sent.exclude_function_name_regexes),
+        )
+    except ValueError as error:
+        raise invalid(f"frame_filter: {error}.") from None
 
 
 def _ids(request: Any, field: str, form: re.Pattern[str], named: str) -> tuple[bytes, ...]:

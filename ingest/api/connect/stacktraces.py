@@ -16,6 +16,8 @@ from ingest.profiles.reasons import ConnectCode
 from ingest.querier.types import Answer, Selection, T
 from ingest.wiring import processes
 
+_FLAME_GRAPH = (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORMAT_FLAMEGRAPH)
+
 
 def select_merge_stacktraces(call: Call, request: querier_pb2.SelectMergeStacktracesRequest) -> Reply:
     """Merge the matching profiles into a flame graph, a tree, a drawing or a profile, as the format says."""
@@ -33,13 +35,13 @@ def select_merge_stacktraces(call: Call, request: querier_pb2.SelectMergeStacktr
         case querier_pb2.PROFILE_FORMAT_PPROF:
             profile = processes.get_querier().merge_profile(sel, nodes)
             return Reply(PprofFieldBody(profile.value), profile.sources, profiles_header(profile))
-    raise invalid(f"format {request.format} is not known.")
+    raise ConnectError(ConnectCode.UNIMPLEMENTED, f"format {request.format} is not implemented.")
 
 
 def select_merge_span_profile(call: Call, request: querier_pb2.SelectMergeSpanProfileRequest) -> Reply:
     """Merge what the matching profiles spent in the named spans into a flame graph or a tree."""
     sel, nodes = selected(call, request), max_nodes(request)
-    if request.format in (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORMAT_FLAMEGRAPH):
+    if request.format in _FLAME_GRAPH:
         return _flamegraph(sel, nodes)
     if request.format != querier_pb2.PROFILE_FORMAT_TREE:
         raise ConnectError(ConnectCode.UNIMPLEMENTED, "SelectMergeStacktraces has the other formats.")
@@ -60,6 +62,8 @@ def diff(call: Call, request: querier_pb2.DiffRequest) -> Reply:
         if not request.HasField(side):
             raise invalid(f"{side} is missing.")
         _refuse_async(getattr(request, side))
+        if getattr(request, side).format not in _FLAME_GRAPH:
+            raise ConnectError(ConnectCode.UNIMPLEMENTED, f"Diff returns flame graphs only. Remove {side}.format.")
     nodes = max(max_nodes(side) or 0 for side in (request.left, request.right))
     answer = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
     return Reply(FlameGraphDiffBody(answer.value), answer.sources, profiles_header(answer))

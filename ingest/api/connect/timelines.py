@@ -34,7 +34,6 @@ _COUNTED = {
     querier_pb2.HEATMAP_QUERY_TYPE_INDIVIDUAL: ExemplarKind.INDIVIDUAL,
     querier_pb2.HEATMAP_QUERY_TYPE_SPAN: ExemplarKind.SPAN,
 }
-_AGGREGATIONS = (types_pb2.TIME_SERIES_AGGREGATION_TYPE_SUM, types_pb2.TIME_SERIES_AGGREGATION_TYPE_AVERAGE)
 #: The label of lines that lack what a missing source holds; legends show it.
 _INCOMPLETE = ("incomplete", "true")
 _MAX_INT32 = 2**31 - 1
@@ -42,15 +41,13 @@ _MAX_INT32 = 2**31 - 1
 
 def select_series(call: Call, request: querier_pb2.SelectSeriesRequest) -> Reply:
     """Return totals over time, one line a group, and for each point the profile or span with the largest."""
-    if request.aggregation not in _AGGREGATIONS:
-        raise invalid(f"aggregation {request.aggregation} is not known.")
     answer = processes.get_querier().select_series(
         selected(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
         _limit(request),
         request.aggregation == types_pb2.TIME_SERIES_AGGREGATION_TYPE_AVERAGE,
-        _exemplar_kind(request),
+        _EXEMPLARS[request.exemplar_type],
     )
     response = querier_pb2.SelectSeriesResponse()
     for line in answer.value:
@@ -66,18 +63,15 @@ def select_series(call: Call, request: querier_pb2.SelectSeriesRequest) -> Reply
 
 def select_heatmap(call: Call, request: querier_pb2.SelectHeatmapRequest) -> Reply:
     """Count profiles, or spans of them, by their values over time."""
-    counted = _COUNTED.get(request.query_type)
-    if counted is None:
-        raise invalid(f"query_type {request.query_type} is not known.")
     if request.start >= request.end:
         raise invalid("start must be before end.")
-    with_exemplars = _exemplar_kind(request) is not ExemplarKind.NONE
+    with_exemplars = _EXEMPLARS[request.exemplar_type] is not ExemplarKind.NONE
     answer = processes.get_querier().heatmap(
         selected(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
         _limit(request),
-        counted,
+        _COUNTED[request.query_type],
         with_exemplars,
     )
     response = querier_pb2.SelectHeatmapResponse()
@@ -91,13 +85,6 @@ def select_heatmap(call: Call, request: querier_pb2.SelectHeatmapRequest) -> Rep
             for exemplar in slot.exemplars:
                 _add_exemplar(target, exemplar)
     return Reply(MessageBody(response), answer.sources, profiles_header(answer))
-
-
-def _exemplar_kind(request: Any) -> ExemplarKind:
-    kind = _EXEMPLARS.get(request.exemplar_type)
-    if kind is None:
-        raise invalid(f"exemplar_type {request.exemplar_type} is not known.")
-    return kind
 
 
 def _limit(request: Any) -> int | None:

@@ -13,8 +13,9 @@ from ingest.profiles.sample_choice import Band, SampleChoice
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
 from ingest.profiles.stacks.function_lines import nodes_with_function
 from ingest.profiles.stacks.go_pgo import nearest_the_leaf
-from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune
 from ingest.profiles.stacks.projection import by_name as project
+from ingest.profiles.stacks.projection import project_by_name, prune
+from ingest.profiles.stacks.stack_selection import selected_nodes
 from ingest.storage.parts.sample_kernels import add_kept, add_rows, kept_traces, row_totals, span_totals
 
 
@@ -76,8 +77,8 @@ def merge_samples(part: Sampled, row_index: I64, by_name: bool, choice: SampleCh
         else:
             add_kept(run.node, run.value, kept, run.offset, run.count, node_self)
     symbols, node_self = part.symbols_for(node_self)
-    if choice.call_site:
-        node_self[~below_call_site_nodes(symbols, choice.call_site)] = 0
+    if choice.picks_stacks:
+        node_self[~selected_nodes(symbols, choice)] = 0
     if choice.function:
         others = ~nodes_with_function(symbols, choice.function)
         rest = node_self[others].sum()
@@ -114,7 +115,7 @@ def totals_of_spans(part: Sampled, row_index: I64, choice: SampleChoice) -> Iter
 
 def _nodes(part: Sampled, choice: SampleChoice) -> NDArray[np.bool_]:
     """Return bool[N], the nodes whose samples count, or nothing when all do."""
-    return below_call_site_nodes(part.symbols(), choice.call_site) if choice.call_site else np.zeros(0, np.bool_)
+    return selected_nodes(part.symbols(), choice) if choice.picks_stacks else np.zeros(0, np.bool_)
 
 
 def _kept(run: SampleRun, choice: SampleChoice) -> NDArray[np.bool_]:

@@ -144,7 +144,7 @@ def test_an_empty_flame_graph_has_its_root(filled: Site) -> None:
 
 
 def test_both_key_styles_are_read_in_one_message(filled: Site) -> None:
-    body = over_the_hour(filled, profile_typeID=CPU, labelSelector="{}", max_nodes=7, unheardOf={"x": 1})
+    body = over_the_hour(filled, profile_typeID=CPU, labelSelector="{}", max_nodes=7)
     assert filled.query("SelectMergeStacktraces", body).status_code == 200
     assert filled.querier.asked[-1][2] == 7
 
@@ -317,7 +317,6 @@ BAD_CHOICES = [
     pytest.param({"traceIdSelector": [ZEROS]}, id="the trace id of nothing"),
     pytest.param({"spanSelector": ["1" * 16], "traceIdSelector": ["1" * 32]}, id="spans and traces"),
     pytest.param({"spanSelector": ["1" * 16] * 10_001}, id="too many spans"),
-    pytest.param({"format": 9}, id="a format that is none"),
 ]
 
 

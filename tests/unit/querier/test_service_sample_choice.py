@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.api.proto import profile_pb2
+from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_choice import ExemplarKind, SampleChoice
 from ingest.profiles.stacks.function_lines import lines_of_function
@@ -55,6 +56,17 @@ CHOICES = [
         {"main/work": 1, "main/wait": 10, "other": 100},
         1,
         id="a profile, and one that is not there",
+    ),
+    *(
+        pytest.param(SampleChoice(frame_filter=frame_filter), expected, 2, id=str(frame_filter))
+        for frame_filter, expected in [
+            (FrameFilter(include_names=("main",)), {"main/work": 3, "main/wait": 30}),
+            (FrameFilter(include_names=("mai",)), {}),
+            (FrameFilter(include_names=("work", "wait")), {}),
+            (FrameFilter(include_names=("main",), include_regexes=("or",)), {"main/work": 3}),
+            (FrameFilter(exclude_names=("work", "other")), {"main/wait": 30}),
+            (FrameFilter(include_regexes=("^[mo]",), exclude_regexes=("it$",)), {"main/work": 3, "other": 300}),
+        ]
     ),
     pytest.param(SampleChoice(profile_ids=(bytes(16),)), {}, 0, id="a profile that is not there"),
 ]

@@ -1,0 +1,68 @@
+"""A filter that selects whole stacks by the names of their functions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final
+
+import re2
+
+#: Names and regular expressions of one filter. Each one that is included costs a pass over the stacks.
+MAX_CONDITIONS: Final = 64
+MAX_REGEX_CHARS: Final = 4096
+_MAX_REGEX_MEMORY_BYTES: Final = 1 << 20
+
+NameTest = Callable[[bytes], object]
+
+
+@dataclass(frozen=True, slots=True)
+class FrameFilter:
+    """Selects the stacks that have a frame for every included condition, and none for any excluded one.
+
+    Regular expressions are RE2 and match anywhere in a name. Raises ValueError for an invalid one, and for a filter
+    above the limits.
+    """
+
+    include_names: tuple[str, ...] = ()
+    exclude_names: tuple[str, ...] = ()
+    include_regexes: tuple[str, ...] = ()
+    exclude_regexes: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        regexes = (*self.include_regexes, *self.exclude_regexes)
+        count = len(self.include_names) + len(self.exclude_names) + len(regexes)
+        if count > MAX_CONDITIONS:
+            raise ValueError(f"{count} names and regular expressions are given, at most {MAX_CONDITIONS} are allowed")
+        for pattern in regexes:
+            _compiled(pattern)
+
+    @property
+    def included(self) -> list[NameTest]:
+        """A test of a UTF-8 function name for each included condition."""
+        return _tests(self.include_names, self.include_regexes)
+
+    @property
+    def excluded(self) -> list[NameTest]:
+        """A test of a UTF-8 function name for each excluded condition."""
+        return _tests(self.exclude_names, self.exclude_regexes)
+
+
+def _tests(names: tuple[str, ...], regexes: tuple[str, ...]) -> list[NameTest]:
+    return [*(name.encode().__eq__ for name in names), *(_compiled(pattern).search for pattern in regexes)]
+
+
+@lru_cache(maxsize=MAX_CONDITIONS)
+def _compiled(pattern: str) -> Any:
+    if len(pattern) > MAX_REGEX_CHARS:
+        raise ValueError(f"a regular expression has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are allowed")
+    options = re2.Options()
+    options.max_mem = _MAX_REGEX_MEMORY_BYTES
+    options.log_errors = False
+    options.never_capture = True
+    try:
+        return re2.compile(pattern.encode(), options)
+    except re2.error as error:
+        cause = error.args[0].decode("utf-8", "replace") if isinstance(error.args[0], bytes) else error.args[0]
+        raise ValueError(f"regular expression {pattern[:200]!r} is not valid: {cause}") from error
