@@ -14,7 +14,7 @@ from django.test import Client
 from ingest.adapters.orm_debuginfo import MAX_WANTED, OrmDebugFiles
 from ingest.api.connect import debuginfo
 from ingest.api.proto import debuginfo_pb2
-from ingest.debuginfo.types import MISSING_MS, DebugFile, DebugState
+from ingest.debuginfo.types import MISSING_MS, RETRY_MS, DebugFile, DebugState
 from ingest.debuginfo.uploads import DebugUploads
 from ingest.wiring.once import override
 from tests.support.formats.native_programs import program
@@ -113,6 +113,16 @@ def test_a_debuginfod_server_is_asked_once_a_day_for_what_is_missing() -> None:
     assert Client().get("/api/v1/binaries").json()["binaries"][0]["state"] == "missing"
     assert files.claim(3_000 + day_ms, 5) == []
     assert files.claim(3_001 + day_ms, 5) == [("anonymous", "abcdef01")]
+
+
+def test_a_debuginfod_server_that_failed_is_asked_again_after_a_pause() -> None:
+    files = OrmDebugFiles()
+    files.want("anonymous", {"abcdef01": "libc.so.6"}, 1_000)
+    files.claim(2_000, 5)
+    DebugUploads(files, MemoryBucket(), lambda: 3_000, lambda *_: None).postpone("anonymous", "abcdef01", "Status 503.")
+    assert Client().get("/api/v1/binaries").json()["binaries"][0]["state"] == "wanted"
+    assert files.claim(3_000 + RETRY_MS, 5) == []
+    assert files.claim(3_001 + RETRY_MS, 5) == [("anonymous", "abcdef01")]
 
 
 def test_more_uploads_than_there_is_room_for_are_sent_away_for_a_while(

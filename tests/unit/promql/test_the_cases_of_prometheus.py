@@ -31,8 +31,8 @@ OTHERS = dict.fromkeys(
     "the parser takes a byte such as 0xff, which is no text, for the character with that number",
 )
 
-#: Notes that are not given. Prometheus has the first only where it happens to look for resets while it reads.
-UNSAID = re.compile("conflicting counter resets|sort is ineffective")
+#: A note that is not given. Prometheus has it only where it happens to look for resets while it reads.
+UNSAID = re.compile("conflicting counter resets")
 
 Row = tuple[Labels, list[Point | None]]
 
