@@ -1,4 +1,4 @@
-"""Prometheus' Alertmanager as a program: has its tool check configurations, and talks to one that runs."""
+"""Prometheus' Alertmanager as a program: checks configurations with amtool, and calls the API of a process."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -17,15 +18,23 @@ from ingest.alertmanager.config import CONFIG_FILE, BadConfig, Config, files_of
 from ingest.querier.types import Unavailable
 
 _CHECK_SECONDS: Final = 30
+#: Limits of amtool: a few kilobytes of regular expressions can compile to gigabytes. They also protect the tenant's
+#: Alertmanager, which loads only what amtool could.
+_CHECK_CPU_SECONDS: Final = 2
+_CHECK_BYTES: Final = 192 << 20
+_OUT_OF_MEMORY: Final = re.compile(rb"^(?:fatal error|runtime\S*): .*(?:memory|pthread_create)", re.MULTILINE)
 _TIMEOUT: Final = urllib3.Timeout(connect=2, read=20)
-#: All that the program gets of this process's variables: others have keys, which its libraries would find and use.
+#: The only variables that the program inherits: others hold keys, which its libraries would find and use.
 _PASSED_ON: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "ZONEINFO")
-#: Lines are those of the file that was written anew, which its author has not seen.
+#: Line numbers refer to the serialised file, which the author has not seen.
 _LINE: Final = re.compile(r"\bline \d+: ")
+
+#: One check at a time per process, so that the limits also bound their sum.
+_checking = threading.Lock()
 
 
 class Reply(NamedTuple):
-    """An answer of Alertmanager."""
+    """A response of Alertmanager."""
 
     status: int
     content_type: str
@@ -44,34 +53,52 @@ def write_config(config: Config, folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
     for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, encoding="utf-8")
 
 
 def check(program: str, config: Config) -> None:
-    """Raise BadConfig unless Alertmanager would take a configuration, and Unavailable if that cannot be told."""
-    tool = shutil.which("amtool", path=Path(shutil.which(program) or program).parent) or "amtool"
+    """Raise BadConfig unless Alertmanager would accept a configuration, and Unavailable if amtool cannot be run."""
+    tool = shutil.which("amtool", path=Path(shutil.which(program) or program).parent) or shutil.which("amtool")
+    if tool is None:
+        raise Unavailable("The configuration cannot be checked: install amtool, which comes with Alertmanager.")
+    if not _checking.acquire(timeout=_CHECK_SECONDS):
+        raise Unavailable("Too many configurations are being checked; try again.")
     try:
-        with tempfile.TemporaryDirectory(prefix="phlare-alertmanager-") as scratch:
-            folder = Path(scratch) / "config"
-            write_config(config, folder)
-            done = subprocess.run(
-                [tool, "check-config", CONFIG_FILE],
-                cwd=folder,
-                env=environment(folder),
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=_CHECK_SECONDS,
-                check=False,
-            )
+        done = _run_check(tool, config)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Unavailable(f"amtool, which comes with Alertmanager, cannot check the configuration: {error}") from error
+    finally:
+        _checking.release()
+    if done.returncode < 0 or _OUT_OF_MEMORY.search(done.stderr):
+        raise BadConfig(
+            f"The configuration needs more than {_CHECK_CPU_SECONDS} s of CPU time or {_CHECK_BYTES >> 20} MiB to "
+            "load. Simplify its regular expressions and templates."
+        )
     if done.returncode:
         why = (done.stdout.partition(b"FAILED:")[2] or done.stderr).decode(errors="replace")
-        raise BadConfig(f"Alertmanager does not take the configuration: {_LINE.sub('', ' '.join(why.split()))[:800]}")
+        raise BadConfig(f"Alertmanager rejects the configuration: {_LINE.sub('', ' '.join(why.split()))[:800]}")
+
+
+def _run_check(tool: str, config: Config) -> subprocess.CompletedProcess[bytes]:
+    # A shell sets the limits, because preexec_fn is not safe in a process with threads.
+    limited = f'ulimit -c 0; ulimit -t {_CHECK_CPU_SECONDS}; ulimit -d {_CHECK_BYTES >> 10}; exec "$@"'
+    with tempfile.TemporaryDirectory(prefix="phlare-alertmanager-") as scratch:
+        folder = Path(scratch) / "config"
+        write_config(config, folder)
+        return subprocess.run(
+            ["/bin/sh", "-c", limited, "sh", tool, "check-config", CONFIG_FILE],
+            cwd=folder,
+            env={**environment(folder), "GOMAXPROCS": "1"},  # the stack of each thread counts as data
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_CHECK_SECONDS,
+            check=False,
+        )
 
 
 def request(address: str, method: str, path: str, body: bytes | None = None) -> Reply:
-    """Return the answer of the Alertmanager at an address. Raises Unavailable, which does not name the address."""
+    """Return the response of the Alertmanager at a URL. Raises Unavailable, whose message omits the secret URL."""
     try:
         with urllib3.PoolManager(timeout=_TIMEOUT, retries=False) as pool:
             headers = {"Content-Type": "application/json"} if body else {}

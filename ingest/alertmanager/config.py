@@ -1,7 +1,7 @@
-"""A tenant's configuration of Alertmanager as Mimir's clients send it, and the files that Alertmanager gets of it.
+"""A tenant's Alertmanager configuration as Mimir's clients send it, and the files that are written for Alertmanager.
 
-Alertmanager reads any file that its configuration names and sends the content to an address of the author's choice, as
-a password. So no field may name a file, and Alertmanager is given what was checked, written anew, never the text.
+Alertmanager reads any file that its configuration names and sends the content, as a password, to a URL of the author's
+choice. So no field may name a file, and Alertmanager gets the checked nodes serialised again, never the original text.
 """
 
 from __future__ import annotations
@@ -13,128 +13,158 @@ from typing import Final
 import msgspec
 import yaml
 
+from ingest.profiles.bounded_yaml import BoundedComposer, YamlLimitError
+
 MAX_BYTES: Final = 1 << 20
 MAX_TEMPLATES: Final = 100
 CONFIG_FILE: Final = "alertmanager.yml"
-_MAX_DEPTH: Final = 40
-#: Later versions have more, which may write files.
+_MAX_FILE_NAME_BYTES: Final = 255
+#: Later versions have more sections, which may write files.
 _SECTIONS: Final = (
     "global", "route", "receivers", "inhibit_rules", "time_intervals", "mute_time_intervals", "templates",
 )  # fmt: skip
-#: Ends of the names of fields whose value is read from a file, or from a store of secrets.
-_OF_THE_SERVER: Final = ("_file", "files", "_ref")
-#: Objects of texts whose names the author chooses: a label may be called ``log_file``.
-_FREE_NAMES: Final = frozenset(
+#: Suffixes of the fields whose value is read from a file or a secret store.
+_FILE_SUFFIXES: Final = ("_file", "files", "_ref")
+#: Mappings of strings whose keys the author chooses: a label may be called ``log_file``.
+_STRING_MAPS: Final = frozenset(
     {
         "match", "match_re", "source_match", "source_match_re", "target_match", "target_match_re",
-        "details", "headers", "attributes", "custom_fields", "endpoint_params",
+        "headers", "attributes", "endpoint_params", "claims",
     }
 )  # fmt: skip
-_OPENING: Final = (yaml.MappingStartEvent, yaml.SequenceStartEvent)
-_CLOSING: Final = (yaml.MappingEndEvent, yaml.SequenceEndEvent)
+#: Fields of an integration, such as one of ``webhook_configs``, that are sent as data, however they are nested.
+_PAYLOADS: Final = frozenset({"payload", "details", "fields", "custom_fields", "metadata"})
+_MERGE_KEY: Final = "<<"
 
 
 class BadConfig(ValueError):
-    """The configuration is not taken; says why."""
+    """The configuration is rejected; the message says why."""
 
 
 class Config(msgspec.Struct, frozen=True):
-    """The texts of a configuration as they were sent."""
+    """A configuration and its templates as they were sent."""
 
     alertmanager_config: str
     template_files: dict[str, str] = {}
 
     @property
     def digest(self) -> str:
-        """Tells configurations apart."""
+        """A hash of the content."""
         return hashlib.blake2b(msgspec.json.encode(self), digest_size=16).hexdigest()
 
 
-#: What a tenant is shown that has loaded none; Grafana begins with it.
+#: Shown to a tenant that has loaded none; Grafana starts from it.
 BLANK: Final = Config("# No configuration is loaded.\nroute:\n  receiver: nobody\nreceivers:\n  - name: nobody\n")
+
+
+class _ConfigComposer(BoundedComposer):
+    """Leaves scalars as they were typed: 09:00 is not a number to Alertmanager."""
+
+    max_depth = 40
+    allows_aliases = True
+    #: ``!!binary`` could spell a forbidden key.
+    allows_tags = False
 
 
 def parse_config(text: str) -> Config:
     """Return the configuration in the body of a request. Raises BadConfig."""
-    fields = _fields(_composed(text, "The request"), "The request")
+    fields = _document(text, "The request")
     config, templates = fields.get("alertmanager_config"), fields.get("template_files")
     if not isinstance(config, yaml.ScalarNode):
         raise BadConfig("The request needs alertmanager_config: the text of Alertmanager's configuration file.")
     files = {} if templates is None or _is_empty(templates) else _fields(templates, "template_files")
     if len(files) > MAX_TEMPLATES or not all(isinstance(one, yaml.ScalarNode) for one in files.values()):
-        raise BadConfig(f"template_files has to have at most {MAX_TEMPLATES} names, each with a text.")
+        raise BadConfig(f"template_files must map at most {MAX_TEMPLATES} file names to their text.")
     found = Config(config.value, {name: one.value for name, one in files.items()})
-    try:
-        size = len(msgspec.json.encode(found))
-    except UnicodeEncodeError as error:
-        raise BadConfig("The configuration has characters that cannot be stored.") from error
-    if size > 2 * MAX_BYTES:  # by aliases
+    if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # through aliases
         raise BadConfig(f"The configuration has more than {MAX_BYTES} bytes.")
     return found
 
 
 def files_of(config: Config) -> Mapping[str, str]:
-    """Return the files for Alertmanager by their names, none of which the tenant chose. Raises BadConfig."""
-    sections = _fields(_composed(config.alertmanager_config, "The configuration"), "The configuration")
+    """Return the files for Alertmanager by their relative paths. Raises BadConfig.
+
+    Go names a template after its file, so each keeps its base name. It gets a folder of its own, because two may have
+    the same base name, and because a name in the configuration would be read as a glob pattern.
+    """
+    sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
         raise BadConfig(f"The configuration has {min(unknown)[:100]!r}; there are {', '.join(_SECTIONS)}.")
-    templates = {f"{number}.tmpl": text for number, (_, text) in enumerate(sorted(config.template_files.items()))}
-    sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", list(map(_plain, templates)))
+    templates = {f"templates/{number}": one for number, one in enumerate(sorted(config.template_files.items()))}
+    sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{one}/*") for one in templates])
     root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
-    _check(root)
-    return {**templates, CONFIG_FILE: yaml.serialize(root, Dumper=yaml.BaseDumper, allow_unicode=True, width=MAX_BYTES)}
+    _reject_file_fields(root)
+    return {
+        **{f"{folder}/{_file_name(name)}": text for folder, (name, text) in templates.items()},
+        CONFIG_FILE: yaml.serialize(root, Dumper=yaml.CBaseDumper, allow_unicode=True, width=MAX_BYTES),
+    }
 
 
-def _check(root: yaml.Node) -> None:
-    """Refuse fields that name files, wherever aliases put them."""
-    waiting, seen = [(root, False)], set()
+def _file_name(name: str) -> str:
+    """Return the base name of a template; a placeholder if no file can have it. Its definitions work either way."""
+    base = name.rpartition("/")[2]
+    is_usable = base not in ("", ".", "..") and "\0" not in base and len(base.encode()) <= _MAX_FILE_NAME_BYTES
+    return base if is_usable else "unnamed.tmpl"
+
+
+def _reject_file_fields(root: yaml.Node) -> None:
+    """Raise BadConfig for a field that names a file, and switch all collections to block style.
+
+    A node is checked at every position where an alias puts it; the composer has bounded their number. In flow style
+    some plain scalars would have to be quoted, which would make strings of them.
+    """
+    waiting: list[tuple[yaml.Node, tuple[str, ...]]] = [(root, ())]
     while waiting:
-        node, has_free_names = waiting.pop()
-        if isinstance(node, yaml.ScalarNode) or (id(node), has_free_names) in seen:
+        node, path = waiting.pop()
+        if isinstance(node, yaml.ScalarNode):
             continue
-        seen.add((id(node), has_free_names))
-        node.flow_style = False  # within braces some plain values would have to be quoted, which makes texts of them
+        node.flow_style = False
+        if len(path) > _ConfigComposer.max_depth:
+            raise BadConfig(f"Line {node.start_mark.line + 1}: aliases nest values too deeply.")
         if isinstance(node, yaml.SequenceNode):
-            waiting += [(one, False) for one in node.value]
+            waiting += [(item, path) for item in node.value]
             continue
         for key, value in node.value:
             name = _name(key)
-            is_text_of_author = has_free_names and isinstance(value, yaml.ScalarNode)
-            if name.endswith(_OF_THE_SERVER) and not is_text_of_author and not _is_empty(value):
+            if name.endswith(_FILE_SUFFIXES) and not _is_empty(value) and not _is_data(path, value):
                 raise BadConfig(
                     f"Line {key.start_mark.line + 1}: {name[:100]} is not allowed, because it reads a file of the "
                     "server. Write the value itself into the configuration."
                 )
-            waiting.append((value, name in _FREE_NAMES))
+            waiting.append((value, path if name == _MERGE_KEY else (*path, name)))
 
 
-def _composed(text: str, what: str) -> yaml.Node | None:
-    """Return a text as nodes whose values are as they were typed: 09:00 is no number to Alertmanager."""
-    depth = 0
+def _is_data(path: tuple[str, ...], value: yaml.Node) -> bool:
+    """Return whether the key of ``value``, in the mapping at ``path``, is the author's and not one of Alertmanager."""
+    match path:
+        case ("receivers", integration, field, *_) if integration.endswith("_configs") and field in _PAYLOADS:
+            return True
+        case (*_, field) if field in _STRING_MAPS:
+            return isinstance(value, yaml.ScalarNode)
+    return False
+
+
+def _document(text: str, what: str) -> dict[str, yaml.Node]:
     try:
-        for event in yaml.parse(text, yaml.BaseLoader):
-            depth += isinstance(event, _OPENING) - isinstance(event, _CLOSING)
-            if depth > _MAX_DEPTH:
-                raise BadConfig(f"{what} is nested too deeply.")
-            if getattr(event, "tag", None):  # !!binary could spell a name that is not allowed
-                raise BadConfig(f"{what} has a tag of YAML in line {event.start_mark.line + 1}; write plain values.")
-        return yaml.compose(text, yaml.BaseLoader)
+        return _fields(_ConfigComposer(text).get_single_node(), what)
+    except YamlLimitError as error:
+        raise BadConfig(f"{what} is rejected: {error}.") from error
     except yaml.YAMLError as error:
-        raise BadConfig(f"{what} is no YAML: {' '.join(str(error).split())[:300]}.") from error
+        raise BadConfig(f"{what} is not valid YAML: {' '.join(str(error).split())[:300]}.") from error
 
 
 def _fields(node: yaml.Node | None, what: str) -> dict[str, yaml.Node]:
     if not isinstance(node, yaml.MappingNode):
-        raise BadConfig(f"{what} has to be an object of names and values.")
+        raise BadConfig(f"{what} must be a mapping.")
     found = {_name(key): value for key, value in node.value}
     if len(found) < len(node.value):
-        raise BadConfig(f"{what} has a name twice.")
+        raise BadConfig(f"{what} has a duplicate key.")
     return found
 
 
 def _name(key: yaml.Node) -> str:
     if not isinstance(key, yaml.ScalarNode):
-        raise BadConfig(f"Line {key.start_mark.line + 1}: a name has to be a text.")
+        raise BadConfig(f"Line {key.start_mark.line + 1}: a key must be a string.")
     return str(key.value)
 
 

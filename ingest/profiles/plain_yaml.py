@@ -1,34 +1,28 @@
-"""YAML, or JSON, as people write rules in it: plain values are texts as typed, and every rule is written out.
-
-Anchors and aliases are not taken: they can make a short text long.
-"""
+"""YAML or JSON as rules are written in it: plain scalars are strings as typed, and there are no aliases."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any
 
 import yaml
+from yaml.constructor import SafeConstructor
 
-#: File, groups, rules, their labels, and some to spare for messages that name what is wrong.
-_MAX_DEPTH: Final = 10
-_OPENING: Final = (
-    yaml.FlowSequenceStartToken,
-    yaml.FlowMappingStartToken,
-    yaml.BlockSequenceStartToken,
-    yaml.BlockMappingStartToken,
-)
-_CLOSING: Final = (yaml.FlowSequenceEndToken, yaml.FlowMappingEndToken, yaml.BlockEndToken)
+from ingest.profiles.bounded_yaml import MAX_NODES, BoundedComposer, YamlLimitError
 
 
 class NotPlain(ValueError):
-    """The text cannot be read; says why in a sentence."""
+    """The text cannot be parsed; the message says why."""
 
 
-class _AsTyped(yaml.SafeLoader):  # type: ignore[misc]
-    """Reads plain values as they are typed: 1.10, 0123, no and 12:30:15 are texts, as in Prometheus' rules."""
+class _RuleComposer(BoundedComposer):
+    """Resolves only null: 1.10, 0123, no and 12:30:15 are strings, as in Prometheus' rules."""
 
+    #: File, groups, rules, labels, and some spare levels so that the caller can name a misplaced value.
+    max_depth = 10
+    allows_aliases = False
+    allows_tags = True
     yaml_implicit_resolvers = {
         first: [(tag, pattern) for tag, pattern in resolvers if tag == "tag:yaml.org,2002:null"]
         for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
@@ -36,41 +30,23 @@ class _AsTyped(yaml.SafeLoader):  # type: ignore[misc]
 
 
 def load(text: str) -> Any:
-    """Return the value of a text; None if it is empty. Raises NotPlain."""
-    with _reader(text) as reader:
-        return reader.get_single_data()
+    """Return the value of a document; None if it is empty. Raises NotPlain."""
+    node = compose(text)
+    with _explained():
+        return None if node is None else SafeConstructor().construct_document(node)
 
 
-def compose(text: str) -> yaml.Node | None:
-    """Return the same as nodes, which know their places. Raises NotPlain."""
-    with _reader(text) as reader:
-        return reader.get_single_node()
+def compose(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
+    """Return a document as nodes, which have line numbers; None if it is empty. Raises NotPlain."""
+    with _explained():
+        return _RuleComposer(text, max_nodes).get_single_node()
 
 
 @contextmanager
-def _reader(text: str) -> Iterator[_AsTyped]:
+def _explained() -> Iterator[None]:
     try:
-        _check(text)
-        reader = _AsTyped(text)
-        try:
-            yield reader
-        finally:
-            reader.dispose()
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        if isinstance(error, NotPlain):
-            raise
+        yield
+    except YamlLimitError as error:
+        raise NotPlain(f"The rules are rejected: {error}.") from error
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # as constructors of tags raise them
         raise NotPlain(f"The rules are neither YAML nor JSON: {' '.join(str(error).split())[:300]}.") from error
-
-
-def _check(text: str) -> None:
-    """Refuse aliases, and nesting that no rule has, whose reading takes minutes."""
-    depth = 0
-    for token in yaml.scan(text):
-        if isinstance(token, yaml.AliasToken | yaml.AnchorToken):
-            raise NotPlain("Anchors and aliases of YAML are not taken: write every rule out.")
-        if isinstance(token, _OPENING):
-            depth += 1
-        elif isinstance(token, _CLOSING):
-            depth -= 1
-        if depth > _MAX_DEPTH:
-            raise yaml.YAMLError("lists and objects are nested too deeply")

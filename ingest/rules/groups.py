@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from ingest.profiles.bounded_yaml import MAX_NODES
 from ingest.profiles.plain_yaml import NotPlain, compose
 from ingest.profiles.units import no_count, no_duration, parse_count, parse_duration
 from ingest.promql.series import QueryError, QuerySyntaxError
@@ -31,6 +32,8 @@ MAX_RULES: Final = 200
 _MAX_NAME: Final = 255
 #: Of a label or annotation: each alert has a copy.
 _MAX_TEXT: Final = 4096
+#: Of all texts of a group that contain template actions, which are parsed when the group is loaded.
+MAX_TEMPLATE_CHARS: Final = 200_000
 _LEAST_INTERVAL_MS: Final = 1_000
 _MOST_SECONDS: Final = 366 * 86_400
 _MOST_RESULTS: Final = 10**9 - 1
@@ -110,7 +113,7 @@ def _reads_profiles(expr: str) -> bool:
 
 def parse_file(text: str) -> tuple[Group, ...]:
     """Return the groups of a rule file. Raises BadRules."""
-    node = _composed(text)
+    node = _composed(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
     if node is None:
         return ()
     fields = _fields(node, _FILE, "a file of rules")
@@ -129,11 +132,11 @@ def parse_group(text: str) -> Group:
     return _group(node)
 
 
-def _composed(text: str) -> yaml.Node | None:
+def _composed(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
     if len(text) > MAX_CHARS:
         raise BadRules(f"The rules have {len(text)} characters, at most {MAX_CHARS} are allowed.")
     try:
-        return compose(text)
+        return compose(text, max_nodes)
     except NotPlain as error:
         raise BadRules(str(error)) from error
 
@@ -143,6 +146,8 @@ def _group(node: yaml.Node) -> Group:
     rules = _items(fields.get("rules"), "rules")
     if len(rules) > MAX_RULES:
         raise _fault(fields["rules"], f"the group has {len(rules)} rules, at most {MAX_RULES} are allowed")
+    if (chars := _template_chars(node)) > MAX_TEMPLATE_CHARS:
+        raise _fault(node, f"the group has {chars} characters of templates, at most {MAX_TEMPLATE_CHARS} are allowed")
     if _items(fields.get("source_tenants"), "source_tenants"):
         raise _fault(fields["source_tenants"], "source_tenants is not supported: a rule reads its own tenant")
     limit = _count(fields.get("limit"))
@@ -157,6 +162,13 @@ def _group(node: yaml.Node) -> Group:
         limit,
         _texts(fields.get("labels")),
     )
+
+
+def _template_chars(node: yaml.Node) -> int:
+    if isinstance(node, yaml.ScalarNode):
+        return len(node.value) if "{{" in node.value else 0
+    children = node.value if isinstance(node, yaml.SequenceNode) else (value for _, value in node.value)
+    return sum(map(_template_chars, children))
 
 
 def _rule(node: yaml.Node) -> Rule:
@@ -221,7 +233,7 @@ def _text(node: yaml.Node) -> str:
     if not isinstance(node, yaml.ScalarNode):
         raise _fault(node, "this has to be a text")
     text = str(node.value)
-    if "\0" in text or any("\ud800" <= character <= "\udfff" for character in text):
+    if "\0" in text:
         raise _fault(node, "the text has characters that cannot be stored")
     return text
 
@@ -315,7 +327,7 @@ def duration_text(milliseconds: int) -> str:
     return "".join(parts) or "0s"
 
 
-class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
+class _Dumper(yaml.CSafeDumper):  # type: ignore[misc]
     """Writes texts of several lines as such."""
 
 

@@ -8,7 +8,11 @@ import yaml
 from ingest.alertmanager.config import CONFIG_FILE, BadConfig, Config, files_of, parse_config
 
 
-def test_values_stay_as_they_were_typed_and_templates_get_names_of_ours() -> None:
+def integration(fields: str) -> str:
+    return f"receivers: [{{name: a, webhook_configs: [{{{fields}}}]}}]"
+
+
+def test_values_stay_as_they_were_typed_and_templates_keep_their_base_names() -> None:
     text = """
 templates: ["/somewhere/*.tmpl"]
 route: {receiver: a, continue: no, match: {log_file: "1.10"}}
@@ -17,10 +21,14 @@ receivers:
     email_configs: [&mail {to: a@example.com, auth_password_file: ""}, {<<: *mail, to: b@example.com}]
 time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_time: 17:00}]}]}]
 """
-    files = files_of(Config(text, {"b.tmpl": "B", "/home/me/a.tmpl": "A"}))
-    assert {name: text for name, text in files.items() if name != CONFIG_FILE} == {"0.tmpl": "A", "1.tmpl": "B"}
+    files = files_of(Config(text, {"a.tmpl": "C", "/home/me/a.tmpl": "B", "../..": "A"}))
+    assert {name: text for name, text in files.items() if name != CONFIG_FILE} == {
+        "templates/0/unnamed.tmpl": "A",
+        "templates/1/a.tmpl": "B",
+        "templates/2/a.tmpl": "C",
+    }
     written, given = (yaml.safe_load(one) for one in (files[CONFIG_FILE], text))
-    assert written == {**given, "templates": ["0.tmpl", "1.tmpl"]}
+    assert written == {**given, "templates": ["templates/0/*", "templates/1/*", "templates/2/*"]}
     assert "start_time: 09:00\n" in files[CONFIG_FILE]
 
 
@@ -33,17 +41,43 @@ time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_
         ("route: {match: &a {password_file: secret}}\nglobal: {http_config: {basic_auth: *a}}", "password_file"),
         ("route: {match: &a {password_file: secret}}\nglobal: {basic_auth: {<<: *a}}", "password_file"),
         ('global: {"slack_api_url_fil\\x65": secret}', "slack_api_url_file"),
-        ("global: {!!binary YQ==: secret}", "tag of YAML"),
+        ("global: {!!binary YQ==: secret}", "YAML tags"),
         ("tracing: {}", "has 'tracing'; there are global"),
-        ("route: {}\nroute: {}", "a name twice"),
-        ("route: [", "is no YAML"),
+        ("route: {}\nroute: {}", "duplicate key"),
+        ("route: [", "is not valid YAML"),
         ("route: " + "[" * 100, "nested too deeply"),
-        ("", "has to be an object"),
+        ("", "must be a mapping"),
+        ("global: {http_config: {http_headers: {payload: {files: [secret]}}}}", "files is not allowed"),
+        (integration("http_config: {http_headers: {details: {files: [secret]}}}"), "files is not allowed"),
+        (integration("payload: &a {url_file: secret}, <<: *a"), "url_file is not allowed"),
+        ("route: &a {routes: [*a]}", "refers to a value that contains it"),
+        pytest.param("route: [" + "a," * 450_000 + "]", "more than 50000 keys and values", id="small values"),
+        pytest.param(f"route: [&a {'a' * 500_000}{', *a' * 9}]", "4194304 characters", id="aliases of a string"),
+        pytest.param(
+            "route: [&0 a" + "".join(f", &{level + 1} [*{level}, *{level}]" for level in range(60)) + "]",
+            "more than 50000 keys and values",
+            id="aliases of aliases",
+        ),
+        pytest.param("%TAG !a! b\n" * 101 + "---\nroute: {}", "%TAG directives", id="directives"),
     ],
 )
 def test_what_is_not_taken_is_named(text: str, words: str) -> None:
     with pytest.raises(BadConfig, match=words):
         files_of(Config(text))
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        "payload: {git_ref: main, log_file: app.log}",
+        "payload: {build: {git_ref: main, files: [a.py, {log_file: app.log}]}}",
+        "details: &shared {git_ref: main}, custom_fields: {<<: *shared}",
+        "headers: {<<: {log_file: app.log}}",
+    ],
+)
+def test_keys_of_a_payload_are_data(fields: str) -> None:
+    written = yaml.safe_load(files_of(Config(integration(fields)))[CONFIG_FILE])
+    assert written["receivers"] == yaml.safe_load(integration(fields))["receivers"]
 
 
 @pytest.mark.parametrize("templates", ["", "template_files: {}\n", "template_files: null\n"])

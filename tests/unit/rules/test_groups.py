@@ -68,10 +68,29 @@ def test_a_rule_is_known_whatever_becomes_of_its_expression_and_place() -> None:
         ("groups:", "groups: 3 #", "groups has to be a list|neither YAML"),
         ("groups:", "rules:", "'rules' is no field of a file of rules"),
         ("name: empty", "name: [", "neither YAML nor JSON"),
-        ("name: empty", "name: &a x", "Anchors"),
+        ("name: empty", "name: &a x", "anchors"),
     ],
 )
 def test_what_is_wrong_has_its_place(old: str, new: str, words: str) -> None:
     assert old in FILE
     with pytest.raises(BadRules, match=words.replace("(", r"\(")):
         parse_file(FILE.replace(old, new))
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        pytest.param("rules: [" + "a," * 450_000 + "]", "more than 50000 keys and values", id="small values"),
+        pytest.param("rules: " + "[" * 900_000, "nested too deeply", id="nesting"),
+        pytest.param(
+            "rules:" + f"\n- {{alert: a, expr: a, annotations: {{a: '{'{{1}}' * 800}'}}}}" * 200,
+            "800000 characters of templates",
+            id="templates",
+        ),
+        pytest.param('rules: [{alert: "\\ud800", expr: a}]', "neither YAML nor JSON", id="escaped surrogate"),
+        pytest.param("rules: [{alert: \ud800, expr: a}]", "neither YAML nor JSON", id="surrogate"),
+    ],
+)
+def test_a_group_that_cannot_be_parsed_quickly_or_stored_is_rejected(fields: str, words: str) -> None:
+    with pytest.raises(BadRules, match=words):
+        parse_group(f"name: g\n{fields}")

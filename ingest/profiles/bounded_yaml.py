@@ -1,0 +1,84 @@
+"""Parses untrusted YAML in bounded time and memory. The limits also protect a program that expands its aliases.
+
+libyaml scans the text: PyYAML's own scanner takes a minute for a megabyte of small values. Nodes are composed in
+Python, where they can be counted and other threads get the GIL.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import yaml
+from yaml.composer import Composer
+from yaml.cyaml import CParser
+from yaml.resolver import BaseResolver
+
+#: Keys, values, lists and mappings of a document, with aliases expanded.
+MAX_NODES: Final = 50_000
+#: Of all scalars, with aliases expanded.
+MAX_CHARS: Final = 4 << 20
+#: libyaml compares each of these directives with all earlier ones.
+_MAX_TAG_DIRECTIVES: Final = 100
+
+
+class YamlLimitError(ValueError):
+    """A document exceeds a limit, or uses a feature that the caller does not allow."""
+
+
+class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
+    """Composes one document with ``get_single_node``, which raises YamlLimitError and yaml.YAMLError.
+
+    Scalars are strings as they were typed, unless a subclass adds implicit resolvers. Subclasses set the limits.
+    """
+
+    max_depth: int
+    allows_aliases: bool
+    allows_tags: bool
+
+    def __init__(self, text: str, max_nodes: int = MAX_NODES) -> None:
+        if text.count("%TAG") > _MAX_TAG_DIRECTIVES:
+            raise YamlLimitError(f"more than {_MAX_TAG_DIRECTIVES} %TAG directives")
+        # libyaml rejects the surrogates as it does any other invalid character.
+        CParser.__init__(self, text.encode(errors="surrogatepass"))
+        Composer.__init__(self)
+        BaseResolver.__init__(self)
+        self._max_nodes = max_nodes
+        self._depth = self._nodes = self._chars = 0
+        #: Nodes and characters of each anchor whose node is complete.
+        self._sizes: dict[str, tuple[int, int]] = {}
+
+    def compose_node(self, parent: yaml.Node | None, index: object) -> yaml.Node:
+        """Return the next node, and count it with everything that it contains."""
+        event = self.peek_event()
+        if event.anchor is not None and not self.allows_aliases:
+            raise _exceeded(event, "anchors and aliases are not supported; write every value out")
+        if isinstance(event, yaml.AliasEvent):
+            node = super().compose_node(parent, index)
+            if event.anchor not in self._sizes:
+                raise _exceeded(event, "an alias refers to a value that contains it")
+            self._count(event, *self._sizes[event.anchor])
+            return node
+        if event.tag and not self.allows_tags:
+            raise _exceeded(event, "YAML tags are not supported; write plain values")
+        if self._depth > self.max_depth:
+            raise _exceeded(event, f"values are nested too deeply, at most {self.max_depth} levels are allowed")
+        nodes_before, chars_before = self._nodes, self._chars
+        self._count(event, 1, len(event.value) if isinstance(event, yaml.ScalarEvent) else 0)
+        self._depth += 1
+        node = super().compose_node(parent, index)
+        self._depth -= 1
+        if event.anchor is not None:
+            self._sizes[event.anchor] = (self._nodes - nodes_before, self._chars - chars_before)
+        return node
+
+    def _count(self, event: yaml.Event, nodes: int, chars: int) -> None:
+        self._nodes += nodes
+        self._chars += chars
+        if self._nodes > self._max_nodes:
+            raise _exceeded(event, f"more than {self._max_nodes} keys and values, counting each use of an alias")
+        if self._chars > MAX_CHARS:
+            raise _exceeded(event, f"more than {MAX_CHARS} characters, counting each use of an alias")
+
+
+def _exceeded(event: yaml.Event, what: str) -> YamlLimitError:
+    return YamlLimitError(f"line {event.start_mark.line + 1}: {what}")
