@@ -10,7 +10,7 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,8 +19,10 @@ from typing import Final
 import structlog
 
 from ingest.adapters import alertmanager_records as records
+from ingest.adapters.alertmanager_log import AlertmanagerLog
 from ingest.adapters.alertmanager_program import environment, request, write_config
 from ingest.alertmanager.config import CONFIG_FILE, BadConfig
+from ingest.alertmanager.deliveries import DeliveryFailure
 from ingest.querier.types import Unavailable
 from ingest.storage.files.fs import escape_component
 
@@ -37,6 +39,7 @@ _SAVED_EVERY: Final = "15s"
 class _Running:
     process: subprocess.Popen[bytes]
     address: str
+    log: AlertmanagerLog
     digest: str = ""  #: of the configuration that it is known to have
 
 
@@ -66,6 +69,10 @@ class Alertmanagers:
                     log.error("alertmanager_failed", tenant=tenant, problem=str(error))
                     self._paused[tenant] = time.monotonic() + _PAUSE_SECONDS
 
+    def failures(self) -> Mapping[str, Sequence[DeliveryFailure]]:
+        """Return the integrations whose last notification failed, of the tenants that have any."""
+        return {tenant: found for tenant, one in self._running.items() if (found := one.log.failures())}
+
     def stop(self) -> None:
         """End all processes, which save their silences."""
         _stop([one.process for one in self._running.values()])
@@ -91,7 +98,7 @@ class Alertmanagers:
         if config is None:
             return
         write_config(config, folder / "config")
-        # Whoever does not know the prefix cannot use the API: the webhook of another tenant, above all.
+        # The secret prefix keeps other clients from the API, above all the webhooks of other tenants.
         listen, prefix = _free_address(self._host), f"/{secrets.token_hex(16)}"
         options = {
             "config.file": folder / "config" / CONFIG_FILE,
@@ -101,11 +108,13 @@ class Alertmanagers:
             "web.route-prefix": prefix,
             "web.external-url": self._site_url,
             "cluster.listen-address": "",
-            "log.level": "warn",
+            "log.level": "debug",
+            "log.format": "json",
         }
         command = [*self._command, *(f"--{name}={value}" for name, value in options.items())]
-        process = subprocess.Popen(command, env=environment(folder), stdin=subprocess.DEVNULL)
-        self._running[tenant] = _Running(process, f"http://{listen}{prefix}")
+        process = subprocess.Popen(command, env=environment(folder), stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        assert process.stderr is not None
+        self._running[tenant] = _Running(process, f"http://{listen}{prefix}", AlertmanagerLog(tenant, process.stderr))
         log.info("alertmanager_started", tenant=tenant, pid=process.pid)
 
     def _reload(self, tenant: str, running: _Running) -> None:
@@ -114,6 +123,7 @@ class Alertmanagers:
             if config is None or request(running.address, "GET", "/-/ready").status != 200:
                 return
             write_config(config, self._folder_of(tenant) / "config")
+            running.log.reset()
             reply = request(running.address, "POST", "/-/reload")
         except Unavailable:  # it does not listen yet
             return

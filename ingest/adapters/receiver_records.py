@@ -6,7 +6,7 @@ Workers have the addresses; what is written down has none of their secrets.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from enum import StrEnum
@@ -18,6 +18,7 @@ import redis
 from ingest.adapters.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
 from ingest.adapters.redis_orders import give_order
 from ingest.adapters.webhook import Answer
+from ingest.alertmanager.deliveries import DeliveryFailure
 from ingest.profiles.units import counted
 from ingest.querier.types import Unavailable
 
@@ -27,6 +28,8 @@ _KEPT_SECONDS: Final = 30 * 86_400
 _FAILING: Final = ("problem", "advice", "failing_ms", "failures")
 #: How long it is known that a message was refused, since the last one was.
 _REFUSED_SECONDS: Final = 86_400
+#: A hash of tenant to the delivery failures of its Alertmanager.
+_UNDELIVERED_KEY: Final = f"{RECEIVER_PREFIX}undelivered"
 #: How long a test is waited for: above the time that a receiver may take.
 _TEST_SECONDS: Final = 25.0
 _NO_WORKER: Final = "Look at the status page: workers are away or busy."
@@ -65,15 +68,19 @@ class Record(msgspec.Struct, frozen=True):
     problem: str = ""
     advice: str = ""
     refused: dict[Subject, str] = {}  #: messages that it does not take though it takes others, and why
+    undelivered: tuple[DeliveryFailure, ...] = ()  #: of a tenant's Alertmanager, which accepted the alerts
 
     def state(self, tenants: Collection[str]) -> tuple[str, str]:
         """Return the state of a receiver, in a word and in sentences: why it takes no messages, or not some about these
         tenants, since when, and what to do.
         """
         sentences = [f"Refuses {one.name}: {why}" for one, why in self.refused.items() if one.tenant in tenants]
+        sentences += [
+            f"Notifications to {one.integration} have failed since {_utc(one.since_ms)}: {one.cause.rstrip('.')}."
+            for one in self.undelivered
+        ]
         if self.problem:
-            since = f"{datetime.fromtimestamp(self.failing_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
-            failures = f"{counted(self.failures, 'message')} failed since {since}."
+            failures = f"{counted(self.failures, 'message')} failed since {_utc(self.failing_ms)}."
             sentences = [self.problem, self.advice, failures, *sentences]
         state = "failing" if sentences else "working" if self.told_ms else "untested"
         return state, " ".join(sentences)
@@ -90,6 +97,7 @@ class Order(msgspec.Struct, frozen=True):
 _named = msgspec.json.Decoder(tuple[Named, ...])
 _answers = msgspec.json.Decoder(Answer)
 _subjects = msgspec.json.Decoder(Subject)
+_undelivered = msgspec.json.Decoder(tuple[DeliveryFailure, ...])
 _orders = msgspec.json.Decoder(Order)
 
 
@@ -155,6 +163,22 @@ class ReceiverRecords:
         with _redis():
             self._client.hdel(_refused_key(receiver), msgspec.json.encode(subject))
 
+    def publish_undelivered(self, failures: Mapping[str, Sequence[DeliveryFailure]]) -> None:
+        """Replace the delivery failures of all tenants' Alertmanagers."""
+        pipeline = self._client.pipeline(transaction=True)
+        pipeline.delete(_UNDELIVERED_KEY)
+        for tenant, found in failures.items():
+            pipeline.hset(_UNDELIVERED_KEY, tenant, msgspec.json.encode(found))
+        pipeline.expire(_UNDELIVERED_KEY, _REFUSED_SECONDS)
+        with _redis():
+            pipeline.execute()
+
+    def undelivered(self, tenant: str) -> tuple[DeliveryFailure, ...]:
+        """Return the delivery failures of a tenant's Alertmanager."""
+        with _redis():
+            raw: Any = self._client.hget(_UNDELIVERED_KEY, tenant)
+        return () if raw is None else _undelivered.decode(raw)
+
     def test(self, receiver: Named, tenant: str, by: str) -> Answer:
         """Have a worker send a test, one at a time; returns what became of it."""
         lock, name = f"{RECEIVER_PREFIX}{receiver.digest}:test", new_name()
@@ -173,6 +197,10 @@ class ReceiverRecords:
         with _redis():
             raw: Any = self._client.getdel(payload_key(name))
         return None if raw is None else _orders.decode(raw)
+
+
+def _utc(unix_ms: int) -> str:
+    return f"{datetime.fromtimestamp(unix_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def _refused_key(receiver: Named) -> str:

@@ -96,8 +96,14 @@ def listed_for(tenants: Sequence[str]) -> Sequence[tuple[Named, Record]] | None:
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
     if len(shared) == len(known):
         return known
-    own = _records().states([named_for(OF_TENANT.named, one) for one in tenants if alertmanager.config_of(one)])
-    return [*shared, max(own, key=lambda one: (bool(one[1].problem), bool(one[1].refused)))] if own else shared
+    own = [_own_state(tenant) for tenant in tenants if alertmanager.config_of(tenant)]
+    own.sort(key=lambda one: (bool(one[1].problem), bool(one[1].undelivered), bool(one[1].refused)), reverse=True)
+    return [*shared, *own[:1]]
+
+
+def _own_state(tenant: str) -> tuple[Named, Record]:
+    [(named, record)] = _records().states([named_for(OF_TENANT.named, tenant)])
+    return named, msgspec.structs.replace(record, undelivered=_records().undelivered(tenant))
 
 
 def send_test(receiver: Named, tenant: str, by: str) -> Answer:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from argparse import ArgumentParser
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import click
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
@@ -20,11 +23,12 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.profiles.units import counted
 from ingest.querier.types import Unavailable
 from ingest.rules.groups import BadRules, group_document, parse_file, yaml_text
-from ingest.wiring.receivers import listed, send_test
+from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 
 _EXAMPLES = """
 A file replaces all groups of its namespace, which is its name without the ending unless --namespace says another.
+If it has no rules, the command asks before it deletes those of the namespace.
 
 examples:
   manage.py rules load alerts.yaml
@@ -51,6 +55,7 @@ class Command(CommandWithExamples):
         load = actions.add_parser("load", help="replace the rules of a namespace by those of a file")
         load.add_argument("file", type=Path)
         load.add_argument("--namespace", help="by default the name of the file")
+        load.add_argument("--yes", action="store_true", help="delete the namespace's rules if the file has none")
         show = actions.add_parser("show", help="print rules as YAML")
         delete = actions.add_parser("delete", help="delete all rules of a namespace")
         delete.add_argument("namespace")
@@ -64,7 +69,7 @@ class Command(CommandWithExamples):
         tenant, actor = options["tenant"], Actor(operator_name(), "manage.py")
         try:
             if options["action"] == "load":
-                self._load(options["file"], options["namespace"] or options["file"].stem, tenant, actor)
+                self._load(options["file"], options["namespace"] or options["file"].stem, tenant, actor, options["yes"])
             elif options["action"] == "delete":
                 deleted = delete_groups(tenant, options["namespace"], None, actor)
                 self.stdout.write(f"{counted(deleted, 'group')} deleted")
@@ -78,7 +83,7 @@ class Command(CommandWithExamples):
         except ValidationError as error:
             raise CommandError(" ".join(error.messages)) from error
 
-    def _load(self, file: Path, namespace: str, tenant: str, actor: Actor) -> None:
+    def _load(self, file: Path, namespace: str, tenant: str, actor: Actor, is_confirmed: bool) -> None:
         try:
             text = settings_text(file.read_bytes())
         except OSError as error:
@@ -86,12 +91,17 @@ class Command(CommandWithExamples):
         if isinstance(text, Rejection):
             raise CommandError(f"{file}: {text.message}")
         groups = parse_file(text)
-        save_groups(tenant, namespace, groups, actor, is_all=True)
         rules = sum(len(group.rules) for group in groups)
+        stored = [one.group for one in groups_of((tenant,), namespace)]
+        if not rules and not is_confirmed and (lost := sum(len(group.rules) for group in stored)):
+            _confirm(f"{file} has no rules: loading it deletes {counted(lost, 'rule')} of the namespace {namespace}.")
+        save_groups(tenant, namespace, groups, actor, is_all=True)
+        for name in sorted({group.name for group in stored} - {group.name for group in groups}):
+            self.stderr.write(f"Deleted the group {name!r}, which is not in {file}.")
         self.stdout.write(f"{counted(rules, 'rule')} in {counted(len(groups), 'group')} of {namespace}")
 
     def _receivers(self, name: str | None, tenant: str) -> None:
-        known = listed()
+        known = listed_for((tenant,)) if name is None else listed()
         if name is None:
             for named, record in known or ():
                 self.stdout.write(f"{named.name} ({named.origin}): {_fared(record)}")
@@ -106,6 +116,16 @@ class Command(CommandWithExamples):
         if answer.problem:
             raise CommandError(answer.of_test(name))
         self.stdout.write(answer.of_test(name))
+
+
+def _confirm(warning: str) -> None:
+    """Raise CommandError unless the operator agrees at a terminal."""
+    if not sys.stdin.isatty():
+        raise CommandError(f"{warning} Nothing was changed; add --yes if this is intended.")
+    with suppress(click.Abort):
+        if click.confirm(f"{warning} Continue?", err=True):
+            return
+    raise CommandError("Nothing was changed.")
 
 
 def _fared(record: Record) -> str:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import shutil
 import signal
 import threading
+import time
 from argparse import ArgumentParser
+from contextlib import suppress
 from typing import Any
 
 import structlog
@@ -13,6 +15,8 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 from ingest.adapters.alertmanager_processes import Alertmanagers
+from ingest.adapters.receiver_records import ReceiverRecords
+from ingest.adapters.redis_connections import redis_client
 from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
 from ingest.querier.types import Unavailable
 from phlareweb.up.launch import launcher
@@ -21,6 +25,9 @@ log = structlog.get_logger(__name__)
 
 _LOOK_SECONDS = 0.5
 _AWAY_SECONDS = 5.0
+_REDIS_TIMEOUT_SECONDS = 2.0
+#: Unchanged delivery failures are written again after this time, because Redis may have restarted.
+_REPUBLISH_SECONDS = 10.0
 
 
 class Command(BaseCommand):
@@ -52,11 +59,23 @@ class Command(BaseCommand):
             signal.signal(number, lambda *_: ending.set())
         running = Alertmanagers([*launcher(), program], folder, options["host"], settings.INGEST.site_url)
         try:
-            while not ending.wait(_LOOK_SECONDS):
-                try:
-                    running.adjust()
-                except Unavailable as error:
-                    log.warning("alertmanagers_not_adjusted", problem=str(error))
-                    ending.wait(_AWAY_SECONDS)
+            _supervise(running, ending)
         finally:
             running.stop()
+
+
+def _supervise(running: Alertmanagers, ending: threading.Event) -> None:
+    """Adjust the processes and publish their delivery failures until ``ending`` is set."""
+    timeout = _REDIS_TIMEOUT_SECONDS
+    records = ReceiverRecords(redis_client(settings.REDIS_URL, timeout, timeout, **settings.REDIS_SOCKET_OPTIONS))
+    published, due = running.failures(), 0.0
+    while not ending.wait(_LOOK_SECONDS):
+        try:
+            running.adjust()
+        except Unavailable as error:
+            log.warning("alertmanagers_not_adjusted", problem=str(error))
+            ending.wait(_AWAY_SECONDS)
+        if (failures := running.failures()) != published or time.monotonic() >= due:
+            published, due = failures, time.monotonic() + _REPUBLISH_SECONDS
+            with suppress(Unavailable):  # other processes report an outage of Redis
+                records.publish_undelivered(failures)

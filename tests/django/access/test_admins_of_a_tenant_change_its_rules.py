@@ -149,7 +149,7 @@ def test_the_command_replaces_a_namespace_by_a_file(site: Site, tmp_path: Path) 
     file.write_text("groups:\n- {name: a, rules: [{record: x, expr: up}]}\n- {name: b}\n")
     assert run("load", str(file)) == "1 rule in 2 groups of shop\n"
     file.write_text("groups: [{name: b}]")
-    assert run("load", str(file)) == "0 rules in 1 group of shop\n"
+    assert run("load", str(file), "--yes") == "0 rules in 1 group of shop\n"
     assert run("show") == "# shop\n- name: b\n  rules: []\n"
     file.write_text("groups: [{name: b, rules: [{record: x, expr: up(}]}]")
     with pytest.raises(CommandError, match="Line 1, column 46: x: invalid query"):

@@ -151,6 +151,57 @@ def test_alerts_templates_and_silences_are_those_of_their_tenant(cluster: Cluste
             tenant.call("DELETE", CONFIG)
 
 
+def test_a_template_is_called_by_its_file_name_and_a_failed_delivery_is_shown(cluster: Cluster) -> None:
+    shop, other = Tenant(cluster, "shop"), Tenant(cluster, "other")
+
+    def receiver(tenant: Tenant) -> Any:
+        return next(iter(tenant.get("/api/v1/receivers")["receivers"]), {"message": ""})
+
+    assert other.load("route: {receiver: a}\nreceivers: [{name: a}]\n")[0] == 201
+    with serving(Answer(200, {"ok": True}, (("Content-Type", "application/json"),))) as chat:
+        slack = config("slack", api_url=f"{chat.url}/shop", text='{{ template "text[1].tmpl" . }}')
+        assert shop.load(slack)[0] == 201
+        shop.heat(2)
+        wait_for(lambda: "chat/slack[0]" in receiver(shop)["message"], 120, "the failure is shown")
+        assert (receiver(shop)["state"], "text[1].tmpl" in receiver(shop)["message"]) == ("failing", True)
+        assert receiver(other)["message"] == ""
+        assert "chat/slack[0]" in cluster.manage("rules", "receivers", "--tenant", "shop")
+
+        assert shop.load(slack, **{"chat/text[1].tmpl": "{{ .CommonLabels.of }} is hot"})[0] == 201
+        wait_for(lambda: messages(chat, "/shop"), 120, "the chat is notified")
+        assert messages(chat, "/shop")[0]["attachments"][0]["text"] == "shop is hot"
+        wait_for(lambda: receiver(shop)["state"] == "working", 60, "the failure is gone")
+    for tenant in (shop, other):
+        tenant.call("DELETE", CONFIG)
+
+
+def test_a_webhook_that_fails_is_shown_without_its_secret_until_it_recovers(cluster: Cluster) -> None:
+    tenant = Tenant(cluster, "flaky")
+
+    def message() -> str:
+        return "".join(one["message"] for one in tenant.get("/api/v1/receivers")["receivers"])
+
+    with serving(Answer(503)) as chat:
+        assert tenant.load(config("webhook", url=f"{chat.url}/secret-path?key=secret"))[0] == 201
+        tenant.heat(2)
+        wait_for(lambda: "chat/webhook[0]" in message(), 120, "the failure is shown")
+        assert "secret" not in message()
+        chat.answers[:] = [Answer(200)]
+        wait_for(lambda: not message(), 120, "the failure is gone")
+    tenant.call("DELETE", CONFIG)
+
+
+def test_a_configuration_that_is_too_costly_to_load_is_rejected(cluster: Cluster) -> None:
+    start = "receivers: [{name: a}]\nroute:\n  receiver: a\n  routes:\n"
+    for routes, words in (
+        ("  - match_re: {a: '(abcdefghij){1000}'}\n" * 1000, "Simplify its regular expressions"),
+        ("  - [" + "a," * 450_000 + "]", "more than 50000 keys and values"),
+    ):
+        body = json.dumps({"alertmanager_config": start + routes}).encode()
+        status, answer = Tenant(cluster, "costly").call("POST", CONFIG, body)
+        assert (status, words in json.loads(answer)["error"]) == (400, True), answer
+
+
 def alertmanagers(cluster: Cluster) -> list[psutil.Process]:
     below = psutil.Process(cluster.supervisor_pid).children(recursive=True)
     return [one for one in below if one.is_running() and one.name().startswith("prometheus-aler")]

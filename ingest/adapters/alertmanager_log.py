@@ -1,0 +1,54 @@
+"""Reads the log of a running Alertmanager: forwards its warnings to ours, and tracks its failed notifications."""
+
+from __future__ import annotations
+
+import threading
+import time
+from functools import partial
+from typing import IO, Final
+
+import structlog
+
+from ingest.alertmanager.deliveries import DeliveryFailure, DeliveryTracker, parse_log_line, without_secrets
+
+log = structlog.get_logger(__name__)
+
+#: Longer lines are read in parts, of which only the first is used.
+_MAX_LINE_BYTES: Final = 1 << 20
+
+
+class AlertmanagerLog:
+    """Drains a pipe on its own thread until the process closes it: a full pipe would block Alertmanager."""
+
+    def __init__(self, tenant: str, pipe: IO[bytes]) -> None:
+        self._tenant = tenant
+        self._lock = threading.Lock()
+        self._tracker = DeliveryTracker()
+        threading.Thread(target=self._read, args=(pipe,), name="alertmanager-log", daemon=True).start()
+
+    def failures(self) -> tuple[DeliveryFailure, ...]:
+        """Return the integrations whose last notification failed."""
+        with self._lock:
+            return self._tracker.failures(time.time_ns() // 1_000_000)
+
+    def reset(self) -> None:
+        """Drop all failures, because a new configuration has other integrations."""
+        with self._lock:
+            self._tracker = DeliveryTracker()
+
+    def _read(self, pipe: IO[bytes]) -> None:
+        starts_line = True
+        with pipe:
+            for part in iter(partial(pipe.readline, _MAX_LINE_BYTES), b""):
+                if starts_line:
+                    self._handle(part)
+                starts_line = part.endswith(b"\n")
+
+    def _handle(self, line: bytes) -> None:
+        entry = parse_log_line(line)
+        with self._lock:
+            self._tracker.observe(entry, time.time_ns() // 1_000_000)
+        if entry.is_problem:
+            fields = {"message": entry.msg, "problem": entry.err, "receiver": entry.receiver}
+            shown = {name: without_secrets(text) for name, text in fields.items() if text}
+            log.warning("alertmanager_warning", tenant=self._tenant, **shown)

@@ -1,0 +1,95 @@
+"""Finds the failed notifications of one Alertmanager in its log.
+
+Its API does not report them, and its metrics have neither the receiver nor the cause. Successes are logged only at the
+level ``debug``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+#: Failures that are tracked per Alertmanager; the most recent ones stay.
+MAX_FAILURES: Final = 20
+#: A failure is dropped after this time without another attempt, as when its alert has ended.
+EXPIRY_MS: Final = 86_400_000
+_MAX_NAME_CHARS: Final = 200
+_MAX_CAUSE_CHARS: Final = 500
+#: One of the errors that a final failure joins with "; ".
+_CANCELED: Final = re.compile(r"(.*?/\w+\[\d+\]): notify retry canceled[^:]*: (.*)", re.DOTALL)
+#: User, path and query of a receiver's URL are secrets.
+_URL: Final = re.compile(r"""(https?://)(?:[^\s/?#"]*@)?([^\s/?#"]*)[^\s"]*""", re.IGNORECASE)
+
+
+class LogEntry(msgspec.Struct, frozen=True):
+    """The fields of a line of ``--log.format=json`` that are used here."""
+
+    level: str = "error"
+    msg: str = ""
+    err: str = ""
+    receiver: str = ""
+    integration: str = ""
+
+    @property
+    def is_problem(self) -> bool:
+        """Whether the level is a warning or worse."""
+        return self.level.lower() not in ("debug", "info")
+
+
+class DeliveryFailure(msgspec.Struct, frozen=True):
+    """An integration whose last notification failed. Times are Unix milliseconds."""
+
+    integration: str  #: with its receiver, such as ``chat/slack[0]``
+    cause: str  #: without the secret parts of URLs
+    since_ms: int
+    last_ms: int
+
+
+def parse_log_line(line: bytes) -> LogEntry:
+    """Return the entry in a line. Any other output, such as a panic, becomes the message of an error."""
+    try:
+        return msgspec.json.decode(line, type=LogEntry)
+    except ValueError:
+        return LogEntry(msg=line.decode(errors="replace").strip())
+
+
+def without_secrets(text: str) -> str:
+    """Return a message on one line and of bounded length, with each URL cut to its scheme, host and port."""
+    return " ".join(_URL.sub(r"\1\2", text).split())[:_MAX_CAUSE_CHARS]
+
+
+class DeliveryTracker:
+    """The integrations of one Alertmanager that fail now. Not thread-safe."""
+
+    def __init__(self) -> None:
+        self._failures: dict[str, DeliveryFailure] = {}
+
+    def observe(self, entry: LogEntry, now_ms: int) -> None:
+        """Update the failures with a log entry."""
+        if entry.msg == "Notify success":
+            self._failures.pop(f"{entry.receiver}/{entry.integration}"[-_MAX_NAME_CHARS:], None)
+        for integration, cause in _failures_in(entry):
+            name = integration[-_MAX_NAME_CHARS:]
+            earlier = self._failures.pop(name, None)
+            since_ms = now_ms if earlier is None else earlier.since_ms
+            self._failures[name] = DeliveryFailure(name, without_secrets(cause), since_ms, now_ms)
+            if len(self._failures) > MAX_FAILURES:
+                del self._failures[next(iter(self._failures))]
+
+    def failures(self, now_ms: int) -> tuple[DeliveryFailure, ...]:
+        """Return the failures that have not expired, by name."""
+        self._failures = {name: one for name, one in self._failures.items() if now_ms - one.last_ms < EXPIRY_MS}
+        return tuple(one for _, one in sorted(self._failures.items()))
+
+
+def _failures_in(entry: LogEntry) -> Iterator[tuple[str, str]]:
+    """Yield integration and cause. Notifications that a reload or a shutdown cancels are logged as ``debug``."""
+    if not entry.is_problem:
+        return
+    if entry.msg.startswith("Notify attempt failed"):
+        yield f"{entry.receiver}/{entry.integration}", entry.err
+    elif entry.msg == "Notify for alerts failed":
+        yield from ((found[1], found[2]) for found in map(_CANCELED.fullmatch, entry.err.split("; ")) if found)
