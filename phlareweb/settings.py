@@ -21,6 +21,7 @@ from phlareweb.env import Environment, Problem, ProblemId
 from phlareweb.home import HOME
 from phlareweb.logs import FORMATS, LEVELS, configure_structlog, logging_config
 from phlareweb.queue_redis import queue_redis
+from phlareweb.sso_settings import sso_config
 from phlareweb.tenant_limits import limits_from_environment
 from phlareweb.web_server import web_server
 from ring.config import RingConfig
@@ -320,6 +321,12 @@ ACCESS_ENABLED = env.env_bool("PHLARE_ACCESS_ENABLED", False)
 #: Where the web server listens; ``up`` starts it so, and whoever starts it otherwise says it here for the checks.
 BIND = env.env_text("PHLARE_BIND", "127.0.0.1")
 AUTHENTICATION_BACKENDS = ["ingest.adapters.login_backend.BoundedModelBackend"]
+SSO = sso_config(env, ACCESS_ENABLED, INGEST.multitenancy_enabled)
+_sso_logout_url = env.env_text("PHLARE_SSO_LOGOUT_URL", "/oauth2/sign_out", unit="path")
+if SSO.trusted_proxies:
+    AUTHENTICATION_BACKENDS.append("ingest.adapters.sso_backend.SsoBackend")
+    # The proxy's session has to end too, or the next request would sign the user in again.
+    LOGOUT_REDIRECT_URL = _sso_logout_url
 LOGIN_URL, LOGIN_REDIRECT_URL = "login", "home"
 #: Where on its host the site is, behind a proxy that has other things as well; empty = all of the host.
 BASE_PATH = env.env_text("PHLARE_BASE_PATH", unit="path").rstrip("/")
@@ -365,6 +372,7 @@ MIDDLEWARE = [
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",  # after sessions; lazy as well
+    "ingest.api.access.sso_middleware.SsoMiddleware",  # after users; removes itself while single sign-on is off
     "ingest.api.access.middleware.AccessMiddleware",  # after users; costs nothing while access control is off
     "django.contrib.messages.middleware.MessageMiddleware",  # after sessions; the admin needs it
     "django.middleware.clickjacking.XFrameOptionsMiddleware",

@@ -101,6 +101,8 @@ class BoundedModelBackend(ModelBackend):
         self, request: HttpRequest | None, username: str | None = None, password: str | None = None, **kwargs: Any
     ) -> Any:
         """Return the user; raises PermissionDenied, which ends the search in other backends, when there is to wait."""
+        if "remote_user" in kwargs:
+            return None  # single sign-on: the next backend handles it, and no password was tried
         if request is None:
             return super().authenticate(request, username, password, **kwargs)
         actor = Actor(UNKNOWN, source_address(request.META))

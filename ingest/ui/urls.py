@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from django.conf import settings
 from django.contrib.auth.views import LogoutView
-from django.urls import path, reverse_lazy
+from django.urls import path
 
 from ingest.ui import attention, libraries, reports, services, sign_in, views
 
@@ -24,5 +25,5 @@ urlpatterns = [
     path("status", views.status, name="status"),
     path("limits", views.limits, name="limits-page"),
     path("accounts/login/", sign_in.SignInView.as_view(), name="login"),
-    path("accounts/logout/", LogoutView.as_view(next_page=reverse_lazy("home")), name="logout"),
+    path("accounts/logout/", LogoutView.as_view(next_page=settings.LOGOUT_REDIRECT_URL or "home"), name="logout"),
 ]

@@ -14,7 +14,7 @@ from django.db import transaction
 from ingest.access.new_tenants import NewTenant, find_new
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
-from ingest.adapters import login_backend, membership_records, token_records
+from ingest.adapters import login_backend, membership_records, sso_backend, token_records
 from ingest.adapters.redis_copy import RedisCopy
 from ingest.adapters.tenant_names import known_tenants
 from ingest.adapters.token_table import Tokens, TokenTable
@@ -27,6 +27,7 @@ from ingest.wiring.tenants import get_redis_of_copies
 count_denied = login_backend.count_denied
 principal_of_user = membership_records.principal_of_user
 source_address = login_backend.source_address
+sync_rights = sso_backend.sync_rights
 
 
 def get_token_table() -> TokenTable:

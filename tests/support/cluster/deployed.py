@@ -23,6 +23,7 @@ from tests.integration.ring.conftest import server_binary
 from tests.support.cluster import launcher, postgresql
 from tests.support.cluster.cluster import START_SECONDS, free_port, wait_for
 from tests.support.cluster.launcher import ROOT, Launched, clean_environment
+from tests.support.cluster.nginx import NGINX, configure_nginx
 from tests.support.cluster.s3_server import Gate, S3Server
 from tests.support.hosts.units import environment_file, read_unit
 
@@ -32,7 +33,6 @@ WORKERS = ("worker-0", "worker-1")
 PROCESSES = (*INGESTERS, *WEBS, *WORKERS, "beat")
 METRICS_TOKEN = "a-token-that-only-reads-metrics"
 _LOOPBACK = "127.0.0.1"
-_NGINX = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
 
 Answer = tuple[int, bytes, dict[str, str]]
 
@@ -84,26 +84,10 @@ class Deployment:
 
     def start_nginx(self) -> None:
         """Start the balancer with a certificate of its own."""
-        folder, key = self.folder, self.folder / "tls.key"
-        subprocess.run(
-            ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-             "/CN=profiles.example", "-addext", f"subjectAltName=IP:{_LOOPBACK}", "-keyout", key,
-             "-out", self.certificate],
-            check=True, capture_output=True,
-        )  # fmt: skip
-        site = (ROOT / "deploy" / "nginx" / "phlareweb.conf").read_text(encoding="utf-8")
-        for web in WEBS:
-            site = site.replace(f"{web}.example:4040", f"{_LOOPBACK}:{self.ports[web]}")
-            site = site.replace(f"{web}.example:4317", f"{_LOOPBACK}:{self.grpc_ports[web]}")
         ports = {"443": self.ports["nginx"], "4317": self.grpc_ports["nginx"]}
-        site = re.sub(r"listen (\d+)", lambda found: f"listen {_LOOPBACK}:{ports[found[1]]}", site)
-        paths = "".join(f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-        # One process, which stays the user of the test and can use its folder.
-        (folder / "nginx.conf").write_text(
-            f"daemon off; master_process off; pid {folder}/nginx.pid; events {{}}\n"
-            f"http {{ access_log off; {paths}\n{site.replace('/etc/phlareweb', str(folder))}}}\n"
-        )
-        self._start_program("nginx", [str(_NGINX), "-e", "stderr", "-c", str(folder / "nginx.conf")])
+        for web in WEBS:
+            ports |= {f"{web}.example:4040": self.ports[web], f"{web}.example:4317": self.grpc_ports[web]}
+        self._start_program("nginx", configure_nginx(self.folder, ports))
 
     def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> None:
         """Stop a process as a service manager does, or kill it."""
@@ -198,7 +182,7 @@ def _exchange(
 @contextmanager
 def deployed(folder: Path) -> Iterator[Deployment]:
     """Start everything in the order of the manual; ``web-1`` has another stylesheet than ``web-0``."""
-    if (why := postgresql.why_impossible()) or _NGINX is None or not shutil.which("openssl"):
+    if (why := postgresql.why_impossible()) or NGINX is None or not shutil.which("openssl"):
         pytest.skip(why or "the test needs nginx and openssl (Debian: nginx, openssl)")
     with ExitStack() as stack:
         s3 = S3Server(folder / "s3.log")

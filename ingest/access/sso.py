@@ -1,0 +1,74 @@
+"""Single sign-on through an authenticating proxy: which peers are trusted, and what the groups of a user grant."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address
+from typing import Final
+
+from ingest.access.types import SCOPES_OF_ROLE, Role
+
+#: The length of Django's column.
+MAX_USERNAME_CHARS: Final = 150
+
+
+@dataclass(frozen=True, slots=True)
+class UserRights:
+    """The roles of a user by tenant, and the flags of the account."""
+
+    roles: Mapping[str, Role] = field(default_factory=dict)
+    is_staff: bool = False
+    is_superuser: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SsoConfig:
+    """The settings of single sign-on, which is off without trusted proxies. Headers are given as WSGI keys."""
+
+    trusted_proxies: tuple[IPv4Network | IPv6Network, ...]
+    user_key: str
+    groups_key: str
+    grants: tuple[tuple[str, UserRights], ...]  #: by group; a group may occur several times
+
+    def trusts(self, peer: str) -> bool:
+        """Return whether the address of a TCP peer is that of a trusted proxy."""
+        try:
+            address = ip_address(peer)
+        except ValueError:
+            return False
+        if isinstance(address, IPv6Address):  # a dual-stack socket reports IPv4 peers as ::ffff:a.b.c.d
+            address = address.ipv4_mapped or address
+        return any(address in network for network in self.trusted_proxies)
+
+    def rights_of(self, groups: Collection[str]) -> UserRights:
+        """Return all that the groups grant: in each tenant, the highest role."""
+        granted = [rights for group, rights in self.grants if group in groups]
+        roles = (one for rights in granted for one in rights.roles.items())
+        return UserRights(
+            dict(sorted(roles, key=lambda one: len(SCOPES_OF_ROLE[one[1]]))),
+            is_staff=any(rights.is_staff for rights in granted),
+            is_superuser=any(rights.is_superuser for rights in granted),
+        )
+
+
+def parse_username(header: str) -> str | None:
+    """Return the user name in a WSGI header value; None if it is not a valid one.
+
+    A comma is invalid because it joins repeated headers: a proxy may have appended its own to that of the client.
+    """
+    name = _decoded(header)
+    return name if 0 < len(name) <= MAX_USERNAME_CHARS and name.isprintable() and "," not in name else None
+
+
+def parse_groups(header: str) -> frozenset[str]:
+    """Return the groups in a comma-separated WSGI header value."""
+    return frozenset(group.strip() for group in _decoded(header).split(","))
+
+
+def _decoded(header: str) -> str:
+    """Return a value that WSGI has read as Latin-1 as UTF-8; empty if it is not."""
+    try:
+        return header.encode("latin-1").decode().strip()
+    except UnicodeError:
+        return ""

@@ -1,0 +1,79 @@
+"""Signs in the user whom a trusted proxy names in a header.
+
+Trust depends only on the TCP peer: ``X-Forwarded-For`` is as easy to forge as the user's name. The header must come
+with every request, so a session that it started is useless without the proxy, and a change of groups applies at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from django.conf import settings
+from django.contrib.auth.middleware import RemoteUserMiddleware
+from django.core.exceptions import MiddlewareNotUsed
+from django.db import DatabaseError
+from django.http import HttpRequest, HttpResponse
+
+from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse_username
+from ingest.access.types import UNKNOWN
+from ingest.administration.types import Actor
+from ingest.api.access.credentials import tell_denial
+from ingest.api.http.refusals import refusal
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.wiring.access import note_denial, sync_rights
+
+
+class SsoMiddleware(RemoteUserMiddleware):
+    """Django's remote-user middleware, restricted to trusted peers. Not loaded while single sign-on is off."""
+
+    async_capable = False
+    #: Set here once the proxy's header is checked. Clients cannot set it: WSGI prefixes their headers with ``HTTP_``.
+    header = "phlare.sso_user"
+
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponse]) -> None:
+        self._config: SsoConfig = settings.SSO
+        if not self._config.trusted_proxies:
+            raise MiddlewareNotUsed
+        super().__init__(get_response)
+
+    def __call__(self, request: HttpRequest) -> HttpResponse:
+        """Sign the user in or out, then pass the request on unless the named account cannot be used."""
+        try:
+            rejection = self._sign_in(request)
+        except DatabaseError:
+            return refusal(Rejection(Reason.DATABASE_UNAVAILABLE, "Sign-in failed: the database is unavailable."))
+        if rejection is None:
+            return self.get_response(request)
+        tell_denial(request, rejection, request.META.get(self.header, UNKNOWN))
+        return refusal(rejection)
+
+    def _sign_in(self, request: HttpRequest) -> Rejection | None:
+        header = self._trusted_header(request)
+        if not header:
+            self.process_request(request)  # ends a session that the header started
+            return None
+        name = parse_username(header)
+        if name is None:
+            limits = f"at most {MAX_USERNAME_CHARS} printable characters in UTF-8, without a comma"
+            return Rejection(Reason.FORBIDDEN, f"The proxy sent an invalid user name. A name has {limits}.")
+        request.META[self.header] = name
+        self.process_request(request)
+        user: Any = request.user
+        if user.get_username() != name or user.has_usable_password():
+            return Rejection(
+                Reason.FORBIDDEN,
+                f"The account {name} is inactive or has a password, so single sign-on cannot use it. "
+                "Ask an administrator.",
+            )
+        sync_rights(request, self._config.rights_of(parse_groups(request.META.get(self._config.groups_key, ""))))
+        return None
+
+    def _trusted_header(self, request: HttpRequest) -> str:
+        """Return the header with the user's name; empty if it is missing or comes from another peer."""
+        header, peer = str(request.META.get(self._config.user_key, "")), str(request.META.get("REMOTE_ADDR", ""))
+        if not header or self._config.trusts(peer):
+            return header
+        message = "Ignored a single sign-on header: the address is not in PHLARE_SSO_TRUSTED_PROXIES."
+        note_denial(Actor(UNKNOWN, peer), "", Reason.UNAUTHENTICATED.value, message)
+        return ""
