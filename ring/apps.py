@@ -6,11 +6,10 @@ from django.apps import AppConfig
 
 
 class RingAppConfig(AppConfig):
-    """Registers the system checks; the ring has no models, its state lives in Redis."""
+    """Registers the system checks. The ring has no models: its state is in Redis."""
 
     name = "ring"
     verbose_name = "Ring"
 
     def ready(self) -> None:
-        """Register the checks."""
         import ring.checks  # noqa: F401  (registration is the point)

@@ -1,4 +1,4 @@
-"""System checks: a ring configuration that cannot work is found before anything starts."""
+"""Django system checks that reject an invalid ring configuration at start-up."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ring.core.replication import RingRules
 
 @register("ring")
 def check_ring_config(**_options: Any) -> list[CheckMessage]:
-    """ring.E001: no configuration; ring.E002: one that cannot work; ring.W001: an even number of copies."""
+    """Report a missing (ring.E001) or invalid (ring.E002) configuration, and an even replication factor (ring.W001)."""
     config = getattr(settings, "RING", None)
     if not isinstance(config, RingConfig):
         return [Error("settings.RING is not a RingConfig.", id="ring.E001")]

@@ -1,12 +1,11 @@
-"""The ring as a reader sees it: always from memory, swapped whole, never older than the store allows.
+"""The cached view of the ring that distributors and queriers read.
 
-A background thread reads the whole ring when something changed (told by a channel, and by the revision in case a
-message was missed) and only the heartbeats otherwise.
+A background thread reloads the whole ring when it changes, and otherwise polls only the heartbeats. Changes are
+announced on a pub/sub channel; the revision number covers missed messages.
 
-While the store cannot be read nobody's heartbeat can arrive, so time stands still: the last snapshot is kept and no
-instance grows stale. It stands still for a few heartbeat periods more after the store is back, until those that live
-had the chance to say so. A store that comes back empty is treated alike: the instances known before count as present
-for that long, unless they have registered again sooner.
+While Redis is unavailable no instance can send heartbeats, so ring time is frozen: the last snapshot stays in use and
+no instance becomes unhealthy. Time stays frozen for a grace period after Redis returns, so that live instances can send
+a heartbeat. If Redis returns empty, the previously known instances count as present during the grace period.
 """
 
 from __future__ import annotations
@@ -29,43 +28,44 @@ from ring.redis_store import LoadedRing, RedisRingStore
 
 logger = logging.getLogger(__name__)
 
-#: How long the thread sleeps at most before it sees that it has to stop.
+#: Longest sleep of the thread between checks of its stop flag.
 _SLICE_SECONDS = 0.25
-#: Waits between attempts to reach the store again: the first, and the bound it doubles up to.
+#: First and maximum delay of the exponential backoff for reconnecting to Redis.
 _FIRST_RETRY_SECONDS = 0.1
 _LAST_RETRY_SECONDS = 2.0
-#: How long time stands still after the store came back: some heartbeat periods, and what an instance needs to notice,
-#: for it pauses up to 2 s between attempts and its connection may have a timeout of its own.
+#: Grace period after Redis returns: a few heartbeat periods, plus the time an instance needs to reconnect (up to 2 s of
+#: backoff, and its socket timeout).
 _GRACE_PERIODS = 3
 _GRACE_SECONDS = 5.0
-#: How long a ring stands still before its shape is judged: instances that start together join one after the other.
+#: The ring must be unchanged for this long before its configuration is checked, because instances that start together
+#: join one after the other.
 SETTLED_SECONDS = 15.0
-#: When many instances change at once, each reader would read the whole ring for every change. So it pauses after a
-#: read, for this many times its duration: about 5 ms in a small ring, 0.3 s in one of 1000 instances.
-_PAUSES_A_READ = 4
+#: After a reload, pause for this multiple of its duration, so that a burst of changes does not cause a reload per
+#: change. That is about 5 ms in a small ring, and 0.3 s with 1000 instances.
+_PAUSE_FACTOR = 4
 _LONGEST_PAUSE_SECONDS = 1.0
-#: Reads without an answer, in poll intervals, after which the store counts as away even without an error.
-_SILENT_POLLS = 4
+#: After this many poll intervals without a response, Redis counts as unavailable even if no error was raised.
+_MAX_MISSED_POLLS = 4
 
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """Result of one successful read; replaced whole, so that readers need no lock."""
+    """Result of one successful read. It is replaced atomically, so readers need no lock."""
 
     snapshot: Snapshot
     revision: int
     epoch: str
-    ring_ms: int  #: time of the store at the read
-    at_seconds: float  #: own clock at the read
+    ring_ms: int  #: Redis time of the read
+    at_seconds: float  #: local monotonic time of the read
     damaged: tuple[str, ...] = ()
-    silent: Mapping[str, int] = field(default_factory=dict)  #: whose silence is in the history, see LoadedRing
-    frozen_ms: int | None = None  #: time stands still here ...
-    frozen_until_seconds: float = 0.0  #: ... until the own clock says this
-    carried: tuple[Instance, ...] = ()  #: from before the store was emptied, not registered again yet
+    silent: Mapping[str, int] = field(default_factory=dict)  #: see LoadedRing.silent
+    frozen_ms: int | None = None  #: ring time is frozen at this value ...
+    frozen_until_seconds: float = 0.0  #: ... until this local monotonic time
+    carried: tuple[Instance, ...] = ()  #: known before Redis was emptied, and not yet registered again
 
 
 class RingClient:
-    """Keeps a current snapshot of one ring. ``start`` it once; every method is safe from any thread."""
+    """Maintains a current snapshot of one ring. Call ``start`` once. Thread-safe."""
 
     def __init__(
         self,
@@ -75,18 +75,18 @@ class RingClient:
         clock_seconds: Callable[[], float] = time.monotonic,
         settled_seconds: float = SETTLED_SECONDS,
     ) -> None:
-        """``client`` should have a socket timeout: a server that hangs is noticed only by it."""
+        """``client`` needs a socket timeout, or a hanging server goes unnoticed."""
         self.config = config
         self.store = RedisRingStore(client, config.name)
         self._poll_seconds = poll_seconds
         self._clock_seconds = clock_seconds
         self._known = _Known(Snapshot(RingDesc(), config.rules), -1, "", 0, clock_seconds())
-        self._away_since: float | None = clock_seconds()
+        self._unavailable_since: float | None = clock_seconds()
         self._last_error = "the ring has not been read yet"
         self._changed = threading.Condition()
         self._settled_seconds = settled_seconds
         self._moved_at = clock_seconds()
-        self._explained: frozenset[str] = frozenset()
+        self._logged_findings: frozenset[str] = frozenset()
         self._has_tried = threading.Event()
         self._stop = threading.Event()
         self._thread: threading.Thread | None = None
@@ -100,24 +100,24 @@ class RingClient:
 
     @property
     def revision(self) -> int:
-        """Counts the changes of the ring, heartbeats apart; -1 until the first read."""
+        """Number of changes to the ring, not counting heartbeats; -1 until the first read."""
         return self._known.revision
 
     @property
     def damaged(self) -> tuple[str, ...]:
-        """Ids of entries that cannot be read and are left out."""
+        """Ids of the entries that were skipped because they cannot be decoded."""
         return self._known.damaged
 
     @property
     def last_error(self) -> str:
-        """Reason why the store could not be read; empty while it can."""
-        return (self._last_error or "no answer") if self.stale_since is not None else ""
+        """Why Redis cannot be read; empty while it can."""
+        return (self._last_error or "no response") if self.stale_since is not None else ""
 
     def now_ms(self) -> int:
-        """Return the time of the store, as far as it is known; the time to judge heartbeats by."""
+        """Return the estimated Redis time, against which heartbeats are compared."""
         known = self._known
         now = self._clock_seconds()
-        if self._is_away(known, now):
+        if self._is_unavailable(known, now):
             return known.ring_ms if known.frozen_ms is None else known.frozen_ms
         if known.frozen_ms is not None and now < known.frozen_until_seconds:
             return known.frozen_ms
@@ -125,11 +125,11 @@ class RingClient:
 
     @property
     def stale_since(self) -> float | None:
-        """Since when (by the own clock, seconds) the store could not be read; None while it can."""
+        """Local monotonic time in seconds since which Redis cannot be read; None while it can."""
         known = self._known
-        if self._away_since is not None:
-            return self._away_since
-        return known.at_seconds if self._is_away(known, self._clock_seconds()) else None
+        if self._unavailable_since is not None:
+            return self._unavailable_since
+        return known.at_seconds if self._is_unavailable(known, self._clock_seconds()) else None
 
     @property
     def stale_seconds(self) -> float:
@@ -137,19 +137,19 @@ class RingClient:
         since = self.stale_since
         return 0.0 if since is None else self._clock_seconds() - since
 
-    def _is_away(self, known: _Known, now: float) -> bool:
-        return self._away_since is not None or now - known.at_seconds > self._poll_seconds * _SILENT_POLLS
+    def _is_unavailable(self, known: _Known, now: float) -> bool:
+        return self._unavailable_since is not None or now - known.at_seconds > self._poll_seconds * _MAX_MISSED_POLLS
 
     def wait_for_first_read(self, timeout_seconds: float) -> None:
-        """Wait until the first read has succeeded or failed: before it the ring looks empty."""
+        """Wait until the first read has succeeded or failed. Until then the ring appears empty."""
         self._has_tried.wait(timeout_seconds)
 
     def wait_until_ready(self, timeout_seconds: float) -> None:
-        """Wait until the ring was read and some instance owns tokens. Raises NotReady after the timeout."""
+        """Wait until the ring has an instance with tokens. Raises NotReady on timeout."""
         self.wait_for(lambda: not self.snapshot.is_empty, timeout_seconds)
 
     def wait_for(self, condition: Callable[[], bool], timeout_seconds: float) -> None:
-        """Wait until ``condition`` holds, looking again at each read. Raises NotReady after the timeout."""
+        """Wait until ``condition`` is true, checking after each read. Raises NotReady on timeout."""
         deadline = self._clock_seconds() + timeout_seconds
         with self._changed:
             while not condition():
@@ -162,7 +162,7 @@ class RingClient:
     # ------------------------------------------------------------------------------------------------ life cycle
 
     def start(self) -> None:
-        """Start the background thread; a second call changes nothing."""
+        """Start the background thread. Idempotent."""
         if self._thread is not None:
             return
         self._thread = threading.Thread(target=self._run, name=f"ring-client-{self.config.name}", daemon=True)
@@ -175,7 +175,7 @@ class RingClient:
             self._thread.join(timeout_seconds)
 
     def refresh(self) -> None:
-        """Read the whole ring now, in the calling thread. Raises the errors of the store."""
+        """Reload the whole ring in the calling thread. Raises the store's errors."""
         self._take(self.store.load())
 
     def _run(self) -> None:
@@ -185,7 +185,7 @@ class RingClient:
                 self._follow()
             except (redis.RedisError, OSError, RingError) as error:
                 retry_seconds = self._lost(error, retry_seconds)
-            except Exception as error:  # a defect must not end the thread: readers would go on with an old ring
+            except Exception as error:  # a bug must not end the thread, or readers would use a stale ring
                 logger.exception("ring client failed ring=%s", self.config.name)
                 retry_seconds = self._lost(error, retry_seconds)
             self._stop.wait(retry_seconds)
@@ -193,14 +193,14 @@ class RingClient:
     def _lost(self, error: Exception, retry_seconds: float) -> float:
         self._last_error = f"{type(error).__name__}: {error}"
         self._has_tried.set()
-        if self._away_since is None:
-            self._away_since = self._clock_seconds()
+        if self._unavailable_since is None:
+            self._unavailable_since = self._clock_seconds()
             logger.warning("ring store lost ring=%s error=%s", self.config.name, self._last_error)
             return _FIRST_RETRY_SECONDS
         return min(retry_seconds * 2, _LAST_RETRY_SECONDS)
 
     def _follow(self) -> None:
-        """Read the ring and follow its changes; returns only to stop."""
+        """Load the ring and follow its changes until the client is closed."""
         with self.store.client.pubsub(ignore_subscribe_messages=True) as pubsub:  # type: ignore[no-untyped-call]
             pubsub.subscribe(self.store.channel)
             self.refresh()
@@ -216,69 +216,71 @@ class RingClient:
                 next_poll = self._clock_seconds() + self._poll_seconds
 
     def _read_changes(self) -> None:
-        """Read the whole ring, then let changes gather for some times as long as that took."""
-        asked = self._clock_seconds()
+        """Reload the ring, then pause so that further changes are handled by one reload."""
+        started = self._clock_seconds()
         self.refresh()
-        took = self._clock_seconds() - asked
-        self._stop.wait(min(took * _PAUSES_A_READ, _LONGEST_PAUSE_SECONDS))
+        took = self._clock_seconds() - started
+        self._stop.wait(min(took * _PAUSE_FACTOR, _LONGEST_PAUSE_SECONDS))
 
     def _drained(self, pubsub: Any, wait_seconds: float) -> bool:
-        """Wait for a message and take all that are there: many changes need one read."""
-        heard = False
-        while (message := pubsub.get_message(timeout=0.0 if heard else wait_seconds)) is not None:
-            heard = heard or message["type"] == "message"
-        return heard
+        """Wait for a change message and drain all pending ones. Return whether there was any."""
+        received = False
+        while (message := pubsub.get_message(timeout=0.0 if received else wait_seconds)) is not None:
+            received = received or message["type"] == "message"
+        return received
 
     def _poll(self) -> None:
-        """Read the heartbeats; read everything if anything else changed."""
+        """Read the heartbeats, and reload the ring if anything else has changed."""
         known = self._known
-        asked = self._clock_seconds()
+        started = self._clock_seconds()
         beats = self.store.heartbeats(list(known.snapshot.topology.ids))
-        thaw = known.frozen_ms is not None and asked >= known.frozen_until_seconds
-        # An answer that came after all ends an outage too, in which nobody's heartbeat arrived.
-        was_away = self._is_away(known, self._clock_seconds())
-        if thaw or was_away or (beats.revision, beats.epoch) != (known.revision, known.epoch):
+        thaw = known.frozen_ms is not None and started >= known.frozen_until_seconds
+        # A very late response also ends an outage, during which no heartbeat could arrive.
+        was_unavailable = self._is_unavailable(known, self._clock_seconds())
+        if thaw or was_unavailable or (beats.revision, beats.epoch) != (known.revision, known.epoch):
             self.refresh()
             return
         ring = RingDesc.of(
             replace(instance, heartbeat_ms=beats.by_id.get(instance.id, instance.heartbeat_ms))
             for instance in known.snapshot.instances
         )
-        self._swap(replace(known, snapshot=known.snapshot.updated(ring), ring_ms=beats.ring_ms, at_seconds=asked))
+        self._swap(replace(known, snapshot=known.snapshot.updated(ring), ring_ms=beats.ring_ms, at_seconds=started))
         self._note_outages()
-        if asked - self._moved_at >= self._settled_seconds:
-            self._explain()
+        if started - self._moved_at >= self._settled_seconds:
+            self._log_findings()
 
     def _note_outages(self) -> None:
-        """Have the history tell who fell silent and who is heard again. While time stands still nobody does."""
+        """Record in the history which instances stopped or resumed their heartbeats. Skipped while time is frozen."""
         known, silence_ms, now_ms = self._known, self.config.silence_ms, self.now_ms()
         if known.frozen_ms is not None:
             return
         for instance in known.snapshot.instances:
-            is_heard, last_heard_ms = instance.is_fresh(now_ms, silence_ms), known.silent.get(instance.id)
-            if not is_heard and last_heard_ms is None:
+            is_fresh, last_heartbeat_ms = instance.is_fresh(now_ms, silence_ms), known.silent.get(instance.id)
+            if not is_fresh and last_heartbeat_ms is None:
                 self.store.note_silence(instance, silence_ms)
-            elif is_heard and last_heard_ms is not None:
-                self.store.note_return(instance, silence_ms, last_heard_ms)
+            elif is_fresh and last_heartbeat_ms is not None:
+                self.store.note_return(instance, silence_ms, last_heartbeat_ms)
 
-    def _explain(self) -> None:
-        """Log once what the shape of the ring means for whoever configured it; again only after it was otherwise."""
+    def _log_findings(self) -> None:
+        """Log each configuration problem of the ring once. It is logged again only if it returns."""
         snapshot = self.snapshot
         zones = [instance.zone for instance in snapshot.instances]
         found = placement_findings(snapshot.rules, zones) if zones else []
         for finding in found:
-            if finding.sentence not in self._explained:
+            if finding.sentence not in self._logged_findings:
                 logger.warning("ring configuration ring=%s found=%s", self.config.name, finding.sentence)
-        self._explained = frozenset(finding.sentence for finding in found)
+        self._logged_findings = frozenset(finding.sentence for finding in found)
 
     def _take(self, loaded: LoadedRing) -> None:
-        """Make a ring that was read whole the current one."""
+        """Make ``loaded`` the current ring."""
         known = self._known
         now = self._clock_seconds()
         was_emptied = known.epoch != "" and loaded.epoch != known.epoch
         frozen_ms, frozen_until = known.frozen_ms, known.frozen_until_seconds
-        if known.revision >= 0 and (was_emptied or self._is_away(known, now)):
-            frozen_ms = self.now_ms() if self._is_away(known, now) or frozen_ms is not None else loaded.view.ring_ms
+        if known.revision >= 0 and (was_emptied or self._is_unavailable(known, now)):
+            frozen_ms = (
+                self.now_ms() if self._is_unavailable(known, now) or frozen_ms is not None else loaded.view.ring_ms
+            )
             frozen_until = now + _GRACE_PERIODS * self.config.heartbeat_period_seconds + _GRACE_SECONDS
         if frozen_ms is not None and now >= frozen_until:
             frozen_ms = None
@@ -305,13 +307,13 @@ class RingClient:
     def _swap(self, known: _Known) -> None:
         if known.revision != self._known.revision:
             self._moved_at = self._clock_seconds()
-        if known.revision != self._known.revision or self._away_since is not None:
+        if known.revision != self._known.revision or self._unavailable_since is not None:
             logger.info(
                 "ring read ring=%s revision=%d instances=%d", self.config.name, known.revision, len(known.snapshot)
             )
         with self._changed:
             self._known = known
-            self._away_since = None
+            self._unavailable_since = None
             self._last_error = ""
             self._changed.notify_all()
         self._has_tried.set()

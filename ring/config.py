@@ -1,4 +1,4 @@
-"""The settings of a ring, as one value."""
+"""The configuration of a ring."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from ring.core.replication import RingRules
 
-#: Token counts from which on snapshots become slow without a gain in balance.
+#: More tokens make snapshots slow without improving the balance.
 MAX_TOKENS_PER_INSTANCE = 4096
 
-#: Fields that say how long something waits; 0 is no wait.
+#: Fields that are waiting times; 0 disables the wait.
 _WAITS = (
     "observe_period_seconds",
     "join_after_seconds",
@@ -19,16 +19,17 @@ _WAITS = (
     "min_ready_seconds",
     "auto_forget_seconds",
 )
-#: The ring that needs no name of its own, and whose names in Redis therefore begin with none.
+#: Name of the default ring, whose Redis keys have no prefix.
 DEFAULT_NAME = "ingesters"
-#: Heartbeats that are missed by somebody silent, and what a busy machine may delay one.
+#: An instance is shown as unhealthy after this many missed heartbeats, but never sooner than a busy machine may delay
+#: one.
 _MISSED_BEATS, _LEAST_SILENCE_SECONDS = 3, 15.0
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
 @dataclass(frozen=True, slots=True)
 class RingConfig:
-    """Every process of one cluster has to agree on name, replication, zones and heartbeat timeout."""
+    """Ring settings. All processes of a cluster must agree on name, replication, zones and heartbeat timeout."""
 
     name: str = DEFAULT_NAME
     replication_factor: int = 3
@@ -38,20 +39,20 @@ class RingConfig:
     tokens_per_instance: int = 128
     token_strategy: str = "random"  #: or ``spread-minimizing``
     spread_zones: tuple[str, ...] = ()  #: all zones of the cluster in order; for ``spread-minimizing``
-    observe_period_seconds: float = 0.0  #: the store is consistent, so conflicts cannot arise and 0 is right
+    observe_period_seconds: float = 0.0  #: Redis is consistent, so tokens cannot conflict and 0 is safe
     join_after_seconds: float = 0.0
-    can_join_timeout_seconds: float = 300.0  #: for ``spread-minimizing``: wait for the number before; 0 = do not
-    final_sleep_seconds: float = 0.0  #: between the end of all work and leaving; heartbeats go on
+    can_join_timeout_seconds: float = 300.0  #: for ``spread-minimizing``: wait for the previous instance; 0 = no wait
+    final_sleep_seconds: float = 0.0  #: delay between finishing all work and leaving; heartbeats continue
     unregister_on_shutdown: bool = True
-    clear_tokens_on_shutdown: bool = False  #: an instance that unregistered comes back with other tokens
-    tokens_file_dir: str = ""  #: empty = tokens are kept in the ring only
+    clear_tokens_on_shutdown: bool = False  #: an unregistered instance gets new tokens when it returns
+    tokens_file_dir: str = ""  #: empty = tokens are stored only in the ring
     min_ready_seconds: float = 0.0
-    readiness_checks_ring: bool = False  #: ready only while every instance of the ring is active and fresh
-    auto_forget_seconds: float = 0.0  #: 0 = never: forgetting one that holds data makes reads incomplete
+    readiness_checks_ring: bool = False  #: ready only while all instances are active and healthy
+    auto_forget_seconds: float = 0.0  #: 0 = never; forgetting an instance with data makes reads incomplete
 
     @property
     def key_prefix(self) -> str:
-        """Prefix of names in Redis, so that clusters with different rings can share one."""
+        """Prefix of Redis keys, so that clusters with different ring names can share a Redis."""
         return "" if self.name == DEFAULT_NAME else f"{self.name}/"
 
     @property
@@ -63,15 +64,15 @@ class RingConfig:
 
     @property
     def silence_ms(self) -> int:
-        """Age of the last heartbeat from which an instance is called unhealthy, wherever people look.
+        """Heartbeat age at which pages and commands show an instance as unhealthy.
 
-        Placement has more patience, for moving series costs more than a word: it waits for the timeout.
+        Placement waits for the longer heartbeat timeout, because moving series is expensive.
         """
         missed_seconds = max(_MISSED_BEATS * self.heartbeat_period_seconds, _LEAST_SILENCE_SECONDS)
         return round(1000 * min(missed_seconds, self.heartbeat_timeout_seconds))
 
     def validate(self) -> list[str]:
-        """Return the contradictions, one sentence each."""
+        """Return one message per invalid setting."""
         problems = []
         if not _NAME.fullmatch(self.name):
             problems.append(f"The ring name {self.name!r} must be 1 to 64 letters, digits, '_', '.' or '-'.")
@@ -79,7 +80,8 @@ class RingConfig:
             problems.append(f"The replication factor {self.replication_factor} must be at least 1.")
         if not 1 <= self.tokens_per_instance <= MAX_TOKENS_PER_INSTANCE:
             problems.append(
-                f"{self.tokens_per_instance} tokens an instance are not between 1 and {MAX_TOKENS_PER_INSTANCE}."
+                f"The number of tokens per instance must be 1 to {MAX_TOKENS_PER_INSTANCE}, not "
+                f"{self.tokens_per_instance}."
             )
         return problems + self._timing_problems() + self._strategy_problems()
 

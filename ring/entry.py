@@ -1,6 +1,6 @@
-"""The ring entry of an instance as text: one JSON object, kept in the store beside its heartbeat.
+"""JSON encoding of an instance's ring entry.
 
-Fields that a reader does not know are ignored, so that an older process can live beside a newer one.
+Unknown fields are ignored, so that older and newer processes can run side by side.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ring.errors import EntryDamaged
 
 
 def encode_entry(instance: Instance) -> str:
-    """Return the entry without its heartbeat, which is stored apart because it changes all the time."""
+    """Return the entry without its heartbeat, which is stored separately because it changes constantly."""
     return json.dumps(
         {
             "addr": instance.addr,
@@ -33,7 +33,7 @@ def encode_entry(instance: Instance) -> str:
 
 
 def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
-    """Return the instance of an entry. Raises EntryDamaged; a missing state is damage, never a default."""
+    """Decode an entry. Raises EntryDamaged if it is invalid or has no state."""
     try:
         fields: dict[str, Any] = json.loads(text)
         return Instance(

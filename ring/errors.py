@@ -1,24 +1,17 @@
 """The exceptions of the ring.
 
-RingError
-├── IllegalTransition   an instance was told to change to a state it cannot reach
-├── RingConfigError     a configuration that cannot work was used all the same
-├── RingStoreError      the store answered with something that is no ring
-│   └── EntryDamaged    one entry of the ring cannot be read
-└── NotReady            the ring was not usable in the time allowed
-
-That a key has no usable replica set is not an error but an answer: :class:`ring.core.replication.Refusal`.
+A key without a usable replica set is not an exception but a result: :class:`ring.core.replication.Refusal`.
 """
 
 from __future__ import annotations
 
 
 class RingError(Exception):
-    """Root of the tree."""
+    """Base class of the ring's exceptions."""
 
 
 class IllegalTransition(RingError):
-    """An instance was told to change to a state it cannot reach from where it is."""
+    """An instance cannot reach the requested state from its current one."""
 
     def __init__(self, current: str, target: str) -> None:
         super().__init__(f"changing instance state from {current} to {target} is not allowed")
@@ -27,11 +20,11 @@ class IllegalTransition(RingError):
 
 
 class RingConfigError(RingError):
-    """A configuration that cannot work was used all the same; the message lists every problem."""
+    """The ring's configuration is invalid. The message lists every problem."""
 
 
 class RingStoreError(RingError):
-    """The store answered with something that is no ring."""
+    """The store's content is invalid, or could not be updated."""
 
 
 class EntryDamaged(RingStoreError):
@@ -39,4 +32,4 @@ class EntryDamaged(RingStoreError):
 
 
 class NotReady(RingError):
-    """The ring was not usable in the time allowed."""
+    """The ring did not become usable before the timeout."""

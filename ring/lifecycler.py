@@ -1,8 +1,7 @@
-"""The thread that keeps one instance in the ring: it carries out what :mod:`ring.core.lifecycle` decides.
+"""The thread that keeps one instance in the ring by executing the steps of :mod:`ring.core.lifecycle`.
 
-It never gives up and never dies in silence: whatever fails is logged, counted and tried again with a growing pause. It
-also never leaves of its own accord: ``leave`` and ``finish`` are the owner's decisions, for only the owner knows when
-its data is safe.
+Every failure is logged, counted and retried with backoff. The thread never leaves the ring by itself: the owner calls
+``leave`` and ``finish``, because only the owner knows when its data is safe.
 """
 
 from __future__ import annotations
@@ -31,25 +30,25 @@ from ring.tokens_file import read_tokens, tokens_path, write_tokens
 
 logger = logging.getLogger(__name__)
 
-#: Waits after a failure: the first, and the bound it doubles up to. Short, for a heartbeat may be due.
+#: First and maximum delay of the exponential backoff. They are short because a heartbeat may be due.
 _FIRST_RETRY_SECONDS = 0.1
 _LAST_RETRY_SECONDS = 2.0
 
 
 class _Overtaken(Exception):
-    """The ring changed between reading and writing; the event has to be looked at again."""
+    """The ring changed between the read and the write, so the event must be retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """Settings for the end of an instance."""
+    """What an instance does with its ring entry and tokens at shutdown."""
 
     unregister: bool
-    clear_tokens: bool  #: counts only together with ``unregister``
+    clear_tokens: bool  #: applies only with ``unregister``
 
 
 class Lifecycler:
-    """One instance's membership. ``start``, later ``leave``, and ``finish`` when all data is safe."""
+    """Manages one instance's ring membership. Call ``start``, then ``leave``, then ``finish`` once all data is safe."""
 
     def __init__(
         self,
@@ -63,7 +62,7 @@ class Lifecycler:
         clock_seconds: Callable[[], float] = time.monotonic,
         queue_redis: str = MAIN_REDIS,
     ) -> None:
-        """``client`` should have a socket timeout. Raises RingConfigError, ValueError for zones that do not fit."""
+        """``client`` needs a socket timeout. Raises RingConfigError, or ValueError if the zones are invalid."""
         problems = config.validate()
         if problems:
             raise RingConfigError(" ".join(problems))
@@ -94,12 +93,11 @@ class Lifecycler:
 
     @property
     def instance_id(self) -> str:
-        """Id of the instance."""
         return self._plan.id
 
     @property
     def entry(self) -> Instance | None:
-        """The own entry as last written or found; None before the first contact with the store."""
+        """The instance's entry as last written or read; None before the first contact with Redis."""
         membership = self._membership
         return membership.entry if membership is not None else None
 
@@ -110,13 +108,13 @@ class Lifecycler:
         return None if entry is None or self._finished else entry.state
 
     def start(self) -> None:
-        """Start the thread; a second call changes nothing."""
+        """Start the thread. Idempotent."""
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=f"ring-lifecycler-{self._plan.id}", daemon=True)
             self._thread.start()
 
     def why_not_ready(self) -> str | None:
-        """Return the reason why the instance is not ready; None when it is. Once ready it stays so."""
+        """Return why the instance is not ready, or None if it is. Once ready, it stays ready."""
         if self._is_ready:
             return None
         try:
@@ -141,17 +139,17 @@ class Lifecycler:
         return None
 
     def leave(self, timeout_seconds: float) -> bool:
-        """Announce that the instance leaves; heartbeats go on until ``finish``. False if the store did not hear it."""
+        """Enter the LEAVING state; heartbeats continue until ``finish``. Return False if the write timed out."""
         with self._wake:
             self._leave_wanted = True
             self._wake.notify_all()
         return self._wait_for(lambda: self._left, timeout_seconds)
 
     def finish(self, timeout_seconds: float, unregister: bool | None = None, clear_tokens: bool | None = None) -> bool:
-        """Leave the ring and stop, after the final sleep. False if the store was not told.
+        """After the final sleep, leave the ring and stop the thread. Return False if the write timed out.
 
-        ``unregister`` and ``clear_tokens`` override the configuration. Tokens are cleared only by an instance that
-        unregisters: whoever stays in the ring has to come back as itself.
+        ``unregister`` and ``clear_tokens`` override the configuration. Tokens are cleared only when unregistering,
+        because an instance that stays registered must return with the same tokens.
         """
         if self.config.final_sleep_seconds and not self._finished:
             self._wait_for(lambda: self._stop, self.config.final_sleep_seconds)
@@ -162,12 +160,12 @@ class Lifecycler:
         with self._wake:
             self._finish_wanted = wanted
             self._wake.notify_all()
-        told = self._wait_for(lambda: self._finished, timeout_seconds)
+        is_finished = self._wait_for(lambda: self._finished, timeout_seconds)
         self.stop()
-        return told
+        return is_finished
 
     def stop(self, timeout_seconds: float = 5.0) -> None:
-        """Stop the thread and leave the entry as it is: to the others it looks like a crash."""
+        """Stop the thread without changing the entry. Other processes see this as a crash."""
         with self._wake:
             self._stop = True
             self._wake.notify_all()
@@ -190,7 +188,7 @@ class Lifecycler:
             except (redis.RedisError, OSError) as error:
                 pause = retry_seconds = self._failed(error, retry_seconds)
                 logger.warning("ring heartbeat failed instance=%s error=%s", self._plan.id, self.last_error)
-            except Exception as error:  # a defect must not end the thread: the instance would look dead
+            except Exception as error:  # a bug must not end the thread, or the instance would appear dead
                 pause = retry_seconds = self._failed(error, retry_seconds)
                 logger.exception("ring lifecycler failed instance=%s", self._plan.id)
             else:
@@ -199,7 +197,7 @@ class Lifecycler:
                 pause = self._until_due()
             with self._wake:
                 self._wake.notify_all()
-                if not self._stop and (self.last_error or not self._has_errand()):
+                if not self._stop and (self.last_error or not self._has_request()):
                     self._wake.wait(pause)
 
     def _failed(self, error: Exception, retry_seconds: float) -> float:
@@ -208,22 +206,22 @@ class Lifecycler:
         self._unbroken_since = self._clock_seconds()
         return min(retry_seconds * 2, _LAST_RETRY_SECONDS)
 
-    def _has_errand(self) -> bool:
+    def _has_request(self) -> bool:
         wants_to_leave = self._leave_wanted and not self._left
         return wants_to_leave or (self._finish_wanted is not None and not self._finished)
 
     def _until_due(self) -> float:
-        """Return the seconds until the next heartbeat or the next look at the ring."""
+        """Return the seconds until the next heartbeat or scheduled step."""
         if self._finished:
             return self.config.heartbeat_period_seconds
         due = self._next_beat
-        looks = self._membership.due_ms() if self._membership is not None else None
-        if looks is not None:
-            due = min(due, looks / 1000)
+        step_ms = self._membership.due_ms() if self._membership is not None else None
+        if step_ms is not None:
+            due = min(due, step_ms / 1000)
         return max(0.0, due - self._clock_seconds())
 
     def _advance(self) -> None:
-        """Do the most urgent thing there is to do."""
+        """Execute the most urgent pending step."""
         if self._finished:
             return
         membership = self._membership
@@ -247,7 +245,8 @@ class Lifecycler:
         self._apply(lifecycle.beat(membership, found, ring_ms, clock_ms))
         self._next_beat = self._clock_seconds() + self.config.heartbeat_period_seconds
         unbroken = self._clock_seconds() - self._unbroken_since
-        # After an outage of the store every heartbeat is old; only one that was silent while we were heard is gone.
+        # After a Redis outage every heartbeat is old. Forget other instances only if this one has had no failure for
+        # the whole period.
         if 0 < self.config.auto_forget_seconds < unbroken and self._membership is not None:
             self._apply(lifecycle.forget_silent(self._membership, self.store.load().view))
 
@@ -255,15 +254,15 @@ class Lifecycler:
         wanted = self._finish_wanted
         if membership is not None and wanted is not None:
             for instruction in lifecycle.finish(membership, wanted.unregister):
-                self._carry_out(instruction)
+                self._execute(instruction)
             if wanted.unregister and wanted.clear_tokens:
                 self.clear_tokens_file()
         self._finished = True
 
     def _apply(self, step: Step) -> None:
-        """Carry out a step; only then it counts."""
+        """Execute a step's instructions, then adopt its membership."""
         for instruction in step.instructions:
-            self._carry_out(instruction)
+            self._execute(instruction)
         before = self._membership.state if self._membership is not None else "absent"
         if before != step.membership.state:
             reasons = [one.reason for one in step.instructions if isinstance(one, Publish)]
@@ -273,7 +272,7 @@ class Lifecycler:
             )
         self._membership = step.membership
 
-    def _carry_out(self, instruction: lifecycle.Instruction) -> None:
+    def _execute(self, instruction: lifecycle.Instruction) -> None:
         match instruction:
             case Publish(entry, expected, reason, revision):
                 if not self.store.publish(entry, expected, reason, revision):
@@ -303,7 +302,7 @@ class Lifecycler:
             logger.error("ring tokens file not written path=%s error=%s", self._tokens_path, error)
 
     def clear_tokens_file(self) -> None:
-        """Forget the tokens kept on disk, so that the next start without an entry is that of a new instance."""
+        """Delete the tokens file, so that a restart without a ring entry joins as a new instance."""
         if self._tokens_path is not None:
             Path(self._tokens_path).unlink(missing_ok=True)
 

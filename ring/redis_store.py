@@ -1,16 +1,16 @@
-"""The ring in Redis (or Valkey): one hash, and a bounded list of what changed and why.
+"""The ring in Redis (or Valkey): one hash, and a bounded history of changes.
 
 Layout, with ``<ring>`` the name of the ring:
 
     phlare:ring:<ring>            hash   instance:<id>   the entry as JSON (:mod:`ring.entry`)
-                                         heartbeat:<id>  milliseconds of the last heartbeat, by the clock of the store
-                                         silent:<id>     the last heartbeat of an instance that was found silent
-                                         revision        counts every change but heartbeats
-                                         epoch           when the hash was created; another one = the store was emptied
+                                         heartbeat:<id>  milliseconds of the last heartbeat, by the Redis clock
+                                         silent:<id>     the last heartbeat of an instance recorded as unhealthy
+                                         revision        counts every change except heartbeats
+                                         epoch           when the hash was created; changes if Redis is emptied
     phlare:ring:<ring>:history    list   newest first, "<milliseconds> <JSON>"
-    phlare:ring:<ring>:changes    channel, carries the revision; silent on heartbeats
+    phlare:ring:<ring>:changes    channel, carries the revision; not used for heartbeats
 
-Invariants: no key ever gets a time to live, for that would destroy tokens and registration times. Every write is one
+Invariants: no key ever gets a TTL, because expiry would destroy tokens and registration times. Every write is one
 script that touches the fields of one instance, so concurrent writers cannot undo each other. Scripts compare entries as
 bytes and never parse them.
 """
@@ -30,9 +30,9 @@ from ring.core.states import UNHEALTHY
 from ring.entry import decode_entry, encode_entry
 from ring.errors import EntryDamaged, RingStoreError
 
-#: Changes kept for the history page.
+#: Maximum length of the history.
 HISTORY_ENTRIES = 1000
-#: Attempts of a change that others may overtake; each attempt reads the entry again.
+#: Attempts of a compare-and-swap update.
 _MAX_ATTEMPTS = 16
 
 _CLOCK = """
@@ -75,8 +75,8 @@ return {now_ms, entry}
 )
 
 
-#: KEYS: ring, history. ARGV: id, age of a heartbeat in milliseconds that is silence, change as JSON, history bound,
-#: channel. Of all who find that an instance fell silent, or is heard again, the first writes it down.
+#: KEYS: ring, history. ARGV: id, heartbeat age in milliseconds that counts as unhealthy, change as JSON, history bound,
+#: channel. Only the first process to notice that heartbeats stopped or resumed records it.
 _NOTE = (
     _CLOCK
     + """
@@ -97,17 +97,18 @@ return 1
 
 @dataclass(frozen=True, slots=True)
 class LoadedRing:
-    """The whole ring at one moment."""
+    """One consistent read of the whole ring."""
 
     view: View
-    epoch: str  #: empty while nobody ever registered
-    damaged: tuple[str, ...] = ()  #: ids whose entries cannot be read; they are left out
-    silent: Mapping[str, int] = field(default_factory=dict)  #: who was found silent -> the last heartbeat, milliseconds
+    epoch: str  #: empty until an instance registers
+    damaged: tuple[str, ...] = ()  #: ids of entries that were skipped because they cannot be decoded
+    #: id -> last heartbeat (ms) of the instances recorded as unhealthy
+    silent: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Heartbeats:
-    """The part of the ring that changes all the time."""
+    """The heartbeats of the instances, with the ring's revision."""
 
     ring_ms: int
     revision: int
@@ -121,15 +122,15 @@ class HistoryEntry:
 
     at_ms: int
     instance_id: str
-    before: str  #: state, ``UNHEALTHY`` if it was silent, or empty if there was no entry
+    before: str  #: state, ``UNHEALTHY`` if heartbeats had stopped, or empty if there was no entry
     after: str  #: likewise; empty if the entry was deleted
     reason: str
 
 
 class RedisRingStore:
-    """Reads and changes one ring. Safe to share between threads.
+    """Reads and updates one ring. Thread-safe.
 
-    Every method may raise the connection errors of the client, which should have a socket timeout.
+    Every method may raise the client's connection errors. The client needs a socket timeout.
     """
 
     def __init__(self, client: redis.Redis, ring_name: str) -> None:
@@ -144,7 +145,7 @@ class RedisRingStore:
     # --------------------------------------------------------------------------------------------------- reading
 
     def load(self) -> LoadedRing:
-        """Return the whole ring and the time of the store, both of one moment."""
+        """Return the whole ring and the Redis time, read atomically."""
         with self.client.pipeline(transaction=True) as pipe:
             pipe.time()
             pipe.hgetall(self.key)
@@ -167,7 +168,7 @@ class RedisRingStore:
         return LoadedRing(view, fields.get("epoch", ""), tuple(damaged), silent)
 
     def heartbeats(self, instance_ids: Sequence[str]) -> Heartbeats:
-        """Return the heartbeats of these instances, and whether anything else changed is told by the revision."""
+        """Return the heartbeats of these instances, and the revision, which shows whether anything else has changed."""
         names = ["revision", "epoch", *(f"heartbeat:{instance_id}" for instance_id in instance_ids)]
         with self.client.pipeline(transaction=True) as pipe:
             pipe.time()
@@ -186,7 +187,7 @@ class RedisRingStore:
         return _decoded(instance_id, text, beat), _milliseconds(time)
 
     def has(self, instance_id: str) -> bool:
-        """Return whether there is an entry of an instance, be it one that cannot be read."""
+        """Return whether the instance has an entry, even a damaged one."""
         return self._entry_text(instance_id) is not None
 
     def history(self, limit: int = HISTORY_ENTRIES) -> list[HistoryEntry]:
@@ -201,25 +202,25 @@ class RedisRingStore:
                     HistoryEntry(int(at_ms), fields["id"], fields["before"], fields["after"], fields["reason"])
                 )
             except (ValueError, KeyError, TypeError):
-                continue  # a line of another version is no reason to hide the others
+                continue  # skip a line that another version wrote
         return entries
 
     # --------------------------------------------------------------------------------------------------- writing
 
     def heartbeat(self, instance_id: str) -> tuple[Instance | None, int]:
-        """Stamp the heartbeat; returns the entry (None: there is none, nothing was stamped) and the store's time."""
+        """Write the heartbeat, and return the entry and the Redis time. If the entry is None, nothing was written."""
         now_ms, text = cast("list[Any]", self._beat_script(keys=[self.key], args=[instance_id]))
         ring_ms = int(_text(now_ms))
         return _decoded(instance_id, text, _text(now_ms)), ring_ms
 
     def note_silence(self, instance: Instance, silence_ms: int) -> bool:
-        """Write into the history that an instance has been silent for this long; False if that is known or untrue."""
+        """Record in the history that an instance's heartbeats stopped. Return False if already recorded or not true."""
         reason = f"no heartbeat for over {silence_ms / 1000:g} s"
         return self._note(instance, silence_ms, instance.state.value, UNHEALTHY, reason)
 
-    def note_return(self, instance: Instance, silence_ms: int, last_heard_ms: int) -> bool:
-        """Write into the history that an instance that was silent is heard again; False if that is known or untrue."""
-        reason = f"heartbeats again after {(instance.heartbeat_ms - last_heard_ms) / 1000:.0f} s"
+    def note_return(self, instance: Instance, silence_ms: int, last_heartbeat_ms: int) -> bool:
+        """Record in the history that an instance's heartbeats resumed. Return False if already recorded or not true."""
+        reason = f"heartbeats again after {(instance.heartbeat_ms - last_heartbeat_ms) / 1000:.0f} s"
         return self._note(instance, silence_ms, UNHEALTHY, instance.state.value, reason)
 
     def _note(self, instance: Instance, silence_ms: int, before: str, after: str, reason: str) -> bool:
@@ -228,14 +229,14 @@ class RedisRingStore:
         return bool(self._note_script(keys=[self.key, self.history_key], args=arguments))
 
     def publish(self, entry: Instance, expected: Instance | None, reason: str, revision: int | None = None) -> bool:
-        """Write an entry and stamp its heartbeat, if the present one equals ``expected`` apart from the heartbeat.
+        """Write an entry and its heartbeat if the stored entry equals ``expected``, ignoring heartbeats.
 
-        ``revision``: only if nothing in the ring changed since. False = nothing was written. An entry that cannot be
-        read counts as absent.
+        If ``revision`` is given, the ring must also be unchanged since then. A damaged entry counts as absent. Return
+        whether the entry was written.
         """
         text = self._entry_text(entry.id)
         present = _decoded(entry.id, text, b"0")
-        if _timeless(present) != _timeless(expected):
+        if _without_heartbeat(present) != _without_heartbeat(expected):
             return False
         return self._swap(entry.id, text, present, entry, reason, revision=revision)
 
@@ -265,7 +266,7 @@ class RedisRingStore:
         return self._change(instance_id, changed, reason)
 
     def _change(self, instance_id: str, changed: Callable[[Instance, int], Instance], reason: str) -> bool:
-        """Replace an entry by a function of it, again and again until nobody came in between."""
+        """Replace an entry with ``changed(entry, ring_ms)``, retrying on concurrent updates."""
         for _ in range(_MAX_ATTEMPTS):
             present, ring_ms = self.entry(instance_id)
             if present is None:
@@ -274,7 +275,7 @@ class RedisRingStore:
             if wanted == present:
                 return True
             text = self._entry_text(instance_id)
-            if _timeless(_decoded(instance_id, text, b"0")) != _timeless(present):
+            if _without_heartbeat(_decoded(instance_id, text, b"0")) != _without_heartbeat(present):
                 continue
             if self._swap(instance_id, text, present, wanted, reason, stamp=False):
                 return True
@@ -317,12 +318,12 @@ def _history_line(instance_id: str, before: str, after: str, reason: str) -> str
 
 
 def _text(value: bytes | str) -> str:
-    """Return the server's answer as text, whether or not the client decodes answers."""
+    """Return a Redis response as text, whether or not the client decodes responses."""
     return value.decode("utf-8", "replace") if isinstance(value, bytes) else value
 
 
 def _number(value: str | None) -> int:
-    """Return a number that a script wrote; 0 for none or for something else."""
+    """Parse a number that a script wrote; 0 if it is missing or invalid."""
     return int(value) if value is not None and value.isascii() and value.isdigit() else 0
 
 
@@ -340,5 +341,5 @@ def _decoded(instance_id: str, text: bytes | str | None, heartbeat: bytes | str 
         return None
 
 
-def _timeless(instance: Instance | None) -> Instance | None:
+def _without_heartbeat(instance: Instance | None) -> Instance | None:
     return replace(instance, heartbeat_ms=0) if instance is not None else None

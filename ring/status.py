@@ -1,4 +1,4 @@
-"""Status of a ring for people: every instance, its share, and pending changes in whole sentences."""
+"""The status of a ring for pages and commands: its instances, their ownership, and notices."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ class InstanceStatus:
     state: str  #: as stored
     healthy: bool  #: its heartbeat is fresh
     shown_state: str  #: ``UNHEALTHY`` instead of the stored state when the heartbeat is old
-    writable: bool  #: takes writes now
-    readable: bool  #: answers reads now
-    heartbeat_age_seconds: float  #: 0 for one stamped after the moment of the view
+    writable: bool  #: accepts writes now
+    readable: bool  #: serves reads now
+    heartbeat_age_seconds: float  #: 0 if the heartbeat is newer than the snapshot's time
     registered_at: float | None  #: seconds since the epoch; None = unknown
     tokens: int
-    ownership: float  #: 0..1, its part of the ring of its zone
+    ownership: float  #: 0..1, its share of its zone's token space
     read_only: bool
     read_only_updated_at: float | None  #: seconds since the epoch; None = never
     versions: tuple[tuple[str, int], ...]
@@ -39,7 +39,7 @@ class InstanceStatus:
 
 @dataclass(frozen=True, slots=True)
 class RingStatus:
-    """The ring at one moment."""
+    """The current status of a ring."""
 
     name: str
     replication_factor: int
@@ -49,10 +49,10 @@ class RingStatus:
     instances: tuple[InstanceStatus, ...]  #: in the order of their ids
     zones: tuple[str, ...]
     tokens: int
-    by_state: dict[str, int]  #: every shown state, also those of no instance
+    by_state: dict[str, int]  #: instances per shown state, including zero counts
     writable_share: float  #: 0..1, the part of the keys that can be written now
     readable: bool  #: whether a read finds everything that was acknowledged
-    notices: tuple[str, ...]  #: true and harmless, or on its way to be
+    notices: tuple[str, ...]  #: informational messages, such as instances that are joining
     revision: int = -1
     stale_seconds: float = 0.0  #: how long the store could not be read
 
@@ -63,7 +63,7 @@ class RingStatus:
 
     @property
     def ownership_spread(self) -> float:
-        """Largest difference of an instance's share from the mean of its zone, as a part of that mean."""
+        """Largest relative deviation of an instance's ownership from the mean of its zone."""
         worst = 0.0
         for zone in self.zones:
             shares = [instance.ownership for instance in self.instances if instance.zone == zone and instance.tokens]
@@ -73,7 +73,6 @@ class RingStatus:
         return worst
 
     def as_json(self) -> dict[str, Any]:
-        """Return all of it as plain values."""
         return {
             **asdict(self),
             "healthy_count": self.healthy_count,
@@ -92,8 +91,8 @@ def ring_status(
 ) -> RingStatus:
     """Return the status of ``snapshot`` at ``now_ms``.
 
-    ``silence_ms`` is the age of a heartbeat from which an instance is shown as unhealthy; None: the timeout.
-    ``refusing`` are ids of instances that say themselves that they store nothing.
+    ``silence_ms`` is the heartbeat age at which an instance is shown as unhealthy; the default is the heartbeat
+    timeout. ``refusing`` are ids of instances that report that they reject writes.
     """
     owned = snapshot.topology.owned.tolist()
     timeout_ms = snapshot.rules.heartbeat_timeout_ms
@@ -105,7 +104,7 @@ def ring_status(
     by_state = dict.fromkeys([*(state.value for state in InstanceState), UNHEALTHY], 0)
     for row in rows:
         by_state[row.shown_state] += 1
-    silent = {row.id for row in rows if not row.healthy}
+    unhealthy = {row.id for row in rows if not row.healthy}
     findings = placement_findings(snapshot.rules, [row.zone for row in rows]) if rows else []
     return RingStatus(
         name=name,
@@ -117,8 +116,8 @@ def ring_status(
         zones=snapshot.topology.zones,
         tokens=len(snapshot.topology.tokens),
         by_state=by_state,
-        writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, silent.union(refusing)).writable,
-        readable=read_extent(snapshot, now_ms, silent) is Extent.ALL,
+        writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(refusing)).writable,
+        readable=read_extent(snapshot, now_ms, unhealthy) is Extent.ALL,
         notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Weight.NOTICE)),
         revision=revision,
         stale_seconds=stale_seconds,

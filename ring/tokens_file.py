@@ -1,4 +1,4 @@
-"""The tokens of an instance in a file, for a start that does not find them in the ring any more."""
+"""The tokens file, from which an instance restores its tokens if the ring has lost its entry."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ def tokens_path(folder: str | os.PathLike[str], ring_name: str, instance_id: str
 
 
 def read_tokens(path: Path) -> tuple[int, ...]:
-    """Return the tokens in order; none if there is no such file.
+    """Return the sorted tokens, or none if the file does not exist.
 
-    Raises ValueError for a file that holds something else, OSError for one that cannot be read.
+    Raises ValueError if its content is invalid, and OSError if it cannot be read.
     """
     try:
         text = path.read_text(encoding="utf-8")
@@ -32,7 +32,7 @@ def read_tokens(path: Path) -> tuple[int, ...]:
 
 
 def write_tokens(path: Path, tokens: tuple[int, ...]) -> None:
-    """Replace the file: at any moment it holds the old tokens or the new ones, whole. Raises OSError."""
+    """Replace the file atomically. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f"{path.name}.tmp")
     with temporary.open("w", encoding="utf-8") as file:

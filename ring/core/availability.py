@@ -1,6 +1,4 @@
-"""Computes the part of a ring that can be written and read now, by the rules that writers and readers go by
-themselves.
-"""
+"""Computes how much of a ring is writable and readable, by the same rules that writes and reads use."""
 
 from __future__ import annotations
 
@@ -17,7 +15,7 @@ from ring.core.tokens import RING_SIZE
 
 
 class Extent(StrEnum):
-    """Part of the ring for which something works."""
+    """How much of the ring is available for an operation."""
 
     ALL = "all"
     SOME = "some"
@@ -26,28 +24,28 @@ class Extent(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WriteShares:
-    """Parts of the circle, 0 to 1, and so of the series."""
+    """Fractions of the token space, and therefore of the series, from 0 to 1."""
 
     writable: float  #: a push reaches its quorum
-    whole: float  #: and as many copies are stored as configured
+    whole: float  #: a push reaches the full replication factor
 
     @property
     def extent(self) -> Extent:
-        """Part of the ring that can be written."""
+        """How much of the ring is writable."""
         return Extent.ALL if self.writable == 1.0 else Extent.SOME if self.writable else Extent.NONE
 
 
 def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> WriteShares:
-    """Return the writable share of a shard: one look at the range of each token, so it is exact.
+    """Return the exact writable share of a shard, by checking the range of every token.
 
-    ``refusing`` are ids of instances that are sent their part of a push and will not store it, whatever their state.
+    ``refusing`` are ids of instances that receive pushes but reject them, whatever their state.
     """
     tokens = shard.topology.tokens
     if not len(tokens):
         return WriteShares(0.0, 0.0)
     widths = np.diff(tokens.astype(np.int64), prepend=int(tokens[-1]) - RING_SIZE)
-    starts = np.concatenate((tokens[-1:], tokens[:-1]))  # the key equal to a token belongs to the next one
-    if not refusing and shard.healthy(WRITE, now_ms).all():  # then every walk meets as many as any other
+    starts = np.concatenate((tokens[-1:], tokens[:-1]))  # a key equal to a token belongs to the next token
+    if not refusing and shard.healthy(WRITE, now_ms).all():  # all walks then find equally many instances
         starts, widths = starts[:1], np.array([RING_SIZE])
     sets, which = shard.divide(starts, WRITE, now_ms)
     storing = np.array([_storing(found, refusing) for found in sets])
@@ -63,13 +61,13 @@ def _storing(found: ReplicaSet | Refusal, refusing: Collection[str]) -> int:
 
 
 def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> bool:
-    """Return whether a tenant with a shard of its own may have too few instances left for a quorum.
+    """Return whether some tenant's shuffle shard may have too few instances left for a quorum.
 
-    Its name decides which ones it has. So whatever fails in different zones, or anywhere without zones, may be in one
-    shard.
+    A shard depends on the tenant's name. Failed instances in different zones, or any failed instances without zone
+    awareness, may therefore be in the same shard.
     """
     rules, healthy = snapshot.rules, snapshot.healthy(WRITE, now_ms).tolist()
-    storing: dict[str, list[bool]] = {}  # of each zone, or of each instance without one: who would store a copy
+    storing: dict[str, list[bool]] = {}  # per zone, or per instance without zones: which members accept writes
     for one, well in zip(snapshot.instances, healthy, strict=True):
         zone = one.zone if rules.zone_awareness_enabled else ""
         if zone or not one.read_only:
@@ -82,17 +80,17 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] 
 
 
 def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -> Extent:
-    """Return the part of the acknowledged data that the instances can answer for.
+    """Return how much of the acknowledged data the instances can serve.
 
-    ``silent`` are ids of instances that will not answer, whatever their state.
+    ``silent`` are ids of instances that do not respond, whatever their state.
     """
-    # One that is joining owns nothing yet.
+    # A joining instance has no data yet.
     members = [one for one in snapshot.instances if one.state is not InstanceState.JOINING]
     rules = snapshot.rules
-    away = [
+    unavailable = [
         one.id for one in members if one.id in silent or not one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms)
     ]
-    if len(away) == len(members):
+    if len(unavailable) == len(members):
         return Extent.NONE
     zones = {one.id: one.zone for one in members} if rules.zone_awareness_enabled else {}
-    return Extent.ALL if nothing_is_lost(away, zones, rules.replication_factor) else Extent.SOME
+    return Extent.ALL if nothing_is_lost(unavailable, zones, rules.replication_factor) else Extent.SOME

@@ -1,4 +1,4 @@
-"""A mapping that holds only so many bytes of values and drops the oldest for new ones."""
+"""A cache that is bounded by the size of its values and evicts the oldest entries."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ Value = TypeVar("Value")
 
 
 class ByteBounded(Generic[Key, Value]):
-    """Safe to share between threads. A value larger than the bound is not kept."""
+    """A thread-safe first-in, first-out cache. A value larger than ``max_bytes`` is not cached."""
 
     __slots__ = ("_entries", "_lock", "bytes_held", "max_bytes")
 
     def __init__(self, max_bytes: int) -> None:
         self.max_bytes = max_bytes
         self.bytes_held = 0
-        #: key -> value and its bytes, oldest first
+        #: key -> (value, size in bytes), oldest first
         self._entries: dict[Key, tuple[Value, int]] = {}
         self._lock = threading.Lock()
 
@@ -26,12 +26,11 @@ class ByteBounded(Generic[Key, Value]):
         return len(self._entries)
 
     def get(self, key: Key) -> Value | None:
-        """Return the value of ``key``, or None."""
         entry = self._entries.get(key)
         return None if entry is None else entry[0]
 
     def put(self, key: Key, value: Value, size_bytes: int) -> None:
-        """Store ``value``, which takes ``size_bytes``, as the youngest; another one of ``key`` is replaced."""
+        """Insert or replace ``key`` as the newest entry."""
         with self._lock:
             before = self._entries.pop(key, None)
             self._entries[key] = value, size_bytes
@@ -40,7 +39,7 @@ class ByteBounded(Generic[Key, Value]):
                 self.bytes_held -= self._entries.pop(next(iter(self._entries)))[1]
 
     def copy(self) -> ByteBounded[Key, Value]:
-        """Return another mapping with the same values."""
+        """Return a shallow copy."""
         other = ByteBounded[Key, Value](self.max_bytes)
         with self._lock:
             other._entries = dict(self._entries)

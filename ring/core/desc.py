@@ -1,4 +1,4 @@
-"""Instances of the ring: plain values, no index, no behaviour that needs one."""
+"""Ring instances as plain values, without a token index."""
 
 from __future__ import annotations
 
@@ -8,34 +8,36 @@ from enum import Enum
 
 from ring.core.states import InstanceState, Operation
 
-#: The name of the Redis that has the ring.
+#: Name of the Redis that stores the ring.
 MAIN_REDIS = "main"
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """One member of the ring. Times are milliseconds since the epoch by the clock of the store."""
+    """One member of the ring. Times are Unix milliseconds by the Redis clock."""
 
-    id: str  #: stable over restarts; that is what lets tokens be kept
-    addr: str  #: where to send to; opaque here (a queue name)
+    id: str  #: stable across restarts, so that the instance keeps its tokens
+    addr: str  #: the name of its queue; opaque to the ring
     zone: str  #: availability zone, or empty
     state: InstanceState
     tokens: tuple[int, ...] = ()  #: ascending, unique; empty before joining
     heartbeat_ms: int = 0
     registered_ms: int = 0  #: when the entry was created; 0 = unknown
-    read_only: bool = False  #: is in no shard that takes writes, and is read as before; independent of the state
+    read_only: bool = False  #: excluded from write shards but still queried; independent of the state
     read_only_updated_ms: int = 0  #: last change of ``read_only``; 0 = never
     versions: tuple[tuple[str, int], ...] = ()  #: (component, version) pairs, for pages only
     queue_redis: str = (
-        MAIN_REDIS  #: name of the Redis with the queue ``addr``; never its URL, which may have a password
+        MAIN_REDIS  #: name of the Redis with the queue ``addr``; not its URL, which may contain a password
     )
 
     def reads_from(self, redis_name: str) -> bool:
-        """Return whether it reads its queue on a Redis: on its own, and on the main one, which every sender knows."""
+        """Return whether the instance consumes its queue on this Redis. It does on its own Redis and on the
+        main one.
+        """
         return redis_name in (self.queue_redis, MAIN_REDIS)
 
     def is_fresh(self, now_ms: int, heartbeat_timeout_ms: int) -> bool:
-        """Return whether the heartbeat is at most ``heartbeat_timeout_ms`` old; exactly at the bound it is."""
+        """Return whether the heartbeat is at most ``heartbeat_timeout_ms`` old."""
         return now_ms - self.heartbeat_ms <= heartbeat_timeout_ms
 
     def is_healthy(self, operation: Operation, now_ms: int, heartbeat_timeout_ms: int) -> bool:
@@ -44,7 +46,7 @@ class Instance:
 
 
 class Change(Enum):
-    """Difference between two versions of a ring, by what has to be computed again."""
+    """How two versions of a ring differ, which decides what must be recomputed."""
 
     EQUAL = "equal"
     EQUAL_BUT_STATES = "equal but states"  #: only states, heartbeats or versions: every index stays valid
@@ -59,7 +61,7 @@ class RingDesc:
 
     @classmethod
     def of(cls, instances: Iterable[Instance]) -> RingDesc:
-        """Return the ring of these instances; of two with one id the later stays."""
+        """Return the ring of these instances. If an id repeats, the last instance wins."""
         return cls({instance.id: instance for instance in instances})
 
     def __iter__(self) -> Iterator[Instance]:
@@ -69,11 +71,10 @@ class RingDesc:
         return len(self.instances)
 
     def get(self, instance_id: str) -> Instance | None:
-        """Return the entry of ``instance_id``, or None."""
         return self.instances.get(instance_id)
 
     def zones(self) -> tuple[str, ...]:
-        """Return the distinct zones in order, whatever the states; the empty zone is one of them if used."""
+        """Return the sorted zones of all instances, including the empty zone if it is used."""
         return tuple(sorted({instance.zone for instance in self}))
 
     def taken_tokens(self, besides: str = "") -> set[int]:
@@ -81,7 +82,7 @@ class RingDesc:
         return {token for instance in self if instance.id != besides for token in instance.tokens}
 
     def compare(self, other: RingDesc) -> Change:
-        """Return the changes from this ring to ``other``."""
+        """Return how ``other`` differs from this ring."""
         if self.instances.keys() != other.instances.keys():
             return Change.DIFFERENT
         equal = True

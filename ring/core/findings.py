@@ -1,6 +1,6 @@
-"""Explains the numbers of copies, instances and zones together, in sentences: for the start, the log and the pages.
+"""Checks that replication factor, instances and zones fit together, and produces messages for logs and pages.
 
-Pure arithmetic on the shape of a ring; whether its instances live is another matter (:mod:`ring.status`).
+Instance health is not considered here; see :mod:`ring.status`.
 """
 
 from __future__ import annotations
@@ -16,26 +16,26 @@ class Weight(Enum):
     """Severity of a finding."""
 
     IMPOSSIBLE = "impossible"  #: no push can succeed
-    PROBLEM = "problem"  #: something that was configured is not so
-    NOTICE = "notice"  #: it works as configured, and could be had for less
+    PROBLEM = "problem"  #: a configured guarantee is not met
+    NOTICE = "notice"  #: the configuration works, but wastes resources
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that a person who configured this should know."""
+    """A problem of the ring's configuration."""
 
     weight: Weight
     sentence: str
 
 
 def placement_findings(rules: RingRules, zones: Sequence[str]) -> list[Finding]:
-    """Return the findings for a ring with one instance for each of ``zones``, the worst first."""
+    """Return the findings, most severe first. ``zones`` has one entry per instance."""
     found = [*_too_few(rules, zones), *_without_zone(rules, zones), *_even(rules.replication_factor)]
     return sorted(found, key=lambda finding: list(Weight).index(finding.weight))
 
 
 def zones_given_up(replication_factor: int, zones: int) -> Finding:
-    """Return the finding that zones are not looked at because there are fewer of them than copies."""
+    """Return the finding that zone awareness is ignored because there are fewer zones than replicas."""
     return Finding(
         Weight.PROBLEM,
         f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to zones: "
@@ -59,9 +59,9 @@ def _consequence(what: str, factor: int, copies: int) -> Finding:
     if copies < needed:
         text = f"{what}{needed} copies are needed for a quorum, so every push is rejected."
         return Finding(Weight.IMPOSSIBLE, text)
-    kept = f"only {count(copies, 'copy', 'copies')} of each series {'is' if copies == 1 else 'are'} kept."
+    stored = f"only {count(copies, 'copy', 'copies')} of each series {'is' if copies == 1 else 'are'} kept."
     spare = "" if copies > needed else " A push fails as soon as one of the instances that store them does not respond."
-    return Finding(Weight.PROBLEM, f"{what}{kept}{spare}")
+    return Finding(Weight.PROBLEM, f"{what}{stored}{spare}")
 
 
 def _without_zone(rules: RingRules, zones: Sequence[str]) -> list[Finding]:

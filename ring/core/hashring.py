@@ -1,9 +1,8 @@
-"""An immutable view of a ring: which instances hold the replicas of a key.
+"""An immutable snapshot of a ring, which maps keys to the instances that store their replicas.
 
-A snapshot is never changed; a client swaps it whole. What it has worked out is remembered, and handed on to the
-snapshot that follows it as far as it stays valid: the index and the shards' members until members or tokens change,
-walks until states change. Only what depends on heartbeats is made anew after heartbeats: who is healthy, and the sets
-that are asked for.
+A snapshot caches what it computes and passes the still valid parts to its successor. The index and the shard members
+are valid until members or tokens change, and walks until states change. A heartbeat invalidates only health and replica
+sets.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ from ring.core.states import OPERATIONS, Operation
 from ring.core.topology import I64, U32, Topology, build_topology
 from ring.core.walks import Bools, Walks
 
-#: Bound of the tenants' shards one snapshot remembers. A shard that is not remembered is found again, in 0.1 ms.
+#: Size limit of a snapshot's cache of tenant shards. A cache miss costs 0.1 ms.
 SHARDS_MAX_BYTES = 64 << 20
-#: What a shard takes: for each token, for each different walk with the set of its instances, and everything else.
+#: Estimated memory of a shard: per token, per distinct walk with its replica set, and fixed.
 _SHARD_TOKEN_BYTES = 10
 _SHARD_WALK_BYTES = 300
 _SHARD_BASE_BYTES = 6_000
@@ -33,26 +32,26 @@ _ALWAYS = 1 << 63
 
 @dataclass(slots=True)
 class _Judged:
-    """The replica sets of walks while nobody's health changes."""
+    """Cached replica sets, valid while no instance's health changes."""
 
     from_ms: int
-    until_ms: int  #: last moment that counts
+    until_ms: int  #: inclusive
     healthy: list[bool]  #: [N]
     sets: dict[int, ReplicaSet | Refusal] = field(default_factory=dict)  #: by the number of the walk
 
     def holds_at(self, now_ms: int) -> bool:
-        """Return whether everybody is as healthy at ``now_ms``."""
+        """Return whether the cache is valid at ``now_ms``."""
         return self.from_ms <= now_ms <= self.until_ms
 
 
 class Snapshot:
-    """One version of a ring with its index. Safe to share between threads."""
+    """One version of a ring with its index. Thread-safe."""
 
     __slots__ = (
         "_has_read_only",
         "_heartbeats",
         "_in_states",
-        "_judged",
+        "_set_caches",
         "_shards",
         "_walks",
         "instances",
@@ -62,7 +61,7 @@ class Snapshot:
     )
 
     def __init__(self, ring: RingDesc, rules: RingRules, topology: Topology | None = None) -> None:
-        """Index ``ring``; ``topology`` is its index if it is known already."""
+        """Index ``ring``, or reuse ``topology`` as its index."""
         self.ring = ring
         self.rules = rules
         self.topology = topology if topology is not None else build_topology(ring)
@@ -71,13 +70,13 @@ class Snapshot:
         self._heartbeats = np.array([instance.heartbeat_ms for instance in self.instances], np.int64)
         self._in_states: dict[str, Bools] = {}
         self._walks: dict[str, Walks] = {}  #: by operation
-        self._judged: dict[str, _Judged] = {}  #: by operation
+        self._set_caches: dict[str, _Judged] = {}  #: by operation
         self._has_read_only = any(instance.read_only for instance in self.instances)
-        #: (tenant, size) -> sub-ring, perhaps with the states and heartbeats of an earlier version of this ring
+        #: (tenant, size) -> sub-ring; its states and heartbeats may be those of an earlier snapshot
         self._shards = ByteBounded[tuple[str, int], Snapshot](SHARDS_MAX_BYTES)
 
     def updated(self, ring: RingDesc) -> Snapshot:
-        """Return the snapshot of ``ring``, which follows this one, reusing whatever is still valid."""
+        """Return the snapshot of ``ring``, the next version of this ring, reusing the caches that are still valid."""
         change = self.ring.compare(ring)
         if change is Change.EQUAL:
             return self
@@ -110,8 +109,8 @@ class Snapshot:
     def shuffle_shard(self, tenant: str, size: int, lookback_from_ms: int | None = None) -> Snapshot:
         """Return the sub-ring of a tenant; see :func:`ring.core.shuffle.shard_indexes`.
 
-        A sub-ring that is the whole ring is this very snapshot. Shards without lookback are remembered until the
-        topology changes, at most ``SHARDS_MAX_BYTES`` of them: so long the same question gets the same object.
+        If the shard is the whole ring, this snapshot is returned. Shards without lookback are cached until the topology
+        changes, and the same arguments then return the same object.
         """
         if lookback_from_ms is not None:
             return self._part(shard_indexes(self.instances, self.topology, self.rules, tenant, size, lookback_from_ms))
@@ -128,7 +127,7 @@ class Snapshot:
             if all(instance is present[instance.id] for instance in shard.instances):
                 return shard
             shard = shard._followed_by(RingDesc({name: present[name] for name in shard.topology.ids}))
-        # Counted again after each heartbeat of a member, for walks are found as keys are asked for.
+        # The size is updated after each heartbeat, because the shard's cache of walks grows with use.
         self._shards.put(key, shard, shard._held_bytes())
         return shard
 
@@ -150,8 +149,10 @@ class Snapshot:
         return fresh & self._in_state(operation)
 
     def steady_until(self, now_ms: int) -> int:
-        """Return the last moment at which everybody is as healthy as at ``now_ms``, as far as this version knows."""
-        last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], the last moment each is fresh
+        """Return the last time at which all instances are as healthy as at ``now_ms``, if no further
+        heartbeat arrives.
+        """
+        last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires
         return int(last[last >= now_ms].min(initial=_ALWAYS - 1))
 
     def _in_state(self, operation: Operation) -> Bools:
@@ -167,25 +168,25 @@ class Snapshot:
     def replica_sets(
         self, tokens: U32 | Sequence[int], operation: Operation, now_ms: int
     ) -> list[ReplicaSet | Refusal]:
-        """Return the replica set for the key at each of ``tokens``; keys with one set get one and the same object."""
+        """Return the replica set of each token. Tokens with the same replica set share one object."""
         keys = np.asarray(tokens, np.uint32)
         if self.is_empty:
             return [EMPTY_RING] * len(keys)
         walks = self._walks_for(operation)
-        judged = self._judged_at(now_ms, operation)
-        sets = judged.sets
+        cache = self._set_cache_at(now_ms, operation)
+        sets = cache.sets
         result: list[ReplicaSet | Refusal] = []
         for number in walks.numbers(self.topology.search_all(keys)).tolist():
             found = sets.get(number)
             if found is None:
-                found = sets[number] = self._judge(walks.found[number], judged.healthy)
+                found = sets[number] = self._replica_set(walks.found[number], cache.healthy)
             result.append(found)
         return result
 
     def divide(self, tokens: U32, operation: Operation, now_ms: int) -> tuple[list[ReplicaSet | Refusal], I64]:
-        """Return the different ones of :meth:`replica_sets`, and the number of that of each token among them.
+        """Return the distinct replica sets of ``tokens``, and for each token the index of its set.
 
-        Quicker than a set for each of many tokens.
+        For many tokens this is faster than :meth:`replica_sets`.
         """
         if self.is_empty:
             return [EMPTY_RING], np.zeros(len(tokens), np.int64)
@@ -194,7 +195,7 @@ class Snapshot:
         _, firsts, which = np.unique(numbers, return_index=True, return_inverse=True)
         return self.replica_sets(tokens[firsts], operation, now_ms), which
 
-    def _judge(self, walk: tuple[int, ...], healthy: list[bool]) -> ReplicaSet | Refusal:
+    def _replica_set(self, walk: tuple[int, ...], healthy: list[bool]) -> ReplicaSet | Refusal:
         walked = [self.instances[index] for index in walk]
         well = [healthy[index] for index in walk]
         return quorum_set(walked, well, self.rules.replication_factor, self.rules.zone_awareness_enabled)
@@ -207,14 +208,14 @@ class Snapshot:
             walks = self._walks.setdefault(operation.name, walks)
         return walks
 
-    def _judged_at(self, now_ms: int, operation: Operation) -> _Judged:
-        """Return the sets known for a moment; none yet if somebody's heartbeat has become too old since the last."""
-        judged = self._judged.get(operation.name)
-        if judged is None or not judged.holds_at(now_ms):
-            last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], the last moment each is fresh
-            judged = self._judged[operation.name] = _Judged(
+    def _set_cache_at(self, now_ms: int, operation: Operation) -> _Judged:
+        """Return the cached replica sets for ``now_ms``. The cache is reset when a heartbeat has expired."""
+        cache = self._set_caches.get(operation.name)
+        if cache is None or not cache.holds_at(now_ms):
+            last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires
+            cache = self._set_caches[operation.name] = _Judged(
                 from_ms=int(last[last < now_ms].max(initial=-_ALWAYS)) + 1,
                 until_ms=self.steady_until(now_ms),
                 healthy=self.healthy(operation, now_ms).tolist(),
             )
-        return judged
+        return cache

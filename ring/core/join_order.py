@@ -1,8 +1,8 @@
-"""The order in which instances with computed tokens join: number n after number n - 1.
+"""Join order for spread-minimizing tokens: instance n joins after instance n - 1.
 
-Tokens computed for number n cut the ranges of all numbers before it, so shares are even only when those are there. An
-instance therefore waits for its predecessor, but not for ever: one that never comes must not keep the others out
-(dskit ``ring/spread_minimizing_token_generator.go``, CanJoin).
+The tokens of instance n split the ranges of all earlier instances, so ownership is even only if those are present. An
+instance therefore waits for its predecessor, with a timeout so that a missing instance does not block the others (see
+CanJoin in dskit's ``ring/spread_minimizing_token_generator.go``).
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from ring.core.spread_tokens import instance_number
 
 
 def predecessor(instance_id: str) -> str:
-    """Return the id with the number before; empty for number 0. Raises ValueError for an id without a number."""
+    """Return the id of the previous instance, or "" for number 0. Raises ValueError if the id has no number."""
     number = instance_number(instance_id)
     return f"{instance_id.rpartition('-')[0]}-{number - 1}" if number else ""
 
 
 def has_joined(ring: RingDesc, instance_id: str) -> bool:
-    """Return whether an instance is in the ring with tokens, in whatever state: its place is taken."""
+    """Return whether the instance has tokens in the ring, whatever its state."""
     found = ring.get(instance_id)
     return found is not None and bool(found.tokens)

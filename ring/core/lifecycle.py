@@ -1,14 +1,14 @@
-"""The life of one instance as a pure machine: events in, the next membership and instructions out.
+"""The lifecycle of an instance as a pure state machine: an event yields the next membership and a list of instructions.
 
-A step is a proposal. Its membership replaces the old one only after all its instructions were carried out; when one
-fails the old membership stays and the event is repeated with what the ring holds by then. So every step has to be right
-when part of it has happened already: a state further on in the own entry was written by a step whose answer got lost.
+The new membership replaces the old one only after all instructions have succeeded. If one fails, the event is retried
+with the ring's current content. Every step must therefore be correct when it has already been partly applied: a later
+state in the instance's own entry means that an earlier write succeeded but its response was lost.
 
-Tokens, registration time and the read-only flag belong to the ring entry and are copied from it. Address, Redis, zone
-and versions belong to the instance and are written over what the entry says; so is the state, unless it is further on.
+Tokens, registration time and the read-only flag are owned by the ring entry and copied from it. Address, Redis, zone
+and versions are owned by the instance and overwrite the entry. So does the state, unless the entry's state is later.
 
-Two clocks, never mixed: ``clock_ms`` is the instance's own monotonic clock and times waits; ``ring_ms`` is the store's
-and stamps entries.
+Two clocks are used and never mixed: ``clock_ms`` is the local monotonic clock, for waits; ``ring_ms`` is the Redis
+clock, for timestamps in entries.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from ring.core.join_order import has_joined
 from ring.core.states import ALLOWED, RESUMED, InstanceState, step
 from ring.core.tokens import attributed_tokens, random_tokens
 
-#: Draws ``count`` tokens for an instance id that are not among the taken ones.
+#: Generates ``count`` tokens for an instance id, avoiding the tokens that are taken.
 TokenSource = Callable[[str, int, set[int], random.Random], tuple[int, ...]]
 
 
-#: Pause between two looks for the instance that has to join before.
+#: Poll interval while waiting for the predecessor to join.
 CAN_JOIN_PAUSE_MS = 500
 
 
@@ -47,44 +47,43 @@ class Plan:
     observe_period_ms: int = 0
     unregister_on_shutdown: bool = True
     auto_forget_ms: int = 0  #: remove others whose heartbeat is older; 0 = never
-    joins_after: str = ""  #: id of the instance that has to have joined before; empty = none
-    can_join_timeout_ms: int = 0  #: how long it is waited for beyond ``join_after_ms``
+    joins_after: str = ""  #: id of the instance that must join first; empty = none
+    can_join_timeout_ms: int = 0  #: longest wait for that instance, after ``join_after_ms``
     versions: tuple[tuple[str, int], ...] = ()
     token_source: TokenSource = draw_randomly
     queue_redis: str = MAIN_REDIS
 
     def written_over(self, entry: Instance) -> Instance:
-        """Return an entry with the fields that belong to the instance."""
+        """Return ``entry`` with the fields that the instance owns overwritten."""
         return replace(entry, addr=self.addr, zone=self.zone, versions=self.versions, queue_redis=self.queue_redis)
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The ring at one moment."""
+    """One read of the ring."""
 
     ring: RingDesc
     ring_ms: int
-    revision: int  #: changes with every change but heartbeats
+    revision: int  #: incremented by every change except heartbeats
 
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """State of an instance. ``entry`` is what it last wrote to the ring or found there."""
+    """State of an instance. ``entry`` is the ring entry that it last wrote or read."""
 
     plan: Plan
     entry: Instance
     spare_tokens: tuple[int, ...] = ()  #: from the tokens file, waiting for the join
-    join_at_ms: int | None = None  #: when to try to join, by the own clock; only while PENDING
-    join_by_ms: int | None = None  #: when to join whoever is still missing, by the own clock; only while PENDING
-    observe_until_ms: int | None = None  #: by the own clock; only while JOINING
+    join_at_ms: int | None = None  #: local time of the next attempt to join; only while PENDING
+    join_by_ms: int | None = None  #: local time at which to join even without the predecessor; only while PENDING
+    observe_until_ms: int | None = None  #: local time; only while JOINING
 
     @property
     def state(self) -> InstanceState:
-        """The state of the instance."""
         return self.entry.state
 
     def due_ms(self) -> int | None:
-        """Return when the machine wants to see the ring next, by the own clock; None = not of its own accord."""
+        """Return the local time at which :func:`look` is due next, or None if nothing is scheduled."""
         return self.join_at_ms if self.state is InstanceState.PENDING else self.observe_until_ms
 
 
@@ -93,9 +92,9 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Publish:
-    """Write the own entry, provided that it still is ``expected`` and (if given) the ring still is ``revision``.
+    """Write the instance's entry if it still equals ``expected``, and the ring is still at ``revision`` (if given).
 
-    Otherwise the step is void and the event is repeated. The store stamps the heartbeat.
+    Otherwise the step is discarded and the event is retried. The store sets the heartbeat.
     """
 
     entry: Instance
@@ -115,7 +114,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class SaveTokens:
-    """Save these tokens for a start that finds no entry. Failing to do so is not fatal."""
+    """Save the tokens for a restart that finds no ring entry. A failure is not fatal."""
 
     tokens: tuple[int, ...]
 
@@ -125,7 +124,7 @@ Instruction = Publish | Remove | SaveTokens
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A proposal: what to do, and what holds once it is done."""
+    """Instructions to execute, and the membership that applies once they have succeeded."""
 
     membership: Membership
     instructions: tuple[Instruction, ...] = ()
@@ -135,9 +134,9 @@ class Step:
 
 
 def start(plan: Plan, view: View, file_tokens: tuple[int, ...], clock_ms: int, rng: random.Random) -> Step:
-    """Enter the ring, or take up again what is found there.
+    """Register in the ring, or resume from the existing entry.
 
-    Tokens of the file are used only if the entry has none, and only those that nobody else took meanwhile.
+    ``file_tokens`` are used only if the entry has no tokens, and only those that no other instance has taken.
     """
     found = view.ring.get(plan.id)
     if found is None:
@@ -169,7 +168,7 @@ def start(plan: Plan, view: View, file_tokens: tuple[int, ...], clock_ms: int, r
 
 
 def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Go on where the machine waited: join when the wait is over, become active when the tokens stayed undisputed."""
+    """Advance after a wait: join when the delay is over, and become active if no token had a conflict."""
     found = view.ring.get(membership.plan.id)
     if found is None:
         return _register_again(membership, view.ring_ms)
@@ -186,16 +185,16 @@ def look(membership: Membership, view: View, clock_ms: int, rng: random.Random) 
 
 
 def must_wait(membership: Membership, ring: RingDesc, clock_ms: int) -> bool:
-    """Return whether the instance before this one has not joined yet and may still be waited for."""
+    """Return whether the predecessor has not joined yet and the timeout has not expired."""
     before, until_ms = membership.plan.joins_after, membership.join_by_ms
     return bool(before) and not has_joined(ring, before) and until_ms is not None and clock_ms < until_ms
 
 
 def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms: int) -> Step:
-    """Take in the answer of a heartbeat: the own entry, or None if the ring has lost it.
+    """Process the result of a heartbeat. ``found`` is the instance's entry, or None if the ring has lost it.
 
-    An entry that was lost is written again with the same tokens but registered now: meanwhile others may have taken
-    writes for its keys, and a lookback has to include them.
+    A lost entry is rewritten with the same tokens and a new registration time: other instances may have taken writes
+    for its keys meanwhile, and a lookback must include them.
     """
     if found is None:
         return _register_again(membership, ring_ms)
@@ -214,20 +213,20 @@ def beat(membership: Membership, found: Instance | None, ring_ms: int, clock_ms:
 
 
 def forget_silent(membership: Membership, view: View) -> Step:
-    """Remove other instances that have been silent for the configured time."""
+    """Remove other instances whose heartbeat is older than ``auto_forget_ms``."""
     limit = membership.plan.auto_forget_ms
     if limit <= 0:
         return Step(membership)
-    silent = [
+    expired = [
         Remove(other.id, f"forgotten by {membership.plan.id}: silent too long", other.heartbeat_ms)
         for other in view.ring
         if other.id != membership.plan.id and view.ring_ms - other.heartbeat_ms > limit
     ]
-    return Step(membership, tuple(silent))
+    return Step(membership, tuple(expired))
 
 
 def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
-    """Begin to leave: take no more writes. One that never became active has nothing to announce."""
+    """Start leaving, which stops new writes. An instance that never became active publishes nothing."""
     if membership.state in (InstanceState.PENDING, InstanceState.JOINING):
         return Step(replace(membership, join_at_ms=None, join_by_ms=None, observe_until_ms=None))
     state = step(membership.state, InstanceState.LEAVING)
@@ -242,7 +241,7 @@ def leave(membership: Membership, found: Instance | None, ring_ms: int) -> Step:
 
 
 def finish(membership: Membership, unregister: bool | None = None) -> tuple[Instruction, ...]:
-    """Return the instructions left when all data is safe; ``unregister`` overrides the plan."""
+    """Return the final instructions, to run once all data is safe. ``unregister`` overrides the plan."""
     wanted = membership.plan.unregister_on_shutdown if unregister is None else unregister
     return (Remove(membership.plan.id, "left"),) if wanted else ()
 
@@ -251,7 +250,7 @@ def finish(membership: Membership, unregister: bool | None = None) -> tuple[Inst
 
 
 def _caught_up(membership: Membership, found: Instance, clock_ms: int) -> Membership:
-    """Return the membership in the state of its entry if a step led there whose answer got lost."""
+    """Adopt the state of the ring entry if an earlier write succeeded but its response was lost."""
     if found.state not in ALLOWED[membership.state] or found.state is InstanceState.PENDING or not found.tokens:
         return membership
     observing = found.state is InstanceState.JOINING
@@ -270,7 +269,7 @@ def _register_again(membership: Membership, ring_ms: int) -> Step:
 
 
 def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Publish tokens: those of the entry, else those of the file, and new ones up to the configured number."""
+    """Publish the entry's tokens, or else the saved ones, topped up to the configured number."""
     plan = membership.plan
     taken = view.ring.taken_tokens(besides=plan.id)
     held = attributed_tokens(view.ring, plan.id) or tuple(t for t in membership.spare_tokens if t not in taken)
@@ -281,12 +280,12 @@ def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rn
 
 
 def _end_observation(membership: Membership, found: Instance, view: View, clock_ms: int, rng: random.Random) -> Step:
-    """Become active if no token was lost to another; otherwise replace the lost ones and watch for another period."""
+    """Become active if no token had a conflict. Otherwise replace the lost tokens and observe for another period."""
     plan = membership.plan
-    kept = attributed_tokens(view.ring, plan.id)
-    if kept and len(kept) == len(found.tokens):
-        return _publish_tokens(membership, found, kept, InstanceState.ACTIVE, view.revision, clock_ms)
-    tokens = _filled(plan, kept, view.ring.taken_tokens(besides=plan.id), rng)
+    owned = attributed_tokens(view.ring, plan.id)
+    if owned and len(owned) == len(found.tokens):
+        return _publish_tokens(membership, found, owned, InstanceState.ACTIVE, view.revision, clock_ms)
+    tokens = _filled(plan, owned, view.ring.taken_tokens(besides=plan.id), rng)
     return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view.revision, clock_ms)
 
 
@@ -318,7 +317,7 @@ def _filled(plan: Plan, held: tuple[int, ...], taken: set[int], rng: random.Rand
 
 
 def _resized(plan: Plan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
-    """Return ``held`` with the configured number of tokens: more are drawn, or a random part is kept."""
+    """Return ``held`` with the configured number of tokens, by generating more or dropping some at random."""
     if len(held) > plan.tokens_per_instance:
         return tuple(sorted(rng.sample(held, plan.tokens_per_instance)))
     return _filled(plan, held, ring.taken_tokens(besides=plan.id), rng)

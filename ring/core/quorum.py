@@ -1,7 +1,7 @@
-"""Counting the answers of a replica set until they decide.
+"""Counts the acks of a replica set until the outcome of a write is known.
 
-Two families of errors are counted apart, the sender's and the servers', so that a write is refused as the sender's
-fault only where a quorum of replicas would refuse it. A verdict is final: whatever arrives later changes nothing.
+Client errors and server errors are counted separately, so that a write is rejected as a client error only if a quorum
+of replicas rejects it. The outcome is final: later acks do not change it.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from enum import Enum
 
 
 class Verdict(Enum):
-    """Result of the answers so far."""
+    """Outcome of the acks so far."""
 
     PENDING = "pending"
     OK = "ok"
@@ -19,7 +19,7 @@ class Verdict(Enum):
 
 
 class KeyTracker:
-    """The answers of one key's replicas. Not thread-safe: the owner serialises calls."""
+    """Tracks the acks of one key's replicas. Not thread-safe."""
 
     __slots__ = (
         "_client_errors",
@@ -32,9 +32,9 @@ class KeyTracker:
     )
 
     def __init__(self, replicas: int, max_errors: int) -> None:
-        """Await ``replicas`` answers of which ``max_errors`` may be errors.
+        """Expect ``replicas`` acks, of which ``max_errors`` may be errors.
 
-        Raises ValueError unless 0 <= max_errors < replicas: with as many errors as replicas nothing would be needed.
+        Raises ValueError unless 0 <= max_errors < replicas.
         """
         if not 0 <= max_errors < replicas:
             raise ValueError(f"{replicas} replicas cannot tolerate {max_errors} errors")
@@ -47,7 +47,7 @@ class KeyTracker:
         self.verdict = Verdict.PENDING
 
     def record(self, success: bool, client_error: bool = False) -> Verdict:
-        """Count one replica's answer and return the verdict. Answers after the verdict change nothing."""
+        """Count one replica's ack and return the outcome so far."""
         if self.verdict is not Verdict.PENDING:
             return self.verdict
         self._remaining -= 1
@@ -62,6 +62,6 @@ class KeyTracker:
         elif self._client_errors > self._max_errors:
             self.verdict = Verdict.FAILED_CLIENT
         elif self._server_errors > self._max_errors or self._remaining == 0:
-            # All have answered and neither family alone prevented the quorum: trying again may help.
+            # Too many server errors, or a mix of both kinds after all acks: a retry may succeed.
             self.verdict = Verdict.FAILED_SERVER
         return self.verdict

@@ -1,4 +1,4 @@
-"""Decides whether an instance is ready, and if not, why."""
+"""The readiness check of an instance."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from ring.core.states import InstanceState
 def why_not_ready(
     ring: RingDesc, instance_id: str, now_ms: int, heartbeat_timeout_ms: int, check_ring: bool
 ) -> str | None:
-    """Return the reason why the instance is not ready, in a sentence; None when it is.
+    """Return why the instance is not ready, or None if it is.
 
-    ``check_ring`` asks for every other instance to be active and fresh too, so that a rolling restart stops at the
+    With ``check_ring``, all other instances must be active and healthy too, so that a rolling restart stops at the
     first instance that does not come back.
     """
     own = ring.get(instance_id)
@@ -19,8 +19,8 @@ def why_not_ready(
         return f"The instance {instance_id} is not in the ring."
     if not own.tokens:
         return f"The instance {instance_id} has no tokens."
-    judged = list(ring) if check_ring else [own]
-    for instance in sorted(judged, key=lambda instance: instance.id):
+    checked = list(ring) if check_ring else [own]
+    for instance in sorted(checked, key=lambda instance: instance.id):
         if instance.state is not InstanceState.ACTIVE:
             return f"The instance {instance.id} is in state {instance.state}."
         if not instance.is_fresh(now_ms, heartbeat_timeout_ms):

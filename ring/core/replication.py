@@ -1,4 +1,6 @@
-"""Quorum arithmetic: from the instances a walk found to the set that is asked and the failures it tolerates."""
+"""Quorum arithmetic: turns the instances that a walk found into a replica set and the number of failures it
+tolerates.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from ring.core.states import InstanceState
 
 @dataclass(frozen=True, slots=True)
 class RingRules:
-    """Rules of one ring for placement and health: all its readers have to agree on them."""
+    """Placement and health settings, on which all readers of a ring must agree."""
 
     replication_factor: int = 3
     zone_awareness_enabled: bool = False
@@ -20,7 +22,7 @@ class RingRules:
 
 
 class RefusalKind(StrEnum):
-    """Reason why there is no usable set."""
+    """Why there is no usable replica set."""
 
     EMPTY_RING = "empty ring"
     TOO_FEW_HEALTHY = "too few healthy instances"
@@ -28,11 +30,11 @@ class RefusalKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """There is no usable set now; ``message`` says why in a sentence."""
+    """Result of a lookup that found no usable replica set; ``message`` explains why."""
 
     kind: RefusalKind
     message: str
-    unhealthy: tuple[str, ...] = ()  #: ids of the instances that would have been asked
+    unhealthy: tuple[str, ...] = ()  #: ids of the unhealthy replicas
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +43,11 @@ class ReplicaSet:
 
     instances: tuple[Instance, ...]
     max_errors: int
-    absent: tuple[Instance, ...] = ()  #: members too, ACTIVE but silent: not asked, and expected back
+    absent: tuple[Instance, ...] = ()  #: ACTIVE replicas without a recent heartbeat, which are expected to return
 
     @property
     def min_success(self) -> int:
-        """Number of successes that make the whole a success."""
+        """Number of acks needed for a quorum."""
         return len(self.instances) - self.max_errors
 
     @property
@@ -58,9 +60,9 @@ EMPTY_RING = Refusal(RefusalKind.EMPTY_RING, "The ring is empty: no instance own
 
 
 def min_success(replication_factor: int, set_size: int) -> int:
-    """Return the majority of a set.
+    """Return the quorum size of a replica set.
 
-    The factor counts even if the ring is smaller: one of three copies must never pass for a quorum.
+    The replication factor applies even if the ring is smaller: one replica out of three is never a quorum.
     """
     return max(replication_factor, set_size) // 2 + 1
 
@@ -68,23 +70,23 @@ def min_success(replication_factor: int, set_size: int) -> int:
 def quorum_set(
     walked: Sequence[Instance], healthy: Sequence[bool], replication_factor: int, zone_aware: bool
 ) -> ReplicaSet | Refusal:
-    """Return the healthy ones among ``walked`` with the errors they tolerate, or why they are too few.
+    """Return the replica set of the healthy instances in ``walked``, or a rejection if they are too few.
 
-    Who is ACTIVE and silent owns the key as before, since nobody was asked to stand in for it. Who is in another state
-    has a substitute in the walk and is left out.
+    An ACTIVE instance without a recent heartbeat still owns the key, because the walk chose no substitute for it. An
+    instance in any other state has a substitute and is left out.
     """
     needed = min_success(replication_factor, len(walked))
-    if all(healthy) and len(walked) == len(healthy) >= needed:  # nearly always; a third of the cost of a lookup
+    if all(healthy) and len(walked) == len(healthy) >= needed:  # fast path; a third of the cost of a lookup
         return ReplicaSet(tuple(walked), len(walked) - needed)
-    alive = tuple(instance for instance, well in zip(walked, healthy, strict=True) if well)
+    alive = tuple(instance for instance, is_healthy in zip(walked, healthy, strict=True) if is_healthy)
     if len(alive) >= needed:
         absent = tuple(
             instance
-            for instance, well in zip(walked, healthy, strict=True)
-            if not well and instance.state is InstanceState.ACTIVE
+            for instance, is_healthy in zip(walked, healthy, strict=True)
+            if not is_healthy and instance.state is InstanceState.ACTIVE
         )
         return ReplicaSet(alive, len(alive) - needed, absent)
-    unhealthy = tuple(instance.id for instance, well in zip(walked, healthy, strict=True) if not well)
+    unhealthy = tuple(instance.id for instance, is_healthy in zip(walked, healthy, strict=True) if not is_healthy)
     where = " in different zones" if zone_aware else ""
     named = f"; unhealthy: {', '.join(unhealthy)}" if unhealthy else ""
     message = f"At least {needed} healthy instances{where} are needed, only {len(alive)} found{named}."
@@ -92,13 +94,13 @@ def quorum_set(
 
 
 def nothing_is_lost(missing: Collection[str], zones: Mapping[str, str], replication_factor: int) -> bool:
-    """Return whether every acknowledged write is held by an instance that is not ``missing``.
+    """Return whether every acknowledged write is on at least one instance that is not ``missing``.
 
-    A write is acknowledged by ``rf // 2 + 1`` replicas, so any ``rf // 2`` may be away. With ``zones``, those of all
-    instances by id, a whole zone counts once, because it holds at most one replica of a key.
+    A write is acknowledged by ``rf // 2 + 1`` replicas, so any ``rf // 2`` may be missing. If ``zones`` (instance id ->
+    zone) is given, a whole zone counts as one, because it has at most one replica of a key.
     """
     tolerated = replication_factor // 2
     if zones:
-        away = {zones.get(instance, instance) for instance in missing}
-        return len(away) <= min(tolerated, len(set(zones.values())) // 2)
+        missing_zones = {zones.get(instance, instance) for instance in missing}
+        return len(missing_zones) <= min(tolerated, len(set(zones.values())) // 2)
     return len(set(missing)) <= tolerated

@@ -1,4 +1,4 @@
-"""Explains a tenant's shard for writes in sentences: for pages and commands."""
+"""Explains how a tenant's write shard was chosen, for pages and commands."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from ring.core.tenant_shards import lifted, write_shard
 
 @dataclass(frozen=True, slots=True)
 class ShardReport:
-    """A tenant's shard for writes at one moment."""
+    """A tenant's current write shard."""
 
     tenant: str
     configured_size: int  #: as set for the tenant; 0 = the whole ring
-    size: int  #: that is used: at least the replication factor; 0 = the whole ring
+    size: int  #: effective size: at least the replication factor; 0 = the whole ring
     members: tuple[str, ...]  #: ids, ascending
-    read_only: tuple[str, ...]  #: ids that are in no shard because they take no pushes
-    reasons: tuple[str, ...]  #: whole sentences
+    read_only: tuple[str, ...]  #: ids of read-only instances, which are in no write shard
+    reasons: tuple[str, ...]  #: messages that explain the choice
 
 
 def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> ShardReport:
-    """Return the shard that takes the writes of ``tenant``, by the function that writers use."""
+    """Return the write shard of ``tenant``, computed as the distributors do."""
     size = lifted(configured_size, snapshot.rules.replication_factor)
     members = tuple([one.id for one in write_shard(snapshot, tenant, configured_size).instances])
     read_only = tuple([one.id for one in snapshot.instances if one.read_only])
@@ -36,7 +36,7 @@ def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> Shard
 
 def _reasons(snapshot: Snapshot, configured_size: int, size: int, members: int) -> list[str]:
     if size <= 0:
-        return ["The shard size is 0: the series of the tenant lie on the whole ring."]
+        return ["The shard size is 0: the tenant's series are spread over the whole ring."]
     reasons = []
     if configured_size < size:
         reasons.append(f"The shard size {configured_size} is raised to {size}, because a shard has to hold every copy.")

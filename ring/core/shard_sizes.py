@@ -1,7 +1,7 @@
-"""A tenant's shard size over time: what writers use now, and what readers have to cover.
+"""The history of a tenant's shard size, from which writers and readers derive the size they use.
 
-A shard holds every smaller shard of its tenant, so a reader that takes the largest size in force since a moment, with a
-look-back to that moment, finds every instance that a writer chose since.
+A shard contains every smaller shard of the same tenant. A reader that uses the largest size since some time, with a
+lookback to that time, therefore finds every instance that was written to since then.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class SizeChange:
-    """A size that was set. ``size`` 0 is the whole ring, None is the default of all tenants."""
+    """A change of the shard size. ``size`` 0 is the whole ring, and None the default for all tenants."""
 
-    effective_ms: int  #: from when on writers use it
+    effective_ms: int  #: when writers start using it
     size: int | None
 
 
 def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
-    """Return changes, given in the order they were made, with times that never go back.
+    """Return the changes, given in the order they were made, with non-decreasing times.
 
-    A clock that was set back must not let an older change win over a newer one.
+    This keeps an older change from overriding a newer one after the clock was set back.
     """
     ordered: list[SizeChange] = []
     latest_ms = 0
@@ -32,9 +32,9 @@ def in_order(changes: Iterable[SizeChange]) -> tuple[SizeChange, ...]:
 
 
 def size_at(own: Sequence[SizeChange], defaults: Sequence[SizeChange], at_ms: int) -> int:
-    """Return the size in force at a moment, from the changes of a tenant and of the default.
+    """Return the size in effect at ``at_ms``, from the tenant's changes and those of the default.
 
-    Before the first change of either it is 0: nobody knows how large shards were, so everything is a shard.
+    Before the first change the size is unknown, so 0 (the whole ring) is returned.
     """
     size = _latest(own, at_ms)
     if size is None:
@@ -43,12 +43,12 @@ def size_at(own: Sequence[SizeChange], defaults: Sequence[SizeChange], at_ms: in
 
 
 def covering_size(own: Sequence[SizeChange], defaults: Sequence[SizeChange], since_ms: int) -> int:
-    """Return the largest size in force at any moment from ``since_ms`` on, also one that is known and still to come.
+    """Return the largest size in effect from ``since_ms`` on, including scheduled changes.
 
-    0, the whole ring, is the largest of all.
+    0, the whole ring, counts as the largest.
     """
     later = {change.effective_ms for change in (*own, *defaults) if change.effective_ms > since_ms}
-    sizes = {size_at(own, defaults, moment_ms) for moment_ms in {since_ms, *later}}
+    sizes = {size_at(own, defaults, change_ms) for change_ms in {since_ms, *later}}
     return 0 if 0 in sizes else max(sizes)
 
 

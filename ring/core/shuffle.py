@@ -1,7 +1,7 @@
-"""Shuffle sharding: a small, stable subset of the ring for each tenant, so that tenants rarely share their fate.
+"""Shuffle sharding: each tenant gets a small, stable subset of the ring, which isolates tenants from each other.
 
-The draws come from SplitMix64 seeded by the tenant (and zone), never from a library's generator: every process, on
-every version, has to find the same shard.
+Random numbers come from SplitMix64 seeded by tenant and zone, not from a library, because every process of every
+version must compute the same shard.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ def instances_a_zone(size: int, zones: int) -> int:
 
 
 def is_shared(topology: Topology, rules: RingRules, size: int) -> bool:
-    """Return whether the shards of this size without lookback are the same for all tenants: nobody is drawn."""
+    """Return whether all tenants get the same shard of this size (without lookback), because it covers the
+    whole ring.
+    """
     if size <= 0:
         return True
     if not rules.zone_awareness_enabled:
@@ -61,12 +63,11 @@ def shard_indexes(
     size: int,
     lookback_from_ms: int | None = None,
 ) -> list[int]:
-    """Return the indexes of the instances in a tenant's shard, ascending; ``instances`` are in the order of
-    ``topology``.
+    """Return the sorted indexes of the instances in a tenant's shard. ``instances`` are in the order of ``topology``.
 
-    ``size`` <= 0 takes the whole ring. ``lookback_from_ms`` makes it a shard for reads: it then also holds every
-    instance that owned the tenant's data at any time since; it may be larger than ``size`` and uneven over zones.
-    Without it, instances that are read-only are left out.
+    ``size`` <= 0 selects the whole ring. With ``lookback_from_ms`` the result is a read shard: it also contains every
+    instance that owned the tenant's data since then, so it may exceed ``size`` and be uneven across zones. Without it,
+    read-only instances are excluded.
     """
 
     def is_usable(index: int) -> bool:
@@ -110,16 +111,16 @@ def _choose(
     is_usable: Callable[[int], bool],
     extends: Callable[[int], bool],
 ) -> list[int]:
-    """Return the ones of ``members`` that their zone supplies; without zone awareness the ring is one zone."""
+    """Choose ``wanted`` instances from the ``members`` of one zone. Without zone awareness the ring is one zone."""
     if wanted >= len(members):
         return [index for index in members if is_usable(index)]
-    # Reading single items of an array is slow, of the memory under it is not.
+    # Indexing a memoryview is much faster than indexing a NumPy array.
     positions, owners = tokens.data, owner.data
     chosen: list[int] = []
     for draw in islice(draws(shard_seed(tenant, zone)), wanted):
         start = bisect_right(positions, draw)
         if not _take_one(owners, start, len(members), chosen, is_usable, extends):
-            break  # a whole turn found nobody: the zone is exhausted
+            break  # the zone has no more usable instances
     return chosen
 
 
@@ -131,9 +132,9 @@ def _take_one(
     is_usable: Callable[[int], bool],
     extends: Callable[[int], bool],
 ) -> bool:
-    """Add the first usable instance from ``start`` on, and go on while those added may lack older data.
+    """Add the first usable instance from ``start`` on, and continue while the added ones may lack older data.
 
-    Returns whether an instance was added that needs nobody behind it.
+    Return whether an instance with all the data was found.
     """
     visited: set[int] = set()
     for step in range(len(owners)):

@@ -1,11 +1,11 @@
-"""Tokens computed instead of drawn, so that all instances own almost the same share.
+"""Spread-minimizing tokens: computed instead of random, so that all instances own almost the same share.
 
-An instance is known by its zone and by the number at the end of its id. Instance 0 of a zone takes 512 tokens at equal
-steps; each further one takes slices from the largest ranges of those that own most, until everybody owns the same. The
-outcome depends on nothing but zone and number: the same id always has the same tokens.
+An instance is identified by its zone and the number at the end of its id. Instance 0 of a zone gets 512 evenly spaced
+tokens. Each further instance takes slices from the largest ranges of the instances that own most, until all own the
+same. The same zone and number always give the same tokens.
 
-All tokens of a zone are congruent to the index of the zone modulo 8, so no two zones can collide, and the ring of one
-zone is that of another shifted by the difference of their indexes.
+All tokens of a zone are congruent to the zone's index modulo 8, so zones cannot collide, and each zone's ring is a
+shifted copy of the first.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from functools import lru_cache
 
 from ring.core.tokens import RING_SIZE
 
-#: Most zones: as many as there are residues.
+#: One zone per residue modulo 8.
 MAX_ZONES = 8
-#: Tokens of each instance; fewer are a random-looking part of them.
+#: Tokens computed per instance. An instance that needs fewer uses a subset.
 TOKENS_AN_INSTANCE = 512
 
 _NUMBERED = re.compile(r".*-([0-9]+)")
@@ -35,7 +35,9 @@ def instance_number(instance_id: str) -> int:
 
 
 def zone_index(zone: str, zones: Sequence[str]) -> int:
-    """Return the place of ``zone`` among ``zones`` in order. Raises ValueError for a list that cannot be used."""
+    """Return the index of ``zone`` in the sorted ``zones``. Raises ValueError if it is missing or the list
+    is invalid.
+    """
     if not 1 <= len(zones) <= MAX_ZONES:
         raise ValueError(f"{len(zones)} zones are not between 1 and {MAX_ZONES}")
     ordered = sorted(zones)
@@ -48,7 +50,7 @@ class SpreadMinimizing:
     """A token source for the instances of one zone."""
 
     def __init__(self, zone: str, zones: Sequence[str]) -> None:
-        """Raises ValueError for zones that cannot be used."""
+        """Raises ValueError if the zones are invalid."""
         self._zone_index = zone_index(zone, zones)
 
     def __call__(self, instance_id: str, count: int, taken: set[int], _rng: random.Random) -> tuple[int, ...]:
@@ -64,7 +66,7 @@ def spread_tokens(number: int) -> tuple[int, ...]:
 
     The instances before it are computed too, at about 3 ms each.
     """
-    owned: list[list[tuple[int, int]]] = []  # of each instance, a heap of (-width, end)
+    owned: list[list[tuple[int, int]]] = []  # per instance, a heap of (-width, end)
     shares: list[int] = []
     chosen = _first_instance(owned, shares)
     for newcomer in range(1, number + 1):
@@ -81,7 +83,7 @@ def _first_instance(owned: list[list[tuple[int, int]]], shares: list[int]) -> li
 
 
 def _add_instance(newcomer: int, owned: list[list[tuple[int, int]]], shares: list[int]) -> list[int]:
-    """Give the newcomer its tokens: each cuts the front off the largest range of whoever owns most."""
+    """Return the tokens of a new instance. Each splits the largest range of the instance that owns most."""
     goal = RING_SIZE // (newcomer + 1)
     richest = [(-share, index) for index, share in enumerate(shares)]
     heapq.heapify(richest)

@@ -1,9 +1,9 @@
-"""States of an instance, the changes between them, and what each operation makes of a state.
+"""Instance states, their transitions, and how reads and writes treat each state.
 
-UNHEALTHY is not a state: every reader derives it from the age of the heartbeat. Nor is there a state for an instance
-that left: the ring has one authoritative copy, so leaving deletes the entry.
+UNHEALTHY is not stored: each reader derives it from the heartbeat's age. There is no LEFT state either: the ring has
+one authoritative copy, so leaving deletes the entry.
 
-States are strings, so that nothing that is missing or zero can be read as ACTIVE.
+States are strings, so that a missing or zero value cannot be mistaken for ACTIVE.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ class InstanceState(StrEnum):
 
     PENDING = "PENDING"  #: started; owns no keys yet
     JOINING = "JOINING"  #: its tokens are published and are watched for conflicts
-    ACTIVE = "ACTIVE"  #: takes writes and answers reads
-    LEAVING = "LEAVING"  #: takes no new writes; still answers reads while it flushes
+    ACTIVE = "ACTIVE"  #: serves writes and reads
+    LEAVING = "LEAVING"  #: accepts no new writes; serves reads while it flushes
 
 
-#: Shown, also in the history, instead of the state of an instance that has been silent for long.
+#: Shown on pages and in the history instead of the stored state when the heartbeat is too old.
 UNHEALTHY = "UNHEALTHY"
 
 
-#: The changes an instance may make to its own state while it runs. A missing pair is a programming error.
+#: The transitions that a running instance may make. Any other is a programming error.
 ALLOWED: MappingProxyType[InstanceState, frozenset[InstanceState]] = MappingProxyType(
     {
         InstanceState.PENDING: frozenset({InstanceState.JOINING, InstanceState.ACTIVE}),
@@ -38,7 +38,7 @@ ALLOWED: MappingProxyType[InstanceState, frozenset[InstanceState]] = MappingProx
     }
 )
 
-#: The state an instance starts in when it finds an entry of its own: a join is begun anew, a leave is taken back.
+#: Stored state -> state after a restart: an interrupted join starts over, and an interrupted leave is cancelled.
 RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
     {
         InstanceState.PENDING: InstanceState.PENDING,
@@ -50,10 +50,7 @@ RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
 
 
 def step(current: InstanceState, target: InstanceState) -> InstanceState:
-    """Return ``target`` if an instance in ``current`` may go there; staying is always allowed.
-
-    Raises IllegalTransition otherwise.
-    """
+    """Return ``target``. Raises IllegalTransition unless it equals ``current`` or may follow it."""
     if target is not current and target not in ALLOWED[current]:
         raise IllegalTransition(current, target)
     return target
@@ -61,19 +58,19 @@ def step(current: InstanceState, target: InstanceState) -> InstanceState:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """States that can serve an operation, and those that make the walk look for one instance more."""
+    """Which states can serve an operation, and which extend the replica set by another instance."""
 
     name: str
     healthy: frozenset[InstanceState]  #: states that can serve it while the heartbeat is fresh
-    extending: frozenset[InstanceState]  #: stored states, fresh or not, that call for a substitute
+    extending: frozenset[InstanceState]  #: states that need a substitute, whatever the heartbeat
 
 
 _PENDING, _JOINING, _ACTIVE, _LEAVING = InstanceState
 
-#: Writes keep the full number of copies while an instance joins or leaves, at the price of spreading series further.
+#: Writes keep the full replication factor while an instance joins or leaves, which spreads series over more instances.
 WRITE = Operation("write", frozenset({_ACTIVE}), frozenset({_PENDING, _JOINING, _LEAVING}))
 
-#: PENDING is readable because it may be taking over from one that leaves; it extends because it surely lacks data.
+#: PENDING is readable because it may be taking over from a leaving instance. It extends the set because it lacks data.
 READ = Operation("read", frozenset({_ACTIVE, _PENDING, _LEAVING}), frozenset({_PENDING, _JOINING}))
 
 #: For counters and pages: every state counts as long as its heartbeat is fresh.

@@ -1,4 +1,4 @@
-"""A tenant's shard: whom writers use, and whom readers must ask while sizes, members and zones change."""
+"""A tenant's write shard, and the read shard that covers past changes of size, members and zones."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from ring.core.hashring import Snapshot
 
 
 def lifted(size: int, replication_factor: int) -> int:
-    """Return the size that is used: at least the replication factor, for a shard has to hold every copy."""
+    """Return the effective shard size: at least the replication factor, so that the shard can hold every replica."""
     return max(size, replication_factor) if size > 0 else 0
 
 
 def write_shard(snapshot: Snapshot, tenant: str, size: int) -> Snapshot:
-    """Return the sub-ring that takes a tenant's writes. Read-only instances are in none, whatever the size."""
+    """Return the sub-ring that receives a tenant's writes. It never contains read-only instances."""
     return snapshot.shuffle_shard(tenant, lifted(size, snapshot.rules.replication_factor))
 
 
@@ -30,10 +30,10 @@ def read_shard(snapshot: Snapshot, tenant: str, size: int, since_ms: int) -> Sna
 
 
 def _for_fewest_zones(instances: Iterable[Instance], size: int, since_ms: int, zones: int) -> int:
-    """Return the size with which each zone supplies as many instances as when the ring had its fewest zones.
+    """Return the size at which each zone supplies as many instances as it did when the ring had the fewest zones.
 
-    Zones share a size evenly, so another zone makes the part of each smaller. A zone was there all the time if one of
-    its instances was.
+    The size is divided evenly among zones, so adding a zone shrinks each zone's part. A zone has existed since
+    ``since_ms`` if one of its instances has.
     """
     lasting = {instance.zone for instance in instances if instance.registered_ms < since_ms}
     return -(-size // max(1, len(lasting))) * zones

@@ -1,4 +1,4 @@
-"""Tokens: positions on the circle of 2**32 that instances own, and the hash that puts a key on it."""
+"""Tokens, which are positions on a circle of size 2**32, and the hash that maps a series to a position."""
 
 from __future__ import annotations
 
@@ -16,15 +16,14 @@ _FNV_OFFSET_BASIS = 2166136261
 _FNV_PRIME = 16777619
 _MASK = RING_SIZE - 1
 
-#: Placements remembered by :func:`token_for`: series come back with every scrape. About 300 bytes each.
+#: Cache size of :func:`token_for`, at about 300 bytes per entry. The same series recur with every push.
 PLACEMENT_CACHE_ENTRIES = 65_536
 
 
 def fnv1_32(data: bytes, start: int = _FNV_OFFSET_BASIS) -> int:
-    """Return the 32-bit FNV-1 hash (multiply, then xor) of ``data``.
+    """Return the 32-bit FNV-1 hash (multiply, then xor) of ``data``. ``start`` continues the hash of a prefix.
 
-    FNV-1 rather than the better mixing FNV-1a because existing profile databases place series with it, so that one key
-    has one token everywhere. ``start`` continues the hash of a prefix.
+    FNV-1a mixes better, but existing profile databases use FNV-1, and a key should have the same token everywhere.
     """
     value = start
     for byte in data:
@@ -39,9 +38,9 @@ def _tenant_prefix(tenant: str) -> int:
 
 @lru_cache(maxsize=PLACEMENT_CACHE_ENTRIES)
 def token_for(tenant: str, placement: str) -> int:
-    """Return the position on the ring of the series of ``tenant`` with this placement string.
+    """Return the ring position of a series.
 
-    ``placement`` is the label set written as one string; equal label sets must give equal strings.
+    ``placement`` is its label set as a string; equal label sets must give equal strings.
     """
     return fnv1_32(placement.encode("utf-8", "surrogatepass"), _tenant_prefix(tenant))
 
@@ -62,9 +61,9 @@ def random_tokens(count: int, taken: Collection[int], rng: random.Random) -> tup
 
 
 def keeps_token(claimant: Instance, other: Instance) -> bool:
-    """Return whether ``claimant`` keeps a token that ``other`` claims too.
+    """Return whether ``claimant`` wins a token conflict with ``other``.
 
-    One that leaves loses to one that stays; otherwise the lower id keeps it. Every reader comes to the same answer.
+    A leaving instance loses to one that stays; otherwise the lower id wins. Every reader gets the same result.
     """
     leaving = claimant.state is InstanceState.LEAVING, other.state is InstanceState.LEAVING
     if leaving[0] != leaving[1]:
@@ -73,7 +72,7 @@ def keeps_token(claimant: Instance, other: Instance) -> bool:
 
 
 def attributed_tokens(ring: RingDesc, instance_id: str) -> tuple[int, ...]:
-    """Return the tokens of ``instance_id`` that no other instance has a better claim to."""
+    """Return the tokens of ``instance_id``, without those that it loses in a conflict."""
     own = ring.get(instance_id)
     if own is None:
         return ()
@@ -85,7 +84,7 @@ def attributed_tokens(ring: RingDesc, instance_id: str) -> tuple[int, ...]:
 
 
 def normalised(tokens: Iterable[int]) -> tuple[int, ...]:
-    """Return ``tokens`` ascending and unique. Raises ValueError for one that is not on the circle."""
+    """Return ``tokens`` sorted and deduplicated. Raises ValueError if one is out of range."""
     result = tuple(sorted(set(tokens)))
     if result and (result[0] < 0 or result[-1] >= RING_SIZE):
         raise ValueError("a token lies outside of 0 .. 2**32 - 1")

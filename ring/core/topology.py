@@ -1,6 +1,6 @@
-"""The index of a ring: sorted tokens, who owns them, which zone that is. It does not depend on states or heartbeats.
+"""The index of a ring: its sorted tokens with their owners and zones. It does not depend on heartbeats.
 
-Invariant: a token belongs to exactly one instance. Of two that claim it, :func:`ring.core.tokens.keeps_token` decides.
+Invariant: each token has exactly one owner. :func:`ring.core.tokens.keeps_token` resolves conflicts.
 """
 
 from __future__ import annotations
@@ -23,17 +23,14 @@ I64 = NDArray[np.int64]
 
 @dataclass(frozen=True)
 class Topology:
-    """Shapes: N instances in the order of their ids, T tokens, Z zones in order.
-
-    The arrays are read-only.
-    """
+    """Read-only arrays over N instances (sorted by id), T tokens and Z zones (sorted)."""
 
     ids: tuple[str, ...]
-    zones: tuple[str, ...]  #: distinct zones; the empty zone is one of them if used
+    zones: tuple[str, ...]  #: distinct zones, including the empty zone if it is used
     zone_of: tuple[int, ...]  #: [N], index into ``zones``
     tokens: U32  #: uint32[T], ascending, unique
     owner: I32  #: int32[T], index of the instance
-    has_conflicts: bool  #: some token was claimed twice, so the owner may change with the states
+    has_conflicts: bool  #: a token was claimed twice, so its owner may change when states change
 
     @cached_property
     def index_of(self) -> dict[str, int]:
@@ -47,7 +44,7 @@ class Topology:
 
     @cached_property
     def zone_sizes(self) -> tuple[int, ...]:
-        """[Z], how many instances of each zone own tokens: as many as a walk can meet."""
+        """[Z], the number of instances with tokens in each zone."""
         has_tokens = np.bincount(self.owner, minlength=len(self.ids)) > 0
         return tuple(np.bincount(self.zone_array[has_tokens], minlength=len(self.zones)).tolist())
 
@@ -63,7 +60,7 @@ class Topology:
 
     @cached_property
     def _positions(self) -> tuple[I64, list[int]]:
-        """Positions of the tokens, int64[T], by owner; and where those of each owner begin, with T at the end."""
+        """Token positions grouped by owner (int64[T]), and the offset of each owner's group, followed by T."""
         ends = np.cumsum(np.bincount(self.owner, minlength=len(self.ids)))
         return np.argsort(self.owner, kind="stable"), [0, *ends.tolist()]
 
@@ -82,14 +79,14 @@ class Topology:
         return self._zone_tokens[zone]
 
     def part(self, indexes: Sequence[int]) -> Topology:
-        """Return the index of the instances at ``indexes`` (ascending) alone, cut out of this one.
+        """Return the index of only the instances at ``indexes`` (ascending), derived from this one.
 
-        Meaningless where tokens have conflicts: there the part may own tokens that others own in the whole.
+        Not valid if tokens have conflicts: the subset may then own tokens that it loses in the whole ring.
         """
         positions, starts = self._positions
         held = [positions[starts[index] : starts[index + 1]] for index in indexes]
         of_part = np.concatenate(held) if held else positions[:0]
-        order = np.argsort(of_part, kind="stable")  # quick where runs are in order already, as here
+        order = np.argsort(of_part, kind="stable")  # fast, because the input consists of sorted runs
         tokens = self.tokens[of_part[order]]
         owner = np.repeat(np.arange(len(held), dtype=np.int32), [len(one) for one in held])[order]
         tokens.flags.writeable = owner.flags.writeable = False
@@ -104,9 +101,9 @@ class Topology:
         )
 
     def search(self, key: int) -> int:
-        """Return the index of the token that owns ``key``: the first one greater than it, else the first one.
+        """Return the index of the token that owns ``key``: the first token greater than it, wrapping around.
 
-        A token is thus the exclusive end of its range. Meaningless without tokens.
+        A token is thus the exclusive end of its range. The ring must have tokens.
         """
         position = int(np.searchsorted(self.tokens, np.uint32(key), side="right"))
         return position if position < len(self.tokens) else 0
@@ -150,7 +147,7 @@ def _sorted_tokens(instances: list[Instance]) -> tuple[U32, I32, bool]:
         return np.zeros(0, np.uint32), np.zeros(0, np.int32), False
     tokens = np.concatenate([np.array(instance.tokens, np.uint32) for instance in instances])
     owner = np.repeat(np.arange(len(instances), dtype=np.int32), counts)
-    # Stable, and instances come in the order of their ids: of several claims the lowest id's comes first.
+    # The sort is stable and instances are sorted by id, so the lowest id comes first among conflicting claims.
     order = np.argsort(tokens, kind="stable")
     tokens, owner = tokens[order], owner[order]
     repeated = tokens[1:] == tokens[:-1]

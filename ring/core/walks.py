@@ -1,10 +1,10 @@
-"""The walk: which instances are met from a token of the ring on, whatever their health.
+"""Ring walks: the instances found by going clockwise from a token, whatever their health.
 
-Only the stored state extends a walk: an active instance whose heartbeat is old has no substitute, so that a short
-silence does not move series.
+Only the stored state extends a walk. An active instance with an old heartbeat gets no substitute, so that a short
+outage does not move series.
 
-Walks are remembered by position, because there are far fewer positions than keys; a walk depends on states and never
-on heartbeats. Few positions are walked one by one in Python, many at once with arrays.
+Walks are cached by token position, because there are far fewer positions than keys. A few positions are walked one by
+one in Python; many are walked together with NumPy.
 """
 
 from __future__ import annotations
@@ -19,19 +19,17 @@ from ring.core.topology import I64, Topology
 
 Bools = NDArray[np.bool_]
 
-#: From so many new positions on, walking all at once is quicker than one by one: 0.5 ms of array calls a batch against
-#: 4 us a position.
+#: Batch size from which the vectorised walk is faster: it costs 0.5 ms per batch, the loop 4 us per position.
 _MANY = 128
-#: Instances by which walks get more room at a time when states extend them.
-_ROOM = 4
+#: Columns added to the result array when an extended walk outgrows it.
+_GROWTH = 4
 _UNKNOWN = -1
 
 
 class Walks:
-    """All walks of one ring with one set of states, for one operation. Safe to share between threads.
+    """Cached walks of one ring, for one set of states and one operation. Thread-safe.
 
-    Memory: 2 or 4 bytes a token and about 300 bytes for each different walk, of which there are at most as many as
-    tokens.
+    Memory: 2 or 4 bytes per token, and about 300 bytes per distinct walk. There are at most as many walks as tokens.
     """
 
     __slots__ = (
@@ -47,13 +45,14 @@ class Walks:
     )
 
     def __init__(self, topology: Topology, extends: Bools, zone_aware: bool, wanted: int) -> None:
-        """``extends`` is bool[N]: whose state calls for a substitute. The ring must have tokens.
+        """Prepare walks that find ``wanted`` instances. The ring must have tokens.
 
-        ``wanted`` counts the instances to meet; with ``zone_aware`` each zone that has a name supplies one.
+        ``extends`` (bool[N]) marks the instances that need a substitute. With ``zone_aware``, each named zone supplies
+        one instance.
         """
         self._topology = topology
         self._extends = extends
-        #: bool[Z], whether a zone supplies only one: instances without a zone are never limited
+        #: bool[Z], whether a zone supplies only one instance; the empty zone is not limited
         self._is_limited = np.array([zone_aware and bool(zone) for zone in topology.zones], np.bool_)
         self._wanted = wanted
         self._most = sum(topology.zone_sizes)
@@ -62,11 +61,11 @@ class Walks:
         self._known = np.full(tokens, _UNKNOWN, np.int16 if tokens <= np.iinfo(np.int16).max else np.int32)
         self._number_of: dict[tuple[int, ...], int] = {}
         self._lock = threading.Lock()
-        #: indexes of the instances of each different walk, by its number; only ever grows
+        #: instance indexes of each distinct walk, by walk number; append-only
         self.found: list[tuple[int, ...]] = []
 
     def numbers(self, positions: I64) -> NDArray[Any]:
-        """Return the numbers of the walks from ``positions`` on: indexes into ``found``."""
+        """Return the walk number of each position, an index into ``found``."""
         known = self._known[positions]
         is_new = known == _UNKNOWN
         if is_new.any():
@@ -87,7 +86,7 @@ class Walks:
     # ------------------------------------------------------------------------------------------------ one by one
 
     def _one(self, start: int) -> tuple[int, ...]:
-        """Return the instances met from token ``start`` on, at most one turn."""
+        """Return the instances found from token ``start`` on, going around the ring at most once."""
         topology, wanted = self._topology, self._wanted
         owners, zone_of = topology.owner.data, topology.zone_of
         supplied = [0] * len(topology.zones)
@@ -114,18 +113,18 @@ class Walks:
         return tuple(found)
 
     def _no_zone_can_add(self, supplied: list[int], examined: list[int]) -> bool:
-        """Return whether every zone has supplied its copy or has been looked at completely."""
+        """Return whether every zone has supplied its replica or has no instance left."""
         sizes = self._topology.zone_sizes
         return all(done or seen >= size for done, seen, size in zip(supplied, examined, sizes, strict=True))
 
     # ----------------------------------------------------------------------------------------------- all at once
 
     def _all_at_once(self, starts: I64) -> list[tuple[int, ...]]:
-        """Return :meth:`_one` for each of ``starts``: all of them look at their next token together."""
+        """Return :meth:`_one` for each of ``starts``, advancing all walks together."""
         topology = self._topology
         sizes = np.array(topology.zone_sizes, np.int32)
-        rows = np.arange(len(starts))  # those still walking
-        found = np.full((len(starts), self._wanted + _ROOM), -1, np.int32)
+        rows = np.arange(len(starts))  # the walks that are not finished
+        found = np.full((len(starts), self._wanted + _GROWTH), -1, np.int32)
         count = np.zeros(len(starts), np.int32)
         wanted = np.full(len(starts), self._wanted, np.int32)
         supplied = np.zeros((len(starts), len(sizes)), np.int32)
@@ -148,12 +147,12 @@ class Walks:
             if not len(rows):
                 break
             if count.max() == found.shape[1]:
-                found = np.pad(found, ((0, 0), (0, _ROOM)), constant_values=-1)
+                found = np.pad(found, ((0, 0), (0, _GROWTH)), constant_values=-1)
         return [tuple(walk[:length]) for walk, length in zip(found.tolist(), count.tolist(), strict=True)]
 
 
 def _without(rows: I64, adds: Bools, is_done: Bools) -> I64:
-    """Return ``rows`` without those that are done; ``is_done`` has one entry for each row that ``adds``."""
+    """Return ``rows`` without the finished ones. ``is_done`` has one entry per row selected by ``adds``."""
     stays = np.ones(len(rows), np.bool_)
     stays[np.flatnonzero(adds)[is_done]] = False
     return rows[stays]
