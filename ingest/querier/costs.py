@@ -25,6 +25,7 @@ HOURS_OF_MONTH: Final = 730
 _NS_PER_MS: Final = 1_000_000
 #: Averages are over no less, unless the range is shorter: the first profile holds time from before its moment.
 _LEAST_MS: Final = 3_600_000
+_USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 _compute: Any = pc
 
 
@@ -74,7 +75,9 @@ def cost_report(querier: Querier, query: CostQuery) -> Answer[CostReport]:
     """Return the costs in a selection. Raises QueryRefused and Unavailable."""
     sel, choice = query.selection, query.choice
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
-    of_type = {one: replace(sel, profile_type=one) for one in types.value if one.is_cpu_time}
+    # Types are listed from profiles. Where retention has deleted all of them, roll-ups still have their costs.
+    cpu_types = [one for one in types.value if one.is_cpu_time] or [_USUAL_CPU_TYPE]
+    of_type = {one: replace(sel, profile_type=one) for one in cpu_types}
     lists = {one: querier.costs(of_type[one], CostChoice(CostView.LIBRARIES)) for one in of_type}
     tables = {one: added(decode_costs(reply.table) for reply in found.value) for one, found in lists.items()}
     chosen, times_ns, others = _one_type_a_service(tables)

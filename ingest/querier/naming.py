@@ -8,11 +8,12 @@ from typing import Protocol
 
 import numpy as np
 
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.native_frames import name_frames_of_locations, name_frames_of_names
 from ingest.profiles.stacks.places import Frame, Place
-from ingest.profiles.stacks.projection import below_call_site_nodes, prune
+from ingest.profiles.stacks.projection import prune
+from ingest.profiles.stacks.stack_selection import selected_nodes
 from ingest.querier.types import Selection, Unavailable
 
 
@@ -33,28 +34,28 @@ class Naming:
     names: NativeNames
     tenants: tuple[str, ...]
     choice: SampleChoice
-    call_site: tuple[str, ...]  #: chosen here, because it may name functions that sources know as addresses
+    stacks: SampleChoice  #: selected here, because it may name functions that sources know only as addresses
 
     @classmethod
     def of(cls, sel: Selection, names: NativeNames) -> Naming:
         """Return the naming for the answer to a selection."""
         choice = replace(sel.choice, keep_places=True)
         try:
-            is_chosen_here = bool(choice.call_site) and not choice.changes_stacks and names.has_any(sel.tenants)
+            is_chosen_here = choice.picks_stacks and not choice.changes_stacks and names.has_any(sel.tenants)
         except Unavailable:
             is_chosen_here = False
         if not is_chosen_here:
-            return cls(names, sel.tenants, choice, ())
-        return cls(names, sel.tenants, replace(choice, call_site=()), choice.call_site)
+            return cls(names, sel.tenants, choice, EVERY_SAMPLE)
+        stacks = SampleChoice(call_site=choice.call_site, frame_filter=choice.frame_filter)
+        return cls(names, sel.tenants, replace(choice, call_site=(), frame_filter=None), stacks)
 
     def put_in(self, profile: StackProfile, by_name: bool) -> StackProfile:
         """Return the merged answer of the sources with all names."""
         name = name_frames_of_names if by_name else name_frames_of_locations
         named = name(profile, self._frames)
-        if not self.call_site:
+        if not self.stacks.picks_stacks:
             return named
-        is_below = below_call_site_nodes(named.symbols, self.call_site)
-        return prune(named.symbols, np.where(is_below, named.node_self, 0))
+        return prune(named.symbols, np.where(selected_nodes(named.symbols, self.stacks), named.node_self, 0))
 
     def _frames(self, places: Sequence[Place]) -> Sequence[Sequence[Frame]]:
         try:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import io
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
-from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME
+import pyarrow as pa
+
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.history import HOUR_MS, History, Span, join_spans, whole_hours
 from ingest.querier.types import QueryRefused
+from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.occurrences import LABEL, Sought, added, read_occurrences
 
 #: Most lines of an answer, by profile type; beyond, the name says too little.
@@ -67,8 +70,8 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
 
     missing: list[Span] = []
     tables: list[Any] = []
-    for _, _, found in history.read_each(query.tenants, asked, read, missing):
-        tables += found
+    for _, rollup, found in history.read_each(query.tenants, asked, read, missing):
+        tables += [_without_deleted(table, rollup.deletions, missing) for table in found]
         if sum(table.num_rows for table in tables) > 2 * MOST:
             tables = [added(tables)]
             if tables[0].num_rows > MOST:
@@ -77,6 +80,21 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
     rows = added(tables).to_pylist() if tables else []
     matching = _joined([row for row in rows if _matches(query, row)])
     return Occurrences(tuple(matching), asked, join_spans(missing, asked))
+
+
+def _without_deleted(table: Any, deletions: Sequence[Deletion], missing: list[Span]) -> Any:
+    """Return the rows of one roll-up that cannot include deleted profiles, and add the others' hours to ``missing``."""
+    if not deletions:
+        return table
+    is_valid = []
+    for row in table.to_pylist():
+        service = LABEL_PRIVATE_SERVICE_NAME, row["service_name"]
+        labels = (service, (LABEL_PROFILE_TYPE, row["profile_type"]), *_labels_of(row))
+        span = whole_hours(row["first_ns"] // 1_000_000, row["last_ns"] // 1_000_000)
+        is_valid.append(not any(one.may_affect(labels, span.from_ns, span.until_ns - 1) for one in deletions))
+        if not is_valid[-1]:
+            missing.append(span)
+    return table.filter(pa.array(is_valid, pa.bool_()))
 
 
 def _matches(query: OccurrenceQuery, row: dict[str, Any]) -> bool:

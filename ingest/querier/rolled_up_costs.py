@@ -89,6 +89,8 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
             log.warning("rollup_left_out", key=one.key, problem=str(error))
             found.is_final = False
             return str(error)
+        if stored.profiles and stored.first_ns is None and of_services and one.rows is not None:
+            return "does not say when the service's profiles begin"  # so its block is read
         return stored if one.rows in (None, stored.profiles) else f"has {stored.profiles} rows of {one.rows}"
 
     def tables(pool: ThreadPoolExecutor) -> Iterator[Costs]:
@@ -98,7 +100,7 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
                 continue
             found.blocks.append(one.block)
             if stored.profiles:
-                counted.append((stored.profiles, one.first_ns))
+                counted.append((stored.profiles, stored.first_ns or one.first_ns))
                 yield stored.table
 
     with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:

@@ -30,6 +30,8 @@ SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()),
 ROW_GROUP_ROWS: Final = 1 << 14
 #: Key of the footer: the number of profiles by profile type and service, as JSON.
 _PROFILES: Final = "profiles"
+#: The same for the time of the oldest profile, in Unix nanoseconds. Files of version 0.7 lack it.
+_FIRST_NS: Final = "first_ns"
 _BOUNDED: Final = ("profile_type", "view", "library")
 _ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller")]
 _compute: Any = pc
@@ -43,11 +45,15 @@ def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
     groups, series_group = groups_of(block.series.all_labels(), ())
     services = [group.service for group in groups]
     counts = np.bincount(series_group, np.diff(block.series.first_rows()), len(groups))
+    oldest_ns = np.full(len(groups), block.max_time_ns)
+    np.minimum.at(oldest_ns, series_group, block.digests(np.arange(len(series_group))).min_time_ns)
     profiles: dict[str, dict[str, int]] = {}
+    first_ns: dict[str, dict[str, int]] = {}
     with rollup_file(path, block, SCHEMA, ["profile_type", "view", *costs.KEYS], _BOUNDED) as writer:
         for type_id in sorted(filter(_is_cpu_time, {group.profile_type for group in groups})):
             is_of_type = np.array([group.profile_type == type_id for group in groups])
             profiles[type_id] = {services[at]: int(counts[at]) for at in np.flatnonzero(is_of_type).tolist()}
+            first_ns[type_id] = {services[at]: int(oldest_ns[at]) for at in np.flatnonzero(is_of_type).tolist()}
             samples = _samples(block, np.where(is_of_type[series_group], series_group, -1))
             for table in costs.calls(block.symbols(), services, samples):
                 for view in CostView:
@@ -55,7 +61,7 @@ def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
                     rows = table.sort_by(_ORDER) if is_all else costs.narrowed(table, CostChoice(view))
                     keys = (pa.repeat(str(text), rows.num_rows) for text in (type_id, view))
                     writer.write_table(pa.table([*keys, *rows.columns], schema=SCHEMA), row_group_size=ROW_GROUP_ROWS)
-        writer.add_key_value_metadata({_PROFILES: json.dumps(profiles)})
+        writer.add_key_value_metadata({_PROFILES: json.dumps(profiles), _FIRST_NS: json.dumps(first_ns)})
 
 
 def _is_cpu_time(type_id: str) -> bool:
@@ -81,6 +87,7 @@ class StoredCosts:
 
     profiles: int
     table: Costs
+    first_ns: int | None  #: time of the oldest of these profiles; None without any, or if the file does not say
 
 
 def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choice: CostChoice) -> StoredCosts:
@@ -89,7 +96,9 @@ def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choi
     Raises pyarrow.ArrowException, OSError or ValueError for a damaged one.
     """
     file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)
-    profiles = json.loads((file.metadata.metadata or {}).get(_PROFILES.encode(), b"")).get(type_id, {})
+    footer = file.metadata.metadata or {}
+    profiles = json.loads(footer.get(_PROFILES.encode(), b"")).get(type_id, {})
+    first_ns = json.loads(footer.get(_FIRST_NS.encode(), b"{}")).get(type_id, {})
     services = [name for name in profiles if is_wanted(name)]
     is_of_all = len(services) == len(profiles)
     # The list of functions does not know services.
@@ -110,4 +119,5 @@ def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choi
         table = table.filter(_compute.is_in(table["service"], pa.array(services, pa.string())))
     if view is CostView.CALLS:
         table = costs.narrowed(table, choice)
-    return StoredCosts(sum(profiles[name] for name in services), table)
+    oldest_ns = min((first_ns[name] for name in services if name in first_ns), default=None)
+    return StoredCosts(sum(profiles[name] for name in services), table, oldest_ns)

@@ -179,3 +179,20 @@ def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tena
 )
 def test_the_page_says_why_it_has_no_numbers(days: Scene, asked: dict, said: str) -> None:
     assert said in page(days, **asked)
+
+
+def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene, settings: Any) -> None:
+    settings.INGEST = replace(settings.INGEST, multitenancy_enabled=True)
+    shop, mail = ran(0)
+    scene.upload([shop, replace(mail, time_ns=START_NS + HOUR_NS // 2)])
+    scene.compact()
+    found = ask(scene, service="mail")
+    assert (found["from_ms"], "rollups" in found["sources"]["asked"]) == (START_MS + HOUR_MS // 2, True)
+
+
+def test_costs_remain_when_retention_has_deleted_every_profile(days: Scene) -> None:
+    days.compact()
+    days.keep_blocks(7)
+    days.retain(30)
+    assert not BlockRecord.objects.filter(state="kept").exists()
+    assert cores(ask(days)["libraries"], "library") == LIBRARIES

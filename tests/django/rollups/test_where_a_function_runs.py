@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from ingest.models import BlockRecord, RollupRecord
+from ingest.models import BlockRecord, ProfileDeletion, RollupRecord
 from ingest.querier import occurrences
 from ingest.querier.history import HOUR_MS
 from ingest.wiring import processes
-from tests.django.rollups.conftest import DAY_NS, START_MS, TYPE, Scene, profile
+from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TYPE, Scene, profile
 
 
 @pytest.fixture
@@ -66,6 +66,15 @@ def test_a_search_is_for_a_whole_name_or_its_beginning(
     merged: Scene, asked: dict[str, object], lines: list[tuple[str, str, int, int, int]]
 ) -> None:
     assert hours(ask(merged, **asked)) == lines
+
+
+def test_deleted_profiles_are_not_found(merged: Scene) -> None:
+    ProfileDeletion.objects.create(
+        tenant="anonymous", selector='{version="1.5"}', start_ns=START_NS, end_ns=START_NS + 1, created_ms=2**50
+    )
+    found = ask(merged, function="work")
+    assert hours(found) == [("work", "1.5", 1, 2, 1), ("work", "1.6", 10, 26, 2)]
+    assert found["missing"] == [{"from_ms": START_MS, "until_ms": START_MS + HOUR_MS}]
 
 
 def test_a_name_that_says_too_little_is_refused(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

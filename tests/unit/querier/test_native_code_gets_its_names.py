@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from ingest.api.proto import profile_pb2
+from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.sample_choice import SampleChoice
@@ -65,6 +66,10 @@ def test_a_known_place_is_its_functions_and_an_unknown_one_an_address() -> None:
 
 def test_without_a_database_all_are_addresses() -> None:
     assert stacks(Names(is_away=True)) == {"main;shop+0x10": 1, "main;shop+0x20": 2}
+
+
+def test_a_frame_filter_may_name_functions_that_only_symbols_know() -> None:
+    assert stacks(Names(), SampleChoice(frame_filter=FrameFilter(include_names=("add",)))) == {"main;total;add": 1}
 
 
 def test_a_call_site_may_name_functions_that_only_symbols_know() -> None:
