@@ -19,7 +19,7 @@ from ingest.adapters.keys import payload_key
 from ingest.adapters.queue_reader import PAUSE_SECONDS, QueueReader
 from ingest.adapters.redis_acks import ack_commands
 from ingest.adapters.redis_line import POLL_SECONDS, Command, RedisLine
-from ingest.ingester.committer import Answer, WriteMessage
+from ingest.ingester.committer import AddressedAck, WriteMessage
 
 log = structlog.get_logger(__name__)
 
@@ -59,7 +59,7 @@ class PushQueue(QueueReader):
         self,
         line: RedisLine,
         queue: str,
-        write: Callable[[Sequence[WriteMessage]], Sequence[Answer]],
+        write: Callable[[Sequence[WriteMessage]], Sequence[AddressedAck]],
         fetch_seconds: float = FETCH_SECONDS,
         pause_seconds: float = PAUSE_SECONDS,
     ) -> None:
@@ -67,7 +67,7 @@ class PushQueue(QueueReader):
         self._line = line
         self._write = write
         self._fetch_seconds = fetch_seconds
-        self._answers: Sequence[Answer] = ()  #: that go out with the next question for messages
+        self._answers: Sequence[AddressedAck] = ()  #: that go out with the next question for messages
 
     def probe(self) -> None:
         """Find out whether the queue can be read, without taking anything; ``last_error`` has the result."""

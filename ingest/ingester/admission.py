@@ -1,11 +1,11 @@
-"""Where a profile belongs by its time: into the in-order head, into the late one, or nowhere. Pure.
+"""Decides by a profile's time whether it is in order, out of order, or too old.
 
-The rule is Mimir's for out-of-order samples, with a tenant's profiles in place of the samples of a series:
+This is Mimir's rule for out-of-order samples, applied to a tenant's profiles instead of a series' samples:
 
-* H: the newest time the tenant has on this ingester;
-* V: the earliest time that is in order, which is the end of the tenant's last sealed in-order head, or half the age of
-  a head before H, whichever is later;
-* W: the tenant's window for late profiles.
+* H: the tenant's newest time on this ingester;
+* V: the earliest in-order time: the end of the tenant's last sealed in-order head, or H minus half the maximum age of a
+  head, whichever is later;
+* W: the tenant's out-of-order window.
 
 ======================================  ==========
 time T                                  admission
@@ -15,7 +15,7 @@ W > 0 and T >= H - W                    LATE
 everything else                         TOO_OLD
 ======================================  ==========
 
-Heads of in-order profiles therefore follow each other without overlap. All times are nanoseconds since 1970.
+In-order heads therefore never overlap. All times are Unix nanoseconds.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-#: No head was sealed yet: earlier than every time.
+#: Earlier than any time; used until a head is sealed.
 NOTHING_SEALED_NS = -(2**63)
 
 
 class Admission(Enum):
-    """What becomes of a profile."""
+    """Which head a record goes to, if any."""
 
     IN_ORDER = auto()
     LATE = auto()
     TOO_OLD = auto()
-    SAMPLES = auto()  #: samples of metrics, in a log of their own
+    SAMPLES = auto()  #: metric samples, which have their own WAL
 
 
 @dataclass(frozen=True, slots=True)
 class TenantTimes:
-    """What an ingester knows of the times of one tenant."""
+    """The times that decide admission for one tenant."""
 
     newest_ns: int  #: H
     sealed_until_ns: int = NOTHING_SEALED_NS  #: end, exclusive, of the last sealed in-order head
@@ -49,7 +49,9 @@ class TenantTimes:
 
 
 def admit(time_ns: int, seen: TenantTimes | None, half_range_ns: int, window_ns: int) -> Admission:
-    """Decide on a profile of a tenant that has nothing here when ``seen`` is None. ``window_ns`` 0 takes none late."""
+    """Return the admission of a profile. ``seen`` is None for a tenant without data; ``window_ns`` 0 disables
+    out-of-order writes.
+    """
     if seen is None or time_ns >= seen.in_order_from_ns(half_range_ns):
         return Admission.IN_ORDER
     if window_ns > 0 and time_ns >= seen.newest_ns - window_ns:
@@ -58,14 +60,14 @@ def admit(time_ns: int, seen: TenantTimes | None, half_range_ns: int, window_ns:
 
 
 def after_append(seen: TenantTimes | None, newest_ns: int) -> TenantTimes:
-    """Return the times once a profile of ``newest_ns`` was taken in order."""
+    """Return the tenant's times after an in-order profile with the time ``newest_ns``."""
     if seen is None:
         return TenantTimes(newest_ns)
     return seen if newest_ns <= seen.newest_ns else TenantTimes(newest_ns, seen.sealed_until_ns)
 
 
 def after_part(seen: TenantTimes | None, max_time_ns: int, sealed_in_order: bool) -> TenantTimes:
-    """Return the times once a head or block that ends at ``max_time_ns``, inclusive, is known."""
+    """Return the tenant's times, updated for a head or block that ends at ``max_time_ns`` (inclusive)."""
     times = after_append(seen, max_time_ns)
     if not sealed_in_order or max_time_ns < times.sealed_until_ns:
         return times

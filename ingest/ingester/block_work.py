@@ -1,7 +1,7 @@
-"""What an ingester does for each of many blocks: write them, upload them.
+"""Runs the writing and uploading of many blocks, with a deadline.
 
-A small block takes little work and much waiting, for the disk to flush and the bucket to answer, so several are under
-way at once. A large one takes memory and is alone. Work can be told to end: what has not begun by then is left.
+Small blocks mostly wait for fsync and the bucket, so several are processed in parallel. Large blocks need memory and
+are processed one at a time. Blocks that have not been started by the deadline are skipped.
 """
 
 from __future__ import annotations
@@ -17,33 +17,35 @@ from ingest.storage.files.errors import StorageError
 
 T = TypeVar("T")
 
-#: Small blocks under way at once. More gain little: flushes of one disk wait for each other, and each thread has a
-#: connection to the bucket of its own.
+#: Small blocks processed in parallel. More threads gain little: fsyncs on one disk are serialised, and each thread
+#: needs its own bucket connection.
 THREADS: Final = 4
-#: Size up to which a head or block counts as small; those under way take a few times as much memory together.
+#: Largest head or block that counts as small. Those in flight together use a few times this much memory.
 SMALL_BYTES: Final = 1 << 20
-#: Small blocks that are done before others begin, and that become visible to queries together.
+#: Small blocks per batch. The blocks of a batch become visible to queries together.
 BATCH_BLOCKS: Final = 64
 
 
 class OutOfTime(StorageError):
-    """Work was told to end before all was done."""
+    """The deadline passed before all blocks were processed."""
 
 
 class EachBlock(Protocol):
-    """Does something for each block of a batch; raises the first error, and begins no more of them after it."""
+    """Calls ``work`` for each block of a batch. After the first error it starts no further block and raises
+    that error.
+    """
 
     def __call__(self, work: Callable[[T], None], blocks: Sequence[T], /) -> None: ...
 
 
 def one_by_one(work: Callable[[T], None], blocks: Sequence[T]) -> None:
-    """Do the work in order, on this thread."""
+    """Process the blocks in order on the calling thread."""
     for block in blocks:
         work(block)
 
 
 def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
-    """Cut blocks into batches: each large one alone, before the small ones, for most of the data is in them."""
+    """Split blocks into batches. Large blocks come first, one per batch, because they hold most of the data."""
     small: list[T] = []
     for block in blocks:
         if size_bytes(block) > SMALL_BYTES:
@@ -55,7 +57,7 @@ def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[lis
 
 
 class BlockWork:
-    """An :class:`EachBlock` with threads of its own, which keep their connections, and an end."""
+    """An :class:`EachBlock` with a deadline and its own threads, which reuse their connections."""
 
     def __init__(self, now_seconds: Callable[[], float] = time.monotonic) -> None:
         self._now_seconds = now_seconds
@@ -63,20 +65,20 @@ class BlockWork:
         self._ends_at = math.inf
 
     def end_in(self, seconds: float) -> None:
-        """Begin nothing after this time, infinity for no end; also holds for what is under way."""
+        """Set the deadline, which also applies to a running batch. Pass infinity to remove it."""
         self._ends_at = self._now_seconds() + seconds
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing more may begin."""
+        """Whether the deadline has passed."""
         return self._now_seconds() >= self._ends_at
 
     def close(self) -> None:
-        """End the threads."""
+        """Shut down the threads."""
         self._threads.shutdown()
 
     def __call__(self, work: Callable[[T], None], blocks: Sequence[T]) -> None:
-        """Do the work for each block; returns once no thread is at it. Raises OutOfTime when blocks are left."""
+        """Call ``work`` for each block and wait for the threads. Raises OutOfTime if blocks remain at the deadline."""
         waiting = list(reversed(blocks))
         errors: list[BaseException] = []
         lock = threading.Lock()
@@ -100,4 +102,4 @@ class BlockWork:
         if errors:
             raise errors[0]
         if waiting:
-            raise OutOfTime("the time to upload is over; what is left stays on this ingester's disk")
+            raise OutOfTime("the upload deadline has passed; the remaining blocks stay on this ingester's disk")

@@ -1,6 +1,6 @@
-"""What a log's checkpoint keeps: the records of heads that have no block yet. Pure but for the log it is given.
+"""Selects the records of a WAL checkpoint: those of live heads, which are the heads that have no block yet.
 
-Which head a push belongs to follows from the marks before it, as in a replay.
+As in a replay, the preceding marks determine which head a push belongs to.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ from ingest.storage.wal.format import RecordKind
 
 @dataclass(frozen=True, slots=True)
 class CheckpointPlan:
-    """A checkpoint to write. Heads that die meanwhile are kept needlessly, none that lives is left out."""
+    """A checkpoint to write. It may include heads that get their block meanwhile, but never omits a live head."""
 
-    number: int  #: it stands for the segments up to this one
-    previous: int  #: the checkpoint that is there, 0 for none
-    written: tuple[HeadMark, ...]  #: heads with a block whose pushes go on after ``number``
-    reads_log: bool = False  #: whether what is replaced holds anything that a living head needs
+    number: int  #: the checkpoint replaces the segments up to this one
+    previous: int  #: the existing checkpoint, 0 for none
+    written: tuple[HeadMark, ...]  #: heads with a block that also have records after segment ``number``
+    reads_log: bool = False  #: whether the replaced segments contain records of live heads
     living: frozenset[str] = frozenset()  #: ULIDs of the heads without a block
-    orphan_tenants: frozenset[str] = frozenset()  #: tenants with a living head whose HEAD_OPEN was lost to damage
+    orphan_tenants: frozenset[str] = frozenset()  #: tenants with a live head whose HEAD_OPEN was lost to damage
 
 
 def checkpoint_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int, Buffer]]:
-    """Yield (kind, payload) of all that a checkpoint keeps: what living heads need, in the order of the log, and which
-    of the pushes after it are not needed.
+    """Yield the (kind, payload) records of a checkpoint: those of live heads in WAL order, then the HEAD_WRITTEN marks.
 
-    Raises WalFailed at the end of a damaged log: it is left as it is, for the damage may be the disk's whim of now.
+    Raises WalFailed at the end of a damaged WAL. The WAL is then left unchanged, because the read error may be
+    transient.
     """
     if plan.reads_log:
         yield from _living_records(log, plan)
@@ -43,31 +43,31 @@ def checkpoint_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[i
 
 
 def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int, Buffer]]:
-    sieve = _Sieve(plan)
+    live = _Sieve(plan)
     for record in log:
-        kept: Buffer | None = record.data
+        needed: Buffer | None = record.data
         match record.kind:
             case RecordKind.HEAD_OPEN:
-                kept = record.data if sieve.open(record.data) else None
+                needed = record.data if live.open(record.data) else None
             case RecordKind.HEAD_SEALED:
-                kept = record.data if sieve.seal(record.data) else None
+                needed = record.data if live.seal(record.data) else None
             case RecordKind.HEAD_WRITTEN:
-                kept = None  # of the checkpoint before; those that still matter are in the plan
-                sieve.open(record.data)
+                needed = None  # from the previous checkpoint; the plan has those still needed
+                live.open(record.data)
             case RecordKind.PUSH:
-                kept = sieve.cut(record.data)
-        if kept is not None:
-            yield record.kind, kept
+                needed = live.cut(record.data)
+        if needed is not None:
+            yield record.kind, needed
     if log.report.damages:
-        raise WalFailed(f"{len(log.report.damages)} damaged places; no checkpoint is made of them")
+        raise WalFailed(f"{len(log.report.damages)} damaged ranges in the WAL; no checkpoint was written")
 
 
 class _Sieve:
-    """Follows the marks of a log and lets through what belongs to living heads."""
+    """Follows the marks in a WAL and selects the records of live heads."""
 
     def __init__(self, plan: CheckpointPlan) -> None:
         self._plan = plan
-        self._head_of: dict[str, str | None] = {}  # tenant -> ULID of the head that takes its pushes; None: unknown
+        self._head_of: dict[str, str | None] = {}  # tenant -> ULID of its open head; None if unknown
 
     def open(self, payload: Buffer) -> bool:
         mark = decode_mark(payload)
@@ -82,19 +82,19 @@ class _Sieve:
         return mark.ulid in self._plan.living
 
     def cut(self, payload: memoryview) -> Buffer | None:
-        """Return the records of living heads; the payload as it came when they are all of it."""
-        kept: list[memoryview] = []
+        """Return the records of ``payload`` that belong to live heads, or None if there are none."""
+        needed: list[memoryview] = []
         size = 0
         try:
             for view in iter_records(payload):
                 if self._is_needed(view):
-                    kept.append(view)
+                    needed.append(view)
                     size += len(view)
         except RecordError:
-            return payload  # it can be told apart no further; a replay counts it as unreadable
+            return payload  # cannot be split further; a replay counts it as unreadable
         if size == len(payload):
             return payload
-        return b"".join(kept) or None
+        return b"".join(needed) or None
 
     def _is_needed(self, view: memoryview) -> bool:
         try:

@@ -1,7 +1,7 @@
-"""What an ingester makes of messages: one flush for all that came together, then an answer to each.
+"""Group commit: one fsync for all messages that arrived together, then one ack per message.
 
-Whoever wants something written does it on its own thread, while all others who do wait: so heads and log need no lock
-for writing, sealing can never overtake an append, and a commit wakes nobody.
+Writers run on their own threads and are serialised by one lock. Heads and WAL therefore need no write lock of their
+own, sealing cannot overtake an append, and a commit needs no thread hand-over.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from ingest.profiles.record.acks import Ack, AckCode
 
 @dataclass(frozen=True, slots=True)
 class WriteMessage:
-    """One message of a distributor: payloads to store, in order. ``None`` is a payload that had expired."""
+    """A distributor's message: the payloads to store, in order. An expired payload is ``None``."""
 
     batch_id: str
     reply_to: str
     payloads: Mapping[str, bytes | None]
 
 
-#: An ingester's answer to a message, behind the list that it goes to.
-Answer = tuple[str, Ack]
+#: An ack, with the name of the Redis list to which it is sent.
+AddressedAck = tuple[str, Ack]
 
 
 class Log(Protocol):
-    """What the committer does with payloads: the writing side of a store."""
+    """The write interface of a store."""
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
-        """Make payloads durable and readable; returns one AckCode byte a record for each payload."""
+        """Make payloads durable and readable. Return, for each payload, one AckCode byte per record."""
         ...
 
 
 class Committer:
-    """The writing side of an ingester. Thread-safe."""
+    """Serialises the writes of an ingester. Thread-safe."""
 
     def __init__(
         self,
@@ -45,8 +45,9 @@ class Committer:
         on_commit: Callable[[list[bytes]], None],
         on_crash: Callable[[BaseException], None],
     ) -> None:
-        """``instance`` signs the answers. ``on_commit`` hears the codes of each commit. ``on_crash`` is told of an
-        error that no code path expects: the process must not go on with such a store.
+        """``on_commit`` receives the ack codes of each commit.
+
+        ``on_crash`` receives any unexpected error, after which the store is unusable and the process must exit.
         """
         self._instance = instance
         self._log = log
@@ -55,8 +56,8 @@ class Committer:
         self._writing = threading.Lock()
         self._is_drained = False
 
-    def commit(self, messages: Sequence[WriteMessage]) -> list[Answer]:
-        """Make what messages bring durable; returns the answers, which may go out now."""
+    def commit(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
+        """Make the messages' payloads durable and return the acks to send."""
         payloads = [payload for message in messages for payload in message.payloads.values() if payload is not None]
         with self._writing:
             if self._is_drained:
@@ -69,11 +70,11 @@ class Committer:
                     self._on_crash(error)
                     raise
         codes, gone = iter(committed), bytes([AckCode.PAYLOAD_GONE])
-        answers = []
+        acks = []
         for message in messages:
             found = {name: gone if payload is None else next(codes) for name, payload in message.payloads.items()}
-            answers.append((message.reply_to, Ack(message.batch_id, self._instance, found)))
-        return answers
+            acks.append((message.reply_to, Ack(message.batch_id, self._instance, found)))
+        return acks
 
     def run(self, call: Callable[[], None]) -> None:
         """Run ``call`` between two commits."""
@@ -81,6 +82,6 @@ class Committer:
             call()
 
     def drain(self) -> None:
-        """Store nothing any more once the commit under way is done."""
+        """Wait for the running commit, and reject all later ones."""
         with self._writing:
             self._is_drained = True

@@ -1,4 +1,4 @@
-"""One process a data directory: two ingesters that write one log would each replay and delete what the other needs."""
+"""Locks a data directory to one process. Two ingesters sharing a WAL would delete each other's segments."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ class DirectoryInUse(StorageError):
 
 
 class DirectoryLock:
-    """The file ``lock`` in a directory, held through ``flock``: the kernel lets go of it however the process ends.
+    """An ``flock`` on the file ``lock``, which the kernel releases however the process ends.
 
-    The file stays, because removing it would let two processes hold two files of one name. It contains the number of
-    the last holder, for people; only the lock itself counts.
+    The file is never removed, because two processes could then lock two different files of the same name. It contains
+    the last holder's process id, for error messages only.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -27,7 +27,7 @@ class DirectoryLock:
         self._fd: int | None = None
 
     def acquire(self) -> None:
-        """Take the directory, which is created. Raises DirectoryInUse when a process has it, this one included."""
+        """Create and lock the directory. Raises DirectoryInUse if it is locked, even by this process."""
         self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:
@@ -44,7 +44,7 @@ class DirectoryLock:
         self._fd = fd
 
     def release(self) -> None:
-        """Let go of it; without effect when it is not held."""
+        """Release the lock if it is held."""
         if self._fd is not None:
             os.close(self._fd)
             self._fd = None

@@ -1,4 +1,4 @@
-"""Whether the disk of an ingester has room for what it is to take."""
+"""Checks that an ingester's disk is writable and has enough free space."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from pathlib import Path
 
 from ingest.storage.files.fs import Files, write_file_durably
 
-#: Written to find out whether a disk that refused takes bytes again. The suffix has it removed after a crash.
+#: Written to test whether a failed disk is writable again. The suffix gets it removed after a crash.
 PROBE_FILE = "probe.tmp"
 PROBE_BYTES = 4096
 
 
 class ReadOnly:
-    """Why writes are refused for want of a disk that takes them, and since when; without one they are taken."""
+    """Why and since when writes are rejected because of the disk."""
 
     def __init__(self, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
-        self.reason = ""  #: a sentence
+        self.reason = ""  #: empty while writes are accepted
         self.since_ms: int | None = None
 
     def note(self, reason: str) -> None:
-        """Refuse writes for this reason, or take them again with an empty one."""
+        """Set the reason for rejecting writes. An empty reason accepts them again."""
         if not reason:
             self.since_ms = None
         elif not self.reason:
@@ -30,7 +30,7 @@ class ReadOnly:
 
 
 def shortage(directory: Path, wanted_bytes: int, files: Files) -> str:
-    """Return the reason why the disk has too little room, in a sentence; empty when ``wanted_bytes`` are free."""
+    """Return a message if less than ``wanted_bytes`` are free, otherwise an empty string."""
     free = files.free_bytes(directory)
     if free >= wanted_bytes:
         return ""
@@ -38,7 +38,7 @@ def shortage(directory: Path, wanted_bytes: int, files: Files) -> str:
 
 
 def probe(directory: Path, files: Files) -> str:
-    """Return why the disk does not take a file of a page, in a sentence; empty when it does."""
+    """Write a small file. Return an error message if that fails, otherwise an empty string."""
     path = directory / PROBE_FILE
     try:
         write_file_durably(path, bytes(PROBE_BYTES), files)

@@ -1,24 +1,24 @@
-"""Which local blocks an ingester lets go of before their time. Pure: it asks and deletes through callables.
+"""Early eviction of local blocks when the disk is nearly full.
 
-A block that is not uploaded and in the catalogue is never let go of, however full the disk is: it may be the only copy.
-The ingester turns read-only instead.
+A block is never evicted before it is uploaded and in the catalogue, because it may be the only replica. The ingester
+becomes read-only instead.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-#: Uploaded blocks go before their time when less than this many times the space to keep free is left.
+#: Early eviction starts when the free space is below this multiple of the configured minimum.
 ROOM_FACTOR = 2
 
 
 def make_room(
     uploaded: Sequence[str], free_bytes: Callable[[], int], wanted_bytes: int, evict: Callable[[str], None]
 ) -> int:
-    """Evict uploaded blocks, given oldest first, one at a time until ``wanted_bytes`` are free; return how many.
+    """Evict the ``uploaded`` blocks, oldest first, until ``wanted_bytes`` are free. Return the number evicted.
 
-    Stops as well when a deletion did not make more room: the space is then held by something else, a snapshot or a
-    query that still reads the block, and further deletions would not help either.
+    Stops early if an eviction frees nothing: a snapshot or a running query then holds the space, and more evictions
+    would not help.
     """
     evicted = 0
     free = free_bytes()

@@ -1,10 +1,10 @@
-"""One log and the heads whose records it holds.
+"""A WAL together with the heads whose records it contains.
 
-A store has two: in-order profiles in the write-ahead log ``wal/``, late ones in the write-behind log ``wbl/``. Both are
-written, sealed, replayed and cut alike and know nothing of each other.
+A store has three independent ones: the write-ahead log ``wal/`` for in-order profiles, the write-behind log ``wbl/``
+for out-of-order profiles, and ``metrics/``.
 
-Threads: everything that writes the log belongs to the committer. Heads are looked up and changed under the lock that
-the store shares with its head logs; a replay changes them without it, so looking them up takes copies.
+Threads: only the committer writes the WAL. Heads are read and changed under a lock shared with the store. A replay
+changes them without the lock, so lookups iterate over copies.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from ingest.storage.wal.writer import WalWriter, list_segments
 
 @dataclass(frozen=True, slots=True)
 class HeadLogOpened:
-    """What opening a head log met."""
+    """Result of opening a head log."""
 
     name: str
     replayed: Replayed
@@ -46,7 +46,7 @@ class HeadLogOpened:
 
 
 class HeadLog:
-    """The heads of all tenants for one kind of profiles, and their log."""
+    """The heads of all tenants for one kind of data, and their WAL."""
 
     def __init__(
         self,
@@ -59,7 +59,9 @@ class HeadLog:
         lock: threading.Lock,
         files: Files,
     ) -> None:
-        """``late``: whether its heads hold late profiles. ``new_head(tenant, ulid, created_at_ns)``."""
+        """``late`` marks the log of out-of-order profiles. ``new_head`` is called with tenant, ULID and
+        creation time.
+        """
         self.name = directory.name
         self.late = late
         self._directory = directory
@@ -70,31 +72,31 @@ class HeadLog:
         self._lock = lock
         self._files = files
         self._tenants: dict[str, TenantHeads] = {}
-        # Of every head that has records in the log, with a block or without; the committer's alone.
+        # For every head with records in the WAL, whether or not it has a block. Used only by the committer.
         self._extents: dict[str, Extent] = {}
         self._tenant_of: dict[str, str] = {}
         self._orphan_heads: set[str] = set()
-        self._checkpoint = 0  # N of the one that is part of the log
+        self._checkpoint = 0  # number of the current checkpoint
         self._checkpoint_bytes = 0
         self._failed_checkpoint = 0
         self._wal: WalWriter | None = None
-        self.quarantine_bytes = 0  #: copies of damaged places, as of the start
+        self.quarantine_bytes = 0  #: size of the quarantined WAL ranges at start-up
 
     def prepare(self) -> int:
-        """Finish what a crash interrupted; return how many bytes there are to replay. Comes before ``open``."""
+        """Finish a checkpoint that a crash interrupted, and return the bytes to replay. Call before ``open``."""
         self._checkpoint = settle_checkpoints(self._directory, self._files)
         segments = [segment_name(one) for one in list_segments(self._directory) if one > self._checkpoint]
         self._checkpoint_bytes = self._size_of_checkpoint()
         return self._checkpoint_bytes + sum((self._directory / name).stat().st_size for name in segments)
 
     def open(
-        self, has_block: Callable[[str], bool], room: ReplayRoom, progress: Callable[[WalRecord], None]
+        self, has_block: Callable[[str], bool], memory_limiter: ReplayRoom, progress: Callable[[WalRecord], None]
     ) -> HeadLogOpened:
-        """Replay the log, then begin a new segment. Must return before anything else is called.
+        """Replay the WAL, then start a new segment. Must return before any other method is called.
 
-        Heads can be seen from the first record on: ``room`` may write blocks of those that are sealed.
+        Heads are visible during the replay, so that ``room`` can write blocks for the sealed ones.
         """
-        replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, room)
+        replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, memory_limiter)
         self._tenants = replayer.result.tenants
         log = LogReplay(self._directory, self._checkpoint, True, self._files)
         replayed = replayer.feed(_watched(log, progress))
@@ -105,16 +107,17 @@ class HeadLog:
         return HeadLogOpened(self.name, replayed, log.report)
 
     def close(self) -> None:
-        """Flush and close the log. Heads stay in it for the next start."""
+        """Flush and close the WAL. The heads are replayed from it at the next start."""
         if self._wal is not None:
             self._wal.close()
 
     # ------------------------------------------------------------------------------------------------ committer
 
     def append(self, payloads: Sequence[Buffer], sizes: Mapping[str, int]) -> None:
-        """Log payloads and flush; afterwards every tenant of ``sizes``, which has its bytes, has an open head.
+        """Append payloads to the WAL and fsync. ``sizes`` has the bytes per tenant; each of these tenants gets an open
+        head.
 
-        Raises WalError; then none of the payloads may be acknowledged.
+        Raises WalError, in which case no payload may be acknowledged.
         """
         now_ns = self._now_ns()
         new = [tenant for tenant in sorted(sizes) if self.open_head(tenant) is None]
@@ -137,8 +140,9 @@ class HeadLog:
                     extent[segment] = extent.get(segment, 0) + size
 
     def seal(self, tenants: Iterable[str], why: str) -> list[AnyHead]:
-        """Seal the open heads of these tenants that hold something; each gets a HEAD_SEALED record, flushed before this
-        returns. Raises WalError; then no head was sealed.
+        """Seal the non-empty open heads of these tenants, and fsync a HEAD_SEALED record for each.
+
+        Raises WalError, in which case no head was sealed.
         """
         due = [head for head in map(self.open_head, tenants) if head is not None and head.row_count]
         if not due:
@@ -159,25 +163,28 @@ class HeadLog:
         return due
 
     def truncate(self) -> None:
-        """Delete the checkpoint and the oldest segments if no head needs them, neither for its records nor to tell that
-        later ones are in a block. What this cannot delete a checkpoint can. Raises WalFailed or OSError.
+        """Delete the checkpoint and the oldest segments if they are no longer needed.
+
+        They are needed for a live head's records, or for a mark that says that later records are in a block; only a
+        checkpoint can free those. Raises WalFailed or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
             return
         if self._checkpoint:
-            # First: without its marks the segments after it give heads of their own, without them it would give halves.
+            # Delete the checkpoint first. Segments without it replay as separate heads; it alone would replay as
+            # partial heads.
             discard_checkpoint(self._directory, self._checkpoint, self._files)
             self._checkpoint = self._checkpoint_bytes = 0
         self._writer().truncate_before(number + 1)
         self._forget(number)
 
     def plan_checkpoint(self, log_bytes: int) -> CheckpointPlan | None:
-        """Return the checkpoint that is worth writing, if any.
+        """Return the checkpoint to write, or None if none is worthwhile.
 
-        A small one replaces segments that no living head needs and that cannot be deleted alone. One that copies what
-        living heads need is due once the log is larger than ``log_bytes`` and more than half of what it would replace
-        is not needed.
+        A checkpoint of marks alone replaces segments that no live head needs but that ``truncate`` cannot delete. A
+        checkpoint that copies records is due when the WAL exceeds ``log_bytes`` and more than half of the replaced data
+        is obsolete.
         """
         number = self._replaceable()
         if number is not None:
@@ -197,8 +204,10 @@ class HeadLog:
         return CheckpointPlan(number, self._checkpoint, self._written_marks(number), True, living, orphans)
 
     def adopt_checkpoint(self, plan: CheckpointPlan) -> None:
-        """Let a checkpoint that was written take the place of what it stands for. Raises WalFailed or OSError; what was
-        not deleted then is not read any more, and goes at the next truncation or start.
+        """Switch to a written checkpoint and delete what it replaces.
+
+        Raises WalFailed or OSError. Files that remain are then no longer read, and are deleted by the next truncation
+        or start.
         """
         self._checkpoint = plan.number
         self._checkpoint_bytes = self._size_of_checkpoint()
@@ -212,9 +221,9 @@ class HeadLog:
     # --------------------------------------------------------------------------------------------- from any thread
 
     def write_checkpoint(self, plan: CheckpointPlan) -> None:
-        """Write a planned checkpoint; nothing may be truncated meanwhile, commits may go on.
+        """Write a planned checkpoint. Commits may run concurrently; truncation must not.
 
-        Raises WalError or OSError; then the log is as it was, and the next plan waits until it has grown.
+        Raises WalError or OSError. The WAL is then unchanged, and no checkpoint is planned until it has grown.
         """
         log = LogReplay(self._directory, plan.previous, False, self._files, up_to=plan.number)
         try:
@@ -236,12 +245,12 @@ class HeadLog:
         return heads.all() if heads is not None else []
 
     def open_head(self, tenant: str) -> AnyHead | None:
-        """Return the head that takes a tenant's appends."""
+        """Return the tenant's open head, if it has one."""
         heads = self._tenants.get(tenant)
         return heads.open if heads is not None else None
 
     def open_heads(self) -> list[AnyHead]:
-        """Return the heads that take appends."""
+        """Return the open heads of all tenants."""
         with self._lock:
             return [heads.open for heads in list(self._tenants.values()) if heads.open is not None]
 
@@ -251,21 +260,21 @@ class HeadLog:
             return [head for heads in list(self._tenants.values()) for head in heads.sealed]
 
     def let_go(self, head: AnyHead) -> None:
-        """Forget a sealed head, for its block is there; the caller holds the lock."""
+        """Drop a sealed head whose block has been written. The caller holds the lock."""
         self._tenants[head.tenant].sealed.remove(head)
 
     @property
     def log_bytes(self) -> int:
-        """Bytes of the log on the disk."""
+        """Size of the WAL on disk, including the checkpoint."""
         return self._checkpoint_bytes + self._wal.size_bytes if self._wal is not None else 0
 
     @property
     def log_segments(self) -> int:
-        """Segments of the log."""
+        """Number of WAL segments."""
         return self._wal.last_segment - self._wal.first_segment + 1 if self._wal is not None else 0
 
     def _replaceable(self) -> int | None:
-        """Return the highest segment up to which no living head needs anything; None when the oldest is needed."""
+        """Return the last segment up to which no live head has records, or None if the oldest segment is needed."""
         extents = [self._extents[head.part_id] for head in self.heads()]
         wal = self._writer()
         number = min((min(extent) for extent in extents), default=wal.last_segment) - 1
@@ -300,7 +309,7 @@ class HeadLog:
 
 
 def _replaced(extent: Extent, number: int) -> Extent:
-    """Move what lies in the segments up to ``number`` into the checkpoint."""
+    """Return ``extent`` with the segments up to ``number`` attributed to the checkpoint."""
     moved: Extent = {}
     for segment, size in extent.items():
         place = CHECKPOINT_SEGMENT if segment <= number else segment

@@ -1,7 +1,6 @@
-"""What the heads of an ingester take of its memory, known without visiting them: a commit to one tenant must not cost
-more because there are thousands of others.
+"""Tracks the memory of all heads incrementally, so that a commit's cost does not depend on the number of tenants.
 
-Only appends make a head larger, so each is measured after one, and counts until its block has taken its place.
+Only appends grow a head, so it is measured after each append. It counts until its block replaces it.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from ingest.storage.head.states import HeadState
 
 
 class HeadSizes:
-    """The last measured size of each head. Thread-safe: a commit measures, maintenance lets go."""
+    """The last measured size of each head. Thread-safe: commits measure heads, and maintenance removes them."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -30,7 +29,7 @@ class HeadSizes:
             return self._open_bytes + self._sealed_bytes
 
     def measure(self, head: AnyHead) -> None:
-        """Note how large a head is now, and whether it still takes appends. One that has a block is let go of."""
+        """Record a head's current size and state. A head that has a block no longer counts."""
         size = head.memory_bytes
         with self._lock:
             self._remove(head.part_id)
@@ -42,14 +41,16 @@ class HeadSizes:
                 self._sealed_bytes += size
 
     def let_go(self, head: AnyHead) -> None:
-        """Forget a head whose block has taken its place."""
+        """Stop counting a head that its block has replaced."""
         with self._lock:
             self._remove(head.part_id)
 
     def too_large(self, grown: Sequence[AnyHead], head_max_bytes: int, heads_max_bytes: int) -> list[AnyHead]:
-        """Measure the open heads that have ``grown``; return those to seal: the ones of them over their bound, and once
-        the open ones together take more than half of ``heads_max_bytes``, the largest of all until they take three
-        eighths. So a visit to all heads is paid for by an eighth of the bound that was pushed since the last.
+        """Measure the heads that have ``grown`` and return the heads to seal.
+
+        These are the grown heads above ``head_max_bytes``. If the open heads together exceed half of
+        ``heads_max_bytes``, the largest are added until three eighths remain. A scan of all heads is thus amortised
+        over one eighth of the limit.
         """
         for head in grown:
             self.measure(head)

@@ -1,4 +1,4 @@
-"""What logs, replays and sizes need of a head, whatever it holds."""
+"""The interface that heads of profiles and of metrics have in common."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ingest.storage.parts.series_table import SeriesTable
 
 
 class AnyHead(Protocol):
-    """Data of one tenant in memory that a log can rebuild."""
+    """One tenant's data in memory, which a WAL replay can rebuild."""
 
     part_id: str
     tenant: str
@@ -19,30 +19,30 @@ class AnyHead(Protocol):
 
     @property
     def state(self) -> HeadState:
-        """The state now."""
+        """The current state."""
 
     def advance(self, to: HeadState, at_ns: int, why: str) -> None:
-        """Move to ``to``."""
+        """Change to the state ``to``."""
 
     def append(self, push: Any) -> tuple[AppendOutcome, ...]:
-        """Append what a record holds."""
+        """Append a decoded record."""
 
     @property
     def row_count(self) -> int:
-        """How much was appended; 0 in an empty head."""
+        """Number of rows; 0 in an empty head."""
 
     @property
     def profile_count(self) -> int:
-        """Profiles in it."""
+        """Number of profiles."""
 
     @property
     def series(self) -> SeriesTable:
-        """The series in it."""
+        """The head's series."""
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes it occupies."""
+        """Memory in use."""
 
     @property
     def max_time_ns(self) -> int:
-        """Latest time in it."""
+        """Time of the newest row."""

@@ -1,7 +1,7 @@
-"""The blocks on an ingester's own disk: ``<directory>/<escaped tenant>/<ulid>/``, and which of them are uploaded.
+"""The blocks on an ingester's disk, in ``<directory>/<escaped tenant>/<ulid>/``, and their upload state.
 
-A block that is in the bucket and in the catalogue has an empty file ``uploaded`` beside its data; the file's time is
-when that was. The mark saves a look into the bucket at the next start; losing it costs a repeated upload, nothing else.
+A block that is in the bucket and the catalogue has an empty file ``uploaded``, whose modification time is the upload
+time. It saves a bucket lookup at the next start; losing it only repeats the upload.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from ingest.storage.files.fs import (
 
 UPLOADED_MARK = "uploaded"
 DAMAGED_SUFFIX = ".damaged"
-#: Symbols and row columns that blocks keep between reads, all blocks of an ingester together.
+#: Limit on the symbols and row columns that all local blocks together cache between reads.
 MAX_READ_MEMORY_BYTES = 64 << 20
 
 
-#: Bytes of damaged blocks that are kept for whoever may save something; beyond it the oldest go, uploaded ones first.
+#: Limit on damaged blocks retained for manual recovery. Above it the oldest are deleted, uploaded ones first.
 MAX_DAMAGED_BYTES = 1 << 30
 _ULID = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 
 class LocalBlocks:
-    """Complete local blocks by tenant. Not locked: the store serialises changes and takes copies for readers.
+    """Complete local blocks by tenant. Not thread-safe: the store serialises changes and gives readers copies.
 
-    There may be thousands, most of tenants that send little: what is done for one block or tenant visits no others.
+    There may be thousands, mostly of small tenants, so an operation on one block or tenant never scans the others.
     """
 
     def __init__(self, directory: Path, max_damaged_bytes: int = MAX_DAMAGED_BYTES) -> None:
@@ -45,19 +45,19 @@ class LocalBlocks:
         self._max_damaged_bytes = max_damaged_bytes
         self._blocks: dict[str, tuple[Block, Path]] = {}
         self._of_tenant: dict[str, dict[str, Block]] = {}
-        self.damaged_blocks = 0  #: set aside in the directory
+        self.damaged_blocks = 0  #: quarantined in the directory
         self.damaged_bytes = 0
         self._waiting: dict[str, int] = {}  # ULID of each block that is not uploaded -> when its head was created
-        self._read_bytes: dict[str, int] = {}  # what each tenant's blocks kept after its last read
+        self._read_bytes: dict[str, int] = {}  # tenant -> bytes cached by its blocks after the last read
 
     def __len__(self) -> int:
         return len(self._blocks)
 
     def open(self) -> tuple[str, ...]:
-        """Open every complete block; returns the ones that are damaged, each with its reason. They are set aside.
+        """Open every complete block. Quarantine damaged ones and return a message for each.
 
-        What a crash left is removed: blocks half written or half deleted, and folders of tenants without blocks. What
-        has no name of ours, like ``lost+found``, is none of our business and stays.
+        Removes what a crash left behind: partly written or deleted blocks, and empty tenant folders. Unrelated entries
+        such as ``lost+found`` are ignored.
         """
         damaged: list[str] = []
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -71,14 +71,14 @@ class LocalBlocks:
                     self.add(path)
                 except StorageError as error:
                     damaged.append(f"{path.name}: {error}")
-                    _set_aside(path)
+                    _quarantine(path)
             with suppress(OSError):
-                tenant.rmdir()  # refused unless it is empty
+                tenant.rmdir()  # fails unless it is empty
         self._bound_damaged()
         return tuple(damaged)
 
     def directory_of(self, tenant: str) -> Path:
-        """Return the directory of a tenant's blocks, made when it is missing."""
+        """Return the directory of a tenant's blocks, creating it if necessary."""
         path = self._directory / escape_component(tenant)
         if not path.is_dir():
             path.mkdir(parents=True, exist_ok=True)
@@ -89,27 +89,25 @@ class LocalBlocks:
         """Open a complete block. Raises StorageError when it is damaged."""
         block = Block.open(path)
         if _uploaded_at(path) is None:
-            self._waiting[block.part_id] = block.meta.created_at_ns  # first: what does not wait may be evicted
+            self._waiting[block.part_id] = block.meta.created_at_ns  # first, or it could be evicted as uploaded
         self._blocks[block.part_id] = block, path
         self._of_tenant.setdefault(block.tenant, {})[block.part_id] = block
 
     def has(self, ulid: str) -> bool:
-        """Whether the block is here, complete."""
+        """Whether a complete local block has this ULID."""
         return ulid in self._blocks
 
     def all(self) -> list[Block]:
-        """Return every block."""
         return [block for block, _ in list(self._blocks.values())]
 
     def of(self, tenant: str) -> list[Block]:
-        """Return a tenant's blocks."""
         return list(self._of_tenant.get(tenant, {}).values())
 
     def trim_memory(self, tenant: str) -> None:
-        """Count what a read left in memory of a tenant's blocks. Past the bound, all blocks forget theirs."""
-        kept = sum(block.memory_bytes for block in self.of(tenant))
-        if kept or tenant in self._read_bytes:  # anybody may ask for any name
-            self._read_bytes[tenant] = kept
+        """Account for what a tenant's blocks cached during a read. Above the limit, clear the caches of all blocks."""
+        cached = sum(block.memory_bytes for block in self.of(tenant))
+        if cached or tenant in self._read_bytes:  # queries for unknown tenants must not add entries
+            self._read_bytes[tenant] = cached
         if sum(self._read_bytes.values()) > MAX_READ_MEMORY_BYTES:
             for one in self._read_bytes:
                 for block in self.of(one):
@@ -121,12 +119,12 @@ class LocalBlocks:
         return [self._blocks[ulid][0] for ulid in sorted(self._waiting)]
 
     def mark_uploaded(self, path: Path) -> None:
-        """Note that the block is visible in the catalogue."""
-        (path / UPLOADED_MARK).touch()  # not flushed: it may be lost
+        """Record that the block is in the bucket and the catalogue."""
+        (path / UPLOADED_MARK).touch()  # no fsync: losing it is harmless
         self._waiting.pop(path.name, None)
 
     def waiting_since_ns(self) -> list[int]:
-        """Return for each block that is not uploaded when its first profile came in."""
+        """Return, for each block that is not uploaded, when its first profile arrived."""
         return list(self._waiting.values())
 
     def uploaded(self) -> list[str]:
@@ -143,19 +141,19 @@ class LocalBlocks:
         return found
 
     def evict(self, ulids: Iterable[str]) -> None:
-        """Stop serving these blocks, then delete them. Reads that hold them open go on."""
+        """Stop serving these blocks, then delete them. Reads that have them open continue."""
         for block, path in [self._blocks.pop(ulid) for ulid in ulids]:
             of_tenant = self._of_tenant[block.tenant]
             del of_tenant[block.part_id]
             if not of_tenant:
                 del self._of_tenant[block.tenant]
             self._waiting.pop(block.part_id, None)
-            # meta.json goes first: a deletion that is interrupted leaves something that is no block.
+            # Delete meta.json first, so that an interrupted deletion does not leave a valid-looking block.
             (path / META_FILE).unlink(missing_ok=True)
             shutil.rmtree(path, ignore_errors=True)
 
     def _bound_damaged(self) -> None:
-        """Count what was set aside, and delete what is too much of it."""
+        """Count the quarantined blocks, and delete those above the limit."""
         found = list(self._directory.glob(f"*/*{DAMAGED_SUFFIX}"))
         found.sort(key=lambda path: (_uploaded_at(path) is None, path.name))
         sizes = [directory_bytes(path) for path in found]
@@ -173,8 +171,8 @@ def _is_of_a_tenant(path: Path) -> bool:
     return path.is_dir()
 
 
-def _set_aside(path: Path) -> None:
-    """Keep a damaged block out of the way; the same block may have been damaged and written again before."""
+def _quarantine(path: Path) -> None:
+    """Quarantine a damaged block, replacing an earlier quarantined copy of it."""
     target = path.with_suffix(DAMAGED_SUFFIX)
     shutil.rmtree(target, ignore_errors=True)
     path.rename(target)

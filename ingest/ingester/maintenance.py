@@ -1,8 +1,8 @@
-"""The slow work of an ingester, on a thread of its own: seal what is due, write blocks, ship them, let go of old ones.
+"""An ingester's background thread: seals heads, writes and uploads blocks, and evicts old ones.
 
-Each round does these in the order that keeps every row readable and durable: a head's block is complete and flushed
-before the log lets go of it; a block is in the bucket and in the catalogue before the disk lets go of it. Every step
-is safe to repeat and to leave out, so what fails is told with its reason and tried again in the next round.
+The order keeps every row readable and durable: a block is complete and fsynced before the WAL is truncated, and it is
+in the bucket and the catalogue before it is evicted. Every step is idempotent, so a failed step is logged and retried
+in the next cycle.
 """
 
 from __future__ import annotations
@@ -36,25 +36,25 @@ class BlockRegister(Protocol):
     """The catalogue of blocks that are complete in the bucket."""
 
     def add_all(self, blocks: Sequence[tuple[Meta, str]]) -> None:
-        """Make blocks visible to queriers, each with its prefix. Adding one that is there already changes nothing.
+        """Make blocks, each with its bucket prefix, visible to queriers. Idempotent.
 
-        Raises :class:`ingest.storage.files.errors.StorageError` when the catalogue cannot be written now.
+        Raises :class:`ingest.storage.files.errors.StorageError` if the catalogue is unavailable.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceConfig:
-    """How often and how patiently."""
+    """Intervals and timeouts of maintenance."""
 
     interval_seconds: float
     retry_max_seconds: float
     local_retention_seconds: float
-    leave_timeout_seconds: float  #: how long an ingester that leaves may write and upload
+    leave_timeout_seconds: float  #: time allowed for writing and uploading at shutdown
 
 
 class Maintenance:
-    """Runs rounds: every interval, and at once when woken or when a head was sealed for its size."""
+    """Runs a maintenance cycle every interval, when woken, and when a head was sealed for its size."""
 
     def __init__(
         self,
@@ -88,12 +88,12 @@ class Maintenance:
         self._thread.start()
 
     def wake(self, flush: bool = False) -> None:
-        """Ask for a round now; with ``flush`` it seals every head whatever its age."""
+        """Trigger a cycle now. With ``flush`` it seals every head, whatever its age."""
         self._flush_requested |= flush
         self._wake.set()
 
     def close(self) -> None:
-        """Stop after the blocks under way."""
+        """Stop after the blocks that are in flight."""
         self._closing = True
         self._each.end_in(0)
         self._wake.set()
@@ -102,8 +102,8 @@ class Maintenance:
         self._each.close()
 
     def flush_in_time(self) -> bool:
-        """Write every head as a block and upload all of them, but begin with none after the time for leaving, in which
-        a round that is under way has to end too. Returns whether everything went through.
+        """Write and upload all heads within the leave timeout, which also bounds a running cycle. Return whether all
+        steps succeeded.
         """
         self._each.end_in(self._config.leave_timeout_seconds)
         try:
@@ -112,7 +112,7 @@ class Maintenance:
             self._each.end_in(math.inf)
 
     def round(self, flush: bool = False) -> bool:
-        """Do one round; returns whether everything went through."""
+        """Run one cycle and return whether all steps succeeded."""
         with self._round_lock:
             failures = [failure for step in self._steps(flush) if (failure := _failure_of(step))]
             self.last_error = failures[0] if failures else ""
@@ -121,12 +121,14 @@ class Maintenance:
             return not failures
 
     def _steps(self, flush: bool) -> tuple[Callable[[], None], ...]:
-        """What a round does, in order. A step that fails keeps none of the others from their work: a full disk that
-        refuses to seal must not keep blocks from being uploaded and evicted, which is what makes room.
+        """Return the steps of a cycle, in order.
+
+        A failed step does not stop the others: if sealing fails on a full disk, upload and eviction must still run to
+        free space.
         """
         store, committer = self._store, self._committer
         return (
-            self._make_room,
+            self._free_disk_space,
             lambda: committer.run(store.look_at_disk),
             lambda: self._seal(flush),
             self.write_out,
@@ -136,8 +138,10 @@ class Maintenance:
         )
 
     def _seal(self, flush: bool) -> None:
-        """Seal what is due, or everything. A flush is repeated only when this fails, not when an upload does: that is
-        tried again anyway, and every further flush would make small blocks.
+        """Seal the heads that are due, or all of them.
+
+        A flush is repeated only if sealing fails. Uploads are retried anyway, and further flushes would create small
+        blocks.
         """
         store = self._store
         try:
@@ -147,11 +151,11 @@ class Maintenance:
             raise
 
     def write_out(self) -> None:
-        """Write blocks of sealed heads and let the log go of them."""
+        """Write the blocks of sealed heads, then truncate the WAL."""
         self._store.write_blocks(self._each)
         self._committer.run(self._store.truncate_log)
 
-    def _make_room(self) -> None:
+    def _free_disk_space(self) -> None:
         evicted = self._store.make_room()
         if evicted:
             log.warning("blocks_evicted_early", blocks=evicted, reason="the disk is nearly full")
@@ -166,7 +170,7 @@ class Maintenance:
         self.is_upload_failing = False
 
     def _ship_batch(self, batch: Sequence[Block]) -> None:
-        """Upload blocks, then make visible those that arrived, whatever became of the others."""
+        """Upload blocks, then register those that succeeded, even if others failed."""
         visible: list[tuple[Meta, str]] = []
         arrived: list[tuple[Block, Shipped]] = []
 
@@ -201,7 +205,7 @@ class Maintenance:
             self._store.evict(doomed)
 
     def _checkpoint(self) -> None:
-        """Free the logs of what no head needs. A failure costs room on the disk until a later round, nothing else."""
+        """Checkpoint the WALs. A failure only costs disk space until a later cycle."""
         if self._each.is_over:
             return
         plans: list[tuple[HeadLog, CheckpointPlan]] = []
@@ -236,7 +240,7 @@ class Maintenance:
 
 
 def _failure_of(step: Callable[[], None]) -> str:
-    """Do a step; return why it failed, empty when it did not."""
+    """Run a step and return its error message, or an empty string."""
     try:
         step()
     except (StorageError, OSError) as error:

@@ -1,10 +1,10 @@
-"""The records of a log that say which head took the pushes between them.
+"""Marks: the WAL records that say which head the pushes between them belong to.
 
-HEAD_OPEN comes before the first push of a head and HEAD_SEALED after its last. HEAD_WRITTEN occurs in checkpoints alone
-and stands for a HEAD_OPEN: the pushes that follow are in a block already, and what came before them is gone.
+HEAD_OPEN precedes a head's first push and HEAD_SEALED follows its last. HEAD_WRITTEN occurs only in checkpoints and
+replaces a HEAD_OPEN: the pushes that follow are already in a block, and the earlier ones have been deleted.
 
-Payload of all three: a JSON object with ``tenant``, ``ulid`` and ``at_ns``. Payload of PUSH: concatenated push records
-(:mod:`ingest.profiles.record.record`), as they came or cut to those of one log.
+The payload of a mark is a JSON object with ``tenant``, ``ulid`` and ``at_ns``. The payload of PUSH is concatenated push
+records (:mod:`ingest.profiles.record.record`), filtered to those that belong in this WAL.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ingest.storage.files.fs import Buffer
 
 
 class HeadMark(msgspec.Struct, frozen=True):
-    """What a mark says of a head."""
+    """The payload of a mark."""
 
     tenant: str
     ulid: str
@@ -26,10 +26,9 @@ _decoder = msgspec.json.Decoder(HeadMark)
 
 
 def encode_mark(mark: HeadMark) -> bytes:
-    """Return the payload of a mark."""
     return msgspec.json.encode(mark)
 
 
 def decode_mark(payload: Buffer) -> HeadMark:
-    """Return the mark in a payload; raises msgspec.DecodeError for anything else."""
+    """Raises msgspec.DecodeError if the payload is not a mark."""
     return _decoder.decode(payload)

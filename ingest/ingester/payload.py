@@ -1,4 +1,4 @@
-"""A payload on its way into the store: its records, and to which of the two logs each belongs."""
+"""Decodes a received payload into records and assigns each to a WAL."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from ingest.profiles.record.record_columns import RecordError
 from ingest.storage.files.fs import Buffer
 from ingest.storage.metrics.record import SampleRecord, decode_any, encode_samples
 
-#: What a record of either kind holds.
+#: A decoded record of profiles or of metric samples.
 Record = PackedPush | SampleRecord
 
 
 @dataclass(slots=True)
 class Received:
-    """One payload. The lists have one entry a record, in the order of the payload."""
+    """A decoded payload. The lists have one entry per record, in payload order."""
 
     payload: bytes
     records: list[Record | RecordError] = field(default_factory=list)
-    views: list[memoryview] = field(default_factory=list)  #: bytes of each record; none where no record could be found
+    views: list[memoryview] = field(default_factory=list)  #: bytes of each record; empty if its bounds are unknown
     admissions: list[Admission | None] = field(default_factory=list)  #: None for a damaged record
 
     def cut_to(self, admission: Admission) -> Buffer | None:
-        """Return the bytes of the records with this admission: the payload as it came when it is all of them."""
+        """Return the bytes of the records with this admission, or None if there are none."""
         wanted = [one is admission for one in self.admissions]
         if all(wanted):
             return self.payload if wanted else None
         return b"".join(view for view, keep in zip(self.views, wanted, strict=True) if keep) or None
 
     def leave_out_late(self, oldest_ms_of: Callable[[str], int]) -> None:
-        """Leave out samples of metrics that come too late; what is left of their records is logged in their place."""
+        """Drop metric samples that are too old, and re-encode the affected records for the WAL."""
         for number, record in enumerate(self.records):
             if isinstance(record, SampleRecord):
-                kept = record.since(oldest_ms_of(record.tenant))
-                if kept is not record:
-                    self.records[number] = kept
-                    self.views[number] = memoryview(encode_samples(kept.tenant, kept.samples))
+                accepted = record.since(oldest_ms_of(record.tenant))
+                if accepted is not record:
+                    self.records[number] = accepted
+                    self.views[number] = memoryview(encode_samples(accepted.tenant, accepted.samples))
                     self.payload = b"".join(self.views)
 
 
 def receive(payload: bytes) -> Received:
-    """Decode every record of a payload; one that is damaged costs the others nothing."""
+    """Decode every record of a payload. A damaged record does not affect the others."""
     received = Received(payload)
     try:
         for view in iter_records(payload):
@@ -64,10 +64,10 @@ def admit_all(
     half_range_ns: int,
     window_ns_of: Callable[[str], int],
 ) -> dict[str, TenantTimes]:
-    """Decide on every record, in order; return the new times of the tenants that had records in order.
+    """Set the admission of every record, in order. Return the updated times of the tenants with in-order records.
 
-    The groups of a record come from one profile and share its time. Should they not, the earliest decides, so that
-    nothing of a record can lie before the end of a sealed head.
+    The groups of a record come from one profile and share its time. If they differ, the earliest decides, so that no
+    part of a record precedes the end of a sealed head.
     """
     changed: dict[str, TenantTimes] = {}
     windows: dict[str, int] = {}
@@ -96,7 +96,7 @@ def _admit(
     changed: MutableMapping[str, TenantTimes],
 ) -> Admission:
     if not record.times_ns:
-        return Admission.IN_ORDER  # nothing that could be late
+        return Admission.IN_ORDER  # an empty record cannot be out of order
     admission = admit(min(record.times_ns), seen, half_range_ns, window_ns)
     if admission is Admission.IN_ORDER:
         changed[record.tenant] = after_append(seen, max(record.times_ns))
@@ -104,7 +104,7 @@ def _admit(
 
 
 def tenant_bytes(received: Iterable[Received], admission: Admission) -> dict[str, int]:
-    """Return how many bytes of records with this admission each tenant has."""
+    """Return the bytes per tenant of the records with this admission."""
     sizes: dict[str, int] = {}
     for one in received:
         for record, view, found in zip(one.records, one.views, one.admissions, strict=True):
@@ -124,5 +124,5 @@ def earliest_samples(received: Iterable[Received]) -> dict[str, int]:
 
 
 def tenants_of(received: Iterable[Received]) -> set[str]:
-    """Return who pushed."""
+    """Return the tenants that have records in these payloads."""
     return {record.tenant for one in received for record in one.records if not isinstance(record, RecordError)}

@@ -1,24 +1,24 @@
-"""How many a second of a count that only grows."""
+"""The per-second rate of a counter."""
 
 from __future__ import annotations
 
 from collections import deque
 
-#: Long enough that a push a quarter of a minute, which is what agents do, gives a steady figure.
+#: Long enough for a steady rate when agents push every 15 seconds.
 WINDOW_SECONDS = 30.0
 
 
 class Rate:
-    """The growth of a count over the last half minute. Times are handed in; whoever notes often gets a finer window."""
+    """The rate of a counter over a sliding window."""
 
     def __init__(self, window_seconds: float = WINDOW_SECONDS) -> None:
         self._window_seconds = window_seconds
         self._noted: deque[tuple[float, int]] = deque()
 
     def note(self, total: int, now_seconds: float) -> float:
-        """Note how many there were up to now; returns how many came a second within the window, 0 at the first time.
+        """Record the counter's value and return its per-second rate; 0 on the first call.
 
-        The newest note that is older than the window is where it begins, so that nothing falls between two notes.
+        The window starts at the newest observation before it, so that no increase is missed.
         """
         self._noted.append((now_seconds, total))
         while len(self._noted) > 2 and self._noted[1][0] <= now_seconds - self._window_seconds:

@@ -1,4 +1,4 @@
-"""Rebuilding heads from a log after a restart. Pure but for the log it is given."""
+"""Rebuilds heads from a WAL after a restart."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from ingest.storage.metrics.record import decode_any
 from ingest.storage.wal.format import RecordKind
 from ingest.storage.wal.reader import WalRecord
 
-#: Bytes of a head's push records by segment; 0 where there are only marks of it.
+#: Segment -> bytes of a head's push records; 0 if the segment has only its marks.
 Extent = dict[int, int]
 
 
 @dataclass(slots=True)
 class TenantHeads:
-    """The heads of one tenant: the one that takes appends, and those that wait for their block."""
+    """A tenant's open head, and the sealed heads that have no block yet."""
 
     open: AnyHead | None = None
     sealed: list[AnyHead] = field(default_factory=list)
@@ -34,21 +34,21 @@ class TenantHeads:
 
 @dataclass(slots=True)
 class Replayed:
-    """The heads a log amounts to."""
+    """The heads and statistics that a replay produced."""
 
     tenants: dict[str, TenantHeads] = field(default_factory=dict)
-    #: Head ULID -> where its records lie; also of heads that have their block.
+    #: Head ULID -> where its records are; includes heads that have a block.
     extents: dict[str, Extent] = field(default_factory=dict)
     tenant_of: dict[str, str] = field(default_factory=dict)  #: for each head in ``extents``
     orphan_heads: set[str] = field(default_factory=set)  #: heads whose HEAD_OPEN was lost to damage
     records: int = 0
     skipped: int = 0  #: records whose head has its block already
-    unreadable: int = 0  #: records that passed the log's checks and could not be decoded
+    unreadable: int = 0  #: records with a valid checksum that could not be decoded
     orphans: int = 0  #: heads made for records whose HEAD_OPEN was lost
 
 
 class Replayer:
-    """Feeds log records, oldest first, into heads."""
+    """Applies WAL records, oldest first, to heads."""
 
     def __init__(
         self,
@@ -56,24 +56,24 @@ class Replayer:
         new_ulid: Callable[[], str],
         now_ns: Callable[[], int],
         has_block: Callable[[str], bool],
-        room: ReplayRoom,
+        limiter: ReplayRoom,
     ) -> None:
-        """``new_head(tenant, ulid, created_at_ns)``; ``has_block(ulid)`` says whether a complete local block exists.
+        """``has_block(ulid)`` returns whether a complete local block exists.
 
-        ``room`` is told how heads grow and that one was sealed. It may write blocks of sealed heads and take them out
-        of ``result.tenants``.
+        ``room`` is notified when heads grow or are sealed. It may write the blocks of sealed heads and remove them from
+        ``result.tenants``.
         """
         self._new_head = new_head
         self._new_ulid = new_ulid
         self._now_ns = now_ns
         self._has_block = has_block
-        self._room = room
-        self._memory_bytes: dict[str, int] = {}  # head ULID -> what the room was told of it
+        self._limiter = limiter
+        self._memory_bytes: dict[str, int] = {}  # head ULID -> last size reported to the limiter
         self._skipping: dict[str, str] = {}  # tenant -> ULID of the head whose records are not needed any more
         self.result = Replayed()
 
     def feed(self, records: Iterable[WalRecord]) -> Replayed:
-        """Apply the records in order and return what they amount to."""
+        """Apply the records in order and return the result."""
         for record in records:
             match record.kind:
                 case RecordKind.PUSH:
@@ -92,7 +92,7 @@ class Replayer:
     def _open(self, mark: HeadMark, segment: int) -> None:
         heads = self._tenant(mark.tenant)
         if heads.open is not None and heads.open.part_id != mark.ulid:
-            # The record that sealed the former head was lost to damage. Its rows are all there: seal it now.
+            # The previous head's HEAD_SEALED record was lost to damage. All its rows are present, so seal it now.
             self._seal(HeadMark(mark.tenant, heads.open.part_id, mark.at_ns), segment)
         self._skipping.pop(mark.tenant, None)
         if self._has_block(mark.ulid):
@@ -121,7 +121,7 @@ class Replayer:
             heads.sealed.append(heads.open)
             heads.open = None
             self.result.extents[mark.ulid].setdefault(segment, 0)
-            self._room.sealed()
+            self._limiter.sealed()
 
     def _push(self, record: WalRecord) -> None:
         try:
@@ -155,7 +155,7 @@ class Replayer:
         memory_bytes = head.memory_bytes
         growth = memory_bytes - self._memory_bytes[head.part_id]
         self._memory_bytes[head.part_id] = memory_bytes
-        self._room.grown(growth)
+        self._limiter.grown(growth)
 
     def _place(self, mark: HeadMark, segment: int) -> None:
         self.result.extents[mark.ulid] = {segment: 0}
@@ -167,10 +167,10 @@ class Replayer:
 
 
 class ReplayRoom:
-    """Keeps the memory of heads within its bound during a replay, by writing blocks of those that are sealed.
+    """Bounds the memory of heads during a replay by writing the blocks of sealed heads.
 
-    The bound is the one at which a serving store seals heads: half of what all may take. Before the crash heads that
-    were open at one time were below it, so after writing the sealed ones those that are left are too.
+    The bound is half of the total limit, at which a serving store seals heads. The heads that were open together before
+    the crash were below it, so they fit once the sealed ones are written.
     """
 
     def __init__(self, bound_bytes: int, write_blocks: Callable[[], int], held_bytes: Callable[[], int]) -> None:
@@ -183,21 +183,21 @@ class ReplayRoom:
         self._held_bytes = 0
 
     def grown(self, by_bytes: int) -> None:
-        """Take note of ``by_bytes`` more; writes blocks when that is too much."""
+        """Account for ``by_bytes`` more, and write blocks if the bound is exceeded."""
         self._held_bytes += by_bytes
-        self._keep_within()
+        self._enforce_bound()
 
     def sealed(self) -> None:
-        """Take note of a head that can be written now; does so when there is too much already."""
+        """Record that a head was sealed, and write blocks if the bound is exceeded."""
         self._has_sealed = True
-        self._keep_within()
+        self._enforce_bound()
 
-    def _keep_within(self) -> None:
+    def _enforce_bound(self) -> None:
         if self._held_bytes <= self._bound_bytes or not self._has_sealed or self.failure:
             return
         try:
             self.written += self._write_blocks()
         except (StorageError, OSError) as error:
-            self.failure = f"{type(error).__name__}: {error}"  # a full disk must not keep anyone from reading
+            self.failure = f"{type(error).__name__}: {error}"  # a full disk must not prevent reads
         self._held_bytes = self._measure()
         self._has_sealed = False

@@ -1,4 +1,4 @@
-"""One ingester as a whole: what its worker starts, feeds and stops."""
+"""The ingester service, which a worker process starts, passes messages to, and stops."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from enum import StrEnum
 
 import structlog
 
-from ingest.ingester.committer import Answer, Committer, WriteMessage
+from ingest.ingester.committer import AddressedAck, Committer, WriteMessage
 from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import BlockRegister, Maintenance, MaintenanceConfig
 from ingest.ingester.rate import Rate
@@ -28,22 +28,22 @@ from ingest.storage.parts.interruption import Abandoned, check_wanted, reading_w
 
 log = structlog.get_logger(__name__)
 
-#: Reads answered at the same time. Kernels and Parquet run without the GIL; more threads only take turns.
+#: Concurrent reads. Kernels and Parquet decoding release the GIL; more threads would only contend.
 READ_THREADS = 2
-#: Seconds between two lines about a replay under way.
+#: Interval between progress lines during a replay.
 _PROGRESS_SECONDS = 2.0
 
 
 class Phase(StrEnum):
-    """What an ingester's process does. It goes through them in this order; a stop may come in any of them."""
+    """The phases of an ingester process, in order. It can be stopped in any of them."""
 
-    STARTING = "starting"  #: replays its log
+    STARTING = "starting"  #: replaying the WAL
     SERVING = "serving"
-    LEAVING = "leaving"  #: finishes what it took and uploads
-    LEFT = "left"  #: holds nothing, is in no ring, takes nothing; waits to be stopped
+    LEAVING = "leaving"  #: finishing accepted writes and uploading
+    LEFT = "left"  #: out of the ring with all data uploaded; waiting to be stopped
 
 
-#: What keeps an ingester from being ready, whatever the ring says.
+#: Phases in which an ingester is not ready, whatever its ring state.
 NOT_READY = {
     Phase.STARTING: "Starting: the write-ahead log is being replayed.",
     Phase.LEAVING: "Leaving: no new writes are accepted while the remaining data is uploaded.",
@@ -53,7 +53,7 @@ NOT_READY = {
 
 @dataclass(frozen=True, slots=True)
 class IngesterStatus:
-    """What an ingester says of itself."""
+    """The status that an ingester publishes."""
 
     instance: str
     pid: int
@@ -72,27 +72,26 @@ class IngesterStatus:
     damaged_blocks: int
     quarantine_bytes: int
     read_only: bool
-    read_only_reason: str  #: a sentence; empty while writes are taken
-    read_only_since_ms: int | None  #: None while they are
+    read_only_reason: str  #: empty while writes are accepted
+    read_only_since_ms: int | None  #: None while writes are accepted
     oldest_unuploaded_ms: int | None
-    last_upload_seconds: float | None  #: when a block was uploaded last, in Unix seconds; None: none since the start
-    is_upload_failing: bool  #: whether the last try to upload blocks failed
-    stored_profiles: int  #: copies of profiles that were stored since the start
+    last_upload_seconds: float | None  #: Unix time of the last upload; None if there was none since the start
+    is_upload_failing: bool  #: whether the last upload attempt failed
+    stored_profiles: int  #: profile replicas stored since the start
     stored_profiles_per_second: float  #: over the last half minute
     last_error: str
-    replayed_bytes: int  #: of the logs, at the last start or under way
+    replayed_bytes: int  #: progress of the current or last WAL replay
     replay_total_bytes: int
-    why_not_ready: str = ""  #: a sentence; empty when it is ready
-    queue_problem: str = ""  #: why it cannot read its queue on a Redis of its own; empty while it can
-    shutdown_prepared: bool = False  #: whether the next stop hands everything over
+    why_not_ready: str = ""  #: empty when it is ready
+    queue_problem: str = ""  #: why it cannot read the queue on its own Redis; empty while it can
+    shutdown_prepared: bool = False  #: whether the next stop uploads everything and unregisters
 
     def as_dict(self) -> dict[str, object]:
-        """Return the fields by name."""
         return asdict(self)
 
 
 class Ingester:
-    """Owns a store and the threads around it."""
+    """Owns a store, its maintenance thread and the reader threads."""
 
     def __init__(
         self,
@@ -114,11 +113,11 @@ class Ingester:
         self.maintenance = Maintenance(store, self._committer, bucket, register, maintenance, on_shipped)
         self._readers = ThreadPoolExecutor(READ_THREADS, thread_name_prefix="read")
         self.phase = Phase.STARTING
-        #: Says what of the ring keeps the ingester from being ready; empty when nothing does.
+        #: Returns why the ring membership makes the ingester not ready, or an empty string.
         self.membership_problem: Callable[[], str] = _no_problem
-        #: Says why its queue of pushes cannot be read; empty while it can.
+        #: Returns why the push queue cannot be read, or an empty string.
         self.queue_problem: Callable[[], str] = _no_problem
-        #: Says whether the next stop hands everything over.
+        #: Returns whether the next stop uploads everything and unregisters.
         self.is_shutdown_prepared: Callable[[], bool] = bool
         self._replayed_bytes = 0
         self._replay_total_bytes = 0
@@ -129,14 +128,14 @@ class Ingester:
         self._lock = threading.Lock()
 
     def lock(self) -> None:
-        """Take the data directory for the life of this ingester; comes before all else.
+        """Lock the data directory until ``close``. Call this first.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUse` when another process has it.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUse` if another process has locked it.
         """
         self._lock_of_directory.acquire()
 
     def open(self) -> Opened:
-        """Replay the log. Blocks until the store is as it was; says how far it is every few seconds."""
+        """Replay the WALs, logging progress every few seconds. Blocks until the store is restored."""
         self._replay_started = self._last_progress = time.monotonic()
         opened = self._store.open(self._progress)
         for head_log in (opened.wal, opened.wbl, opened.metrics):
@@ -164,31 +163,31 @@ class Ingester:
         return opened
 
     def serve(self) -> None:
-        """Start the periodic work; messages are taken from here on."""
+        """Start maintenance and enter the serving phase."""
         self.phase = Phase.SERVING
         self.maintenance.start()
 
-    def write(self, messages: Sequence[WriteMessage]) -> list[Answer]:
-        """Store what messages of pushes bring; returns the answers once it is durable."""
+    def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
+        """Store the pushes in ``messages`` and return the acks once they are durable."""
         return self._committer.commit(messages)
 
     def read(
         self, request: ReadRequest, reply: Callable[[ReadReply | str], None], is_wanted: Callable[[], bool]
     ) -> None:
-        """Answer a request on a reading thread. ``reply`` gets the answer, or the reason why there is none; it gets
-        nothing once the answer is not wanted any more.
+        """Execute a request on a reader thread.
+
+        ``reply`` receives the result or an error message. It is not called if the query was cancelled.
         """
         self._readers.submit(self._read, request, reply, is_wanted)
 
     def flush(self) -> bool:
-        """Write every head as a block and upload all of them; returns whether everything went through."""
+        """Write and upload all heads. Return whether all steps succeeded."""
         return self.maintenance.round(flush=True)
 
     def leave(self, flush: bool) -> bool:
-        """Take no more pushes, finish those taken and, with ``flush``, ship what the time for leaving allows. Reads go
-        on.
+        """Stop accepting pushes and, with ``flush``, upload as much as the leave timeout allows. Reads continue.
 
-        Returns whether nothing is left that only this ingester has; what is left stays in its log and on its disk.
+        Return whether all data is in the bucket. The rest stays in the WAL and in local blocks.
         """
         self.phase = Phase.LEAVING
         self._committer.drain()
@@ -197,15 +196,15 @@ class Ingester:
         return not self._store.has_unshipped()
 
     def left(self) -> None:
-        """Say that the ingester is in no ring any more and holds nothing."""
+        """Record that the ingester has left the ring with all data uploaded."""
         self.phase = Phase.LEFT
 
     def why_not_ready(self) -> str:
-        """Return the reason why the ingester is not ready, in a sentence; empty when it is."""
+        """Return why the ingester is not ready, or an empty string."""
         return NOT_READY.get(self.phase) or self.queue_problem() or self.membership_problem()
 
     def close(self) -> None:
-        """Stop all threads and close the log."""
+        """Stop all threads and close the WALs."""
         self.maintenance.close()
         self._readers.shutdown(wait=True)
         self._committer.drain()
@@ -239,13 +238,13 @@ class Ingester:
             with reading_while(is_wanted):
                 check_wanted()
                 if request.op in OF_SAMPLES:
-                    answered = answer_samples(request, self._store.sample_parts(request.tenant), [])
+                    result = answer_samples(request, self._store.sample_parts(request.tenant), [])
                 else:
-                    answered = answer_ahead(request, self._store.parts(request.tenant))
-            reply(answered)
+                    result = answer_ahead(request, self._store.parts(request.tenant))
+            reply(result)
         except Abandoned:
             return
-        except Exception as error:  # the asker has to hear of it, whatever it is
+        except Exception as error:  # the querier must be notified of any failure
             log.exception("read_failed", op=request.op, tenant=request.tenant)
             reply(f"{type(error).__name__}: {error}")
         finally:

@@ -1,7 +1,7 @@
-"""How an ingester ends: what its settings, an operator's word and the marker of a prepared shutdown make of a stop.
+"""Decides what an ingester does at shutdown, from its settings, an operator's override and the shutdown marker.
 
-The marker is an empty file ``prepare-shutdown`` in the ingester's directory. It is flushed, so that it survives every
-restart until a stop has handed everything over.
+The marker is an empty file ``prepare-shutdown`` in the ingester's directory. It is fsynced, so it survives restarts
+until a shutdown has uploaded everything.
 """
 
 from __future__ import annotations
@@ -16,26 +16,30 @@ MARKER_FILE = "prepare-shutdown"
 
 @dataclass(frozen=True, slots=True)
 class ShutdownPlan:
-    """What a stop does once no more pushes are taken."""
+    """What a shutdown does after it stops accepting pushes."""
 
     flush: bool  #: write heads as blocks and upload everything
     unregister: bool  #: leave the ring; only if everything is uploaded
-    clear_tokens: bool  #: come back as a new instance; only if it unregistered
+    clear_tokens: bool  #: restart with new tokens; only if it unregistered
 
 
-#: Drain and hand over: what a prepared shutdown and the shutdown action do.
+#: The plan of a prepared shutdown and of the shutdown action.
 HAND_OVER = ShutdownPlan(flush=True, unregister=True, clear_tokens=True)
 
 
 def shutdown_plan(configured: ShutdownPlan, is_prepared: bool, unregister: bool | None) -> ShutdownPlan:
-    """Return the plan of a stop: the marker decides, then the operator's ``unregister``, then the settings."""
+    """Return the plan of a shutdown. The marker has priority over the operator's ``unregister``, and that over the
+    settings.
+    """
     if is_prepared:
         return HAND_OVER
     return configured if unregister is None else replace(configured, unregister=unregister)
 
 
 class ShutdownMarker:
-    """The file that says that the next stop hands over. Setting or removing it twice changes nothing."""
+    """The file that makes the next shutdown upload everything and unregister. Setting and removing it are
+    idempotent.
+    """
 
     def __init__(self, directory: Path, files: Files = DISK) -> None:
         self._path = directory / MARKER_FILE
@@ -43,7 +47,6 @@ class ShutdownMarker:
 
     @property
     def is_set(self) -> bool:
-        """Whether the next stop hands over."""
         return self._path.exists()
 
     def set(self) -> bool:

@@ -1,19 +1,19 @@
-"""Everything one ingester holds: its two logs, its heads and its local blocks, as one unit that survives kill -9.
+"""An ingester's WALs, heads and local blocks, as one unit that survives kill -9.
 
-In-order profiles go to one :class:`~ingest.ingester.head_log.HeadLog` with the write-ahead log, late ones to another
-with the write-behind log; :mod:`ingest.ingester.admission` decides. Samples of metrics have a third.
+In-order profiles go to a :class:`~ingest.ingester.head_log.HeadLog` with the write-ahead log, out-of-order profiles to
+one with the write-behind log, and metric samples to a third. :mod:`ingest.ingester.admission` decides which.
 
-Threads: the committer calls ``commit``, ``seal`` and ``truncate_log`` one after the other. Maintenance writes blocks of
-sealed heads, and readers take parts, from any thread.
+Threads: the committer serialises ``commit``, ``seal`` and ``truncate_log``. Maintenance writes blocks and readers take
+parts from any thread.
 
 Invariants:
 
-* a record is acknowledged only after the log that holds it was flushed, and is readable before it is acknowledged;
-* the log says which head took a record: HEAD_OPEN precedes the first record of a head and HEAD_SEALED follows its last,
-  so a replay rebuilds heads with the same ULIDs and the same content, and skips those whose block exists;
-* in-order heads of a tenant follow each other without overlap in time, as long as the tenant has data here;
-* at every moment each row is readable in a head or in its block; the block replaces the head under the lock;
-* a segment is deleted only when every head with a record in it has a complete, flushed block.
+* a record is fsynced to its WAL and readable before it is acknowledged;
+* HEAD_OPEN precedes a head's first record and HEAD_SEALED follows its last, so a replay rebuilds heads with the same
+  ULIDs and content, and skips those whose block exists;
+* a tenant's in-order heads do not overlap in time, as long as the tenant has data on this ingester;
+* each row is always readable in a head or in its block, because the block replaces the head under the lock;
+* a segment is deleted only when every head with a record in it has a complete, fsynced block.
 """
 
 from __future__ import annotations
@@ -54,20 +54,20 @@ from ingest.storage.wal.reader import WalRecord
 
 @dataclass(frozen=True, slots=True)
 class StoreConfig:
-    """Bounds of one ingester's store."""
+    """Location and limits of an ingester's store."""
 
     instance: str
     directory: Path
     head_max_bytes: int  #: one head is sealed at this size
-    heads_max_bytes: int  #: all heads together, sealed ones included; beyond it writes are refused
+    heads_max_bytes: int  #: all heads together, including sealed ones; above it writes are rejected
     head_max_age_ns: int
     wal_segment_bytes: int
-    wal_checkpoint_bytes: int  #: a log that is larger is freed of what no head needs by a checkpoint
-    min_free_disk_bytes: int  #: below it the ingester only reads
+    wal_checkpoint_bytes: int  #: a larger WAL is checkpointed
+    min_free_disk_bytes: int  #: with less free space the ingester is read-only
 
 
 class IngesterStore:
-    """Logs, heads and local blocks of one ingester."""
+    """The WALs, heads and local blocks of one ingester."""
 
     def __init__(
         self,
@@ -78,8 +78,9 @@ class IngesterStore:
         window_ns_of: Callable[[str], int],
         files: Files = DISK,
     ) -> None:
-        """``hash_seed`` should be unpredictable, so that no sender can choose symbols that collide. ``window_ns_of``
-        is a tenant's limit on late profiles; it is asked once a commit.
+        """``hash_seed`` must be unpredictable, so that a sender cannot choose colliding symbols.
+
+        ``window_ns_of`` returns a tenant's out-of-order window and is called once per commit.
         """
         self._config = config
         self._hash_seed = hash_seed
@@ -97,21 +98,21 @@ class IngesterStore:
             Admission.LATE: head_log("wbl", True, self._new_head),
             Admission.SAMPLES: head_log("metrics", False, self._new_sample_head),
         }
-        self._times: dict[str, TenantTimes] = {}  # the committer's alone
+        self._times: dict[str, TenantTimes] = {}  # used only by the committer
         self._sizes = HeadSizes()
         self.blocks = LocalBlocks(config.directory / "blocks")
         self._read_only = ReadOnly(now_ns)
-        #: Called by the committer after a head was sealed for its size: its memory is wanted back soon.
+        #: Called by the committer after a head was sealed for its size, so that its memory is freed soon.
         self.on_sealed_for_size: Callable[[], None] = _nothing
-        #: Told the earliest time of each tenant's samples in a commit, once they are readable and before it returns.
+        #: Called during a commit with each tenant's earliest sample time, once the samples are readable.
         self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
 
     def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> Opened:
-        """Open local blocks, replay the write-ahead log and then the write-behind log, and begin a new segment of each.
+        """Open the local blocks, replay the WALs and start a new segment in each.
 
-        Heads take no more memory meanwhile than they are allowed while serving: beyond it the blocks of sealed ones are
-        written. ``progress(done_bytes, total_bytes)`` is called for each record. Must return before anything else
-        but ``status`` is called.
+        The memory limit of heads also applies during the replay: above it, the blocks of sealed heads are written.
+        ``progress(done_bytes, total_bytes)`` is called for each record. Only ``status`` may be called before this
+        returns.
         """
         remove_leftovers(self._config.directory, files=self._files)
         damaged = self.blocks.open()
@@ -123,25 +124,27 @@ class IngesterStore:
             done_bytes += RECORD_HEADER_BYTES + len(record.data)
             progress(done_bytes, total_bytes)
 
-        room = ReplayRoom(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
-        wal, wbl, metrics = (head_log.open(self.blocks.has, room, watch) for head_log in self._head_logs.values())
+        limiter = ReplayRoom(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
+        wal, wbl, metrics = (head_log.open(self.blocks.has, limiter, watch) for head_log in self._head_logs.values())
         self._recall_heads()
         progress(total_bytes, total_bytes)
-        return Opened(wal, wbl, metrics, damaged, room.written, room.failure)
+        return Opened(wal, wbl, metrics, damaged, limiter.written, limiter.failure)
 
     def close(self) -> None:
-        """Flush and close the logs. Heads stay in them for the next start."""
+        """Flush and close the WALs. The heads are replayed from them at the next start."""
         for head_log in self._head_logs.values():
             head_log.close()
 
     # ------------------------------------------------------------------------------------------------ committer
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
-        """Log, flush and append payloads; returns one :class:`AckCode` byte for each record of each payload."""
+        """Write payloads to the WAL, fsync, and append them to heads. Return one :class:`AckCode` byte per record of
+        each payload.
+        """
         received = [receive(payload) for payload in payloads]
-        refusal = self._refusal()
-        if refusal is not None:
-            return [bytes([refusal]) * len(one.records) for one in received]
+        rejection = self._rejection()
+        if rejection is not None:
+            return [bytes([rejection]) * len(one.records) for one in received]
         for one in received:
             one.leave_out_late(self._oldest_sample_ms)
         times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._window_ns_of)
@@ -160,18 +163,18 @@ class IngesterStore:
         try:
             self._seal_large(tenants_of(received))
         except WalError as error:
-            # What was committed stays committed; the next commit tries to seal again.
-            self._read_only.note(_log_refused(error))
+            # The commit has succeeded; the next one retries the sealing.
+            self._read_only.note(_wal_failure(error))
         return codes
 
     def seal(self, tenants: Iterable[str], why: str) -> None:
-        """Seal the open heads of these tenants; each gets a HEAD_SEALED record, flushed before this returns."""
+        """Seal the open heads of these tenants, and fsync a HEAD_SEALED record for each."""
         names = list(tenants)
         for head_log in self._head_logs.values():
             self._seal(head_log, names, why)
 
     def seal_due(self) -> None:
-        """Seal heads that reached their age."""
+        """Seal the heads that have reached their maximum age."""
         oldest_ns = self._now_ns() - self._config.head_max_age_ns
         for head_log in self._head_logs.values():
             self._seal(
@@ -179,18 +182,18 @@ class IngesterStore:
             )
 
     def seal_all(self, why: str) -> None:
-        """Seal every head that holds something."""
+        """Seal every non-empty head."""
         for head_log in self._head_logs.values():
             self._seal(head_log, [head.tenant for head in head_log.open_heads()], why)
 
     def truncate_log(self) -> None:
-        """Delete the segments that no head without a block needs."""
+        """Delete the WAL segments whose heads all have a block."""
         for head_log in self._head_logs.values():
             head_log.truncate()
 
     def look_at_disk(self) -> None:
-        """Turn read-only when the disk has too little room, and back once it has and takes a file."""
-        if not self._lacks_room():
+        """Become read-only if the disk is too full, and writable again once it has space and a test write succeeds."""
+        if not self._is_disk_full():
             self._read_only.note(probe(self._config.directory, self._files) if self._read_only.reason else "")
 
     def plan_checkpoints(self) -> list[tuple[HeadLog, CheckpointPlan]]:
@@ -204,9 +207,10 @@ class IngesterStore:
     # ------------------------------------------------------------------------------------------------ maintenance
 
     def write_blocks(self, each: EachBlock = one_by_one) -> int:
-        """Write the block of every sealed head and let it take the head's place; returns how many were written.
+        """Replace every sealed head by its block, and return the number written.
 
-        Raises StorageError or OSError when a block cannot be written; its head stays readable and is tried again.
+        Raises StorageError or OSError if a block cannot be written. Its head then stays readable until the next
+        attempt.
         """
         sealed = [(head_log, head) for head_log in self._head_logs.values() for head in head_log.sealed_heads()]
         for batch in batches(sealed, lambda one: one[1].memory_bytes):
@@ -214,7 +218,7 @@ class IngesterStore:
         return len(sealed)
 
     def make_room(self) -> int:
-        """Evict uploaded blocks before their time while the disk is nearly full; returns how many went."""
+        """Evict uploaded blocks early while the disk is nearly full. Return the number evicted."""
         wanted = ROOM_FACTOR * self._config.min_free_disk_bytes
         directory = self._config.directory
         return make_room(
@@ -224,25 +228,27 @@ class IngesterStore:
     def evict(self, ulids: Sequence[str]) -> None:
         """Stop serving uploaded local blocks and delete them."""
         for ulid in ulids:
-            with self._lock:  # for each alone: pushes wait for it, and there may be thousands
+            with self._lock:  # per block, because pushes wait for this lock
                 self.blocks.evict([ulid])
 
     def trim_memory(self, tenant: str) -> None:
-        """After a read of a tenant: have local blocks forget what they read into memory when it is too much."""
+        """After a read for ``tenant``, clear the caches of local blocks if they are too large."""
         with self._lock:
             self.blocks.trim_memory(tenant)
 
     # ---------------------------------------------------------------------------------------------------- readers
 
     def parts(self, tenant: str) -> list[Part]:
-        """Return the parts of a tenant that queries read: every row is in exactly one of the parts, but for repeats."""
+        """Return a tenant's heads and blocks of profiles. Each row is in exactly one of them, unless it was pushed
+        twice.
+        """
         with self._lock:
             heads = [head for head_log in self._head_logs.values() for head in head_log.heads_of(tenant)]
             parts: list[Part] = [head.snapshot() for head in heads if isinstance(head, Head) and head.row_count]
             return parts + [block for block in self.blocks.of(tenant) if not block.meta.is_of_samples]
 
     def sample_parts(self, tenant: str) -> list[SamplePart]:
-        """Return the parts of a tenant's metrics that queries read: every sample is in at least one of the parts."""
+        """Return a tenant's heads and blocks of metrics. Each sample is in at least one of them."""
         with self._lock:
             heads = self._head_logs[Admission.SAMPLES].heads_of(tenant)
             parts: list[SamplePart] = [head for head in heads if isinstance(head, SampleHead) and head.row_count]
@@ -259,19 +265,19 @@ class IngesterStore:
 
     def status(self) -> StoreStatus:
         """Return the size and state of the store."""
-        self._lacks_room()  # before the next push finds out
+        self._is_disk_full()  # detect a full disk before the next push does
         wal, wbl, metrics = self._head_logs.values()
         late = wbl.heads()
         every = wal.heads() + late + metrics.heads()
         sealed = sum(head.state is not HeadState.OPEN for head in every)
-        since_ns = [head.created_at_ns for head in every]  # before the blocks: a head may become one in between
+        since_ns = [head.created_at_ns for head in every]  # heads first: one may become a block meanwhile
         with self._lock:
             since_ns += self.blocks.waiting_since_ns()
         return StoreStatus(
             heads=len(every) - sealed,
             sealed_heads=sealed,
             late_heads=len(late),
-            head_bytes=self._sizes.total_bytes or self._held_bytes(),  # a replay tells the sizes at its end
+            head_bytes=self._sizes.total_bytes or self._held_bytes(),  # sizes are tracked only after the replay
             head_profiles=sum(head.profile_count for head in every),
             head_series=sum(len(head.series) for head in every),
             wal_bytes=wal.log_bytes,
@@ -296,13 +302,15 @@ class IngesterStore:
         return SampleHead(ulid, tenant, self._config.instance, created_at_ns, self._hash_seed)
 
     def _oldest_sample_ms(self, tenant: str) -> int:
-        """Return from when on samples of a tenant are taken: its window, or half a head's age, before the newest."""
+        """Return the oldest sample time that is accepted: the newest minus the out-of-order window, or at least half a
+        head's age.
+        """
         newest_ns = max((part.max_time_ns for part in self.sample_parts(tenant)), default=None)
         reach_ns = max(self._window_ns_of(tenant), self._config.head_max_age_ns // 2)
         return -(2**62) if newest_ns is None else (newest_ns - reach_ns) // 1_000_000
 
     def _recall_heads(self) -> None:
-        """Learn the sizes of the heads, and the times of each tenant from what it has here."""
+        """Initialise the head sizes and each tenant's times from the replayed heads and local blocks."""
         for head_log in self._head_logs.values():
             for head in head_log.heads():
                 self._sizes.measure(head)
@@ -320,12 +328,12 @@ class IngesterStore:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
 
     def _log(self, admission: Admission, received: Sequence[Received]) -> str:
-        """Log the records with this admission; returns why they are not durable, empty when they are."""
+        """Write the records with this admission to their WAL. Return an error message, or an empty string."""
         payloads = [cut for one in received if (cut := one.cut_to(admission)) is not None]
         try:
             self._head_logs[admission].append(payloads, tenant_bytes(received, admission))
         except WalError as error:
-            return _log_refused(error)
+            return _wal_failure(error)
         return ""
 
     def _append(self, record: Record | RecordError, admission: Admission | None, logged: dict[Admission, str]) -> int:
@@ -352,8 +360,8 @@ class IngesterStore:
             self._note_part(head, sealed_in_order=not head_log.late)
 
     def _seal_large(self, tenants: Iterable[str]) -> None:
-        """Seal the heads of these tenants, who pushed, over their bound, and the largest of all while the open ones
-        take more than half of theirs.
+        """Seal these tenants' heads that exceed their limit, and the largest heads while all open ones exceed half the
+        total limit.
         """
         grown = [head for one in self._head_logs.values() for head in map(one.open_head, tenants) if head is not None]
         due = self._sizes.too_large(grown, self._config.head_max_bytes, self._config.heads_max_bytes)
@@ -367,7 +375,7 @@ class IngesterStore:
         directory = self.blocks.directory_of(head.tenant)
         identity = BlockIdentity(head.part_id, head.tenant, head.owner, head.created_at_ns, out_of_order=head_log.late)
         if (directory / head.part_id).exists():
-            fsync_dir(directory, self._files)  # all that had failed was to make the name of the whole block durable
+            fsync_dir(directory, self._files)  # an earlier attempt wrote the block, but this fsync failed
         elif isinstance(head, SampleHead):
             write_samples(list(head.read((), -(2**62), 2**62)), identity, directory, self._files)
         elif isinstance(head, Head):
@@ -378,23 +386,23 @@ class IngesterStore:
             head_log.let_go(head)
         self._sizes.let_go(head)
 
-    def _refusal(self) -> AckCode | None:
-        """Why writes are refused now, if they are."""
+    def _rejection(self) -> AckCode | None:
+        """Return the code with which writes are rejected now, or None."""
         if self._sizes.total_bytes > self._config.heads_max_bytes:
             return AckCode.OVERLOADED
-        return AckCode.LOG_FAILED if self._lacks_room() else None
+        return AckCode.LOG_FAILED if self._is_disk_full() else None
 
-    def _lacks_room(self) -> bool:
-        """Whether the disk has too little room, which is noted."""
+    def _is_disk_full(self) -> bool:
+        """Return whether the disk is too full, and become read-only if so."""
         why = shortage(self._config.directory, self._config.min_free_disk_bytes, self._files)
         if why:
             self._read_only.note(why)
         return bool(why)
 
 
-def _log_refused(error: WalError) -> str:
-    return f"Cannot write to the log: {error}."
+def _wal_failure(error: WalError) -> str:
+    return f"Cannot write to the WAL: {error}."
 
 
 def _nothing() -> None:
-    """What happens when nobody wants to know."""
+    """The default callback."""

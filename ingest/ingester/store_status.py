@@ -1,4 +1,4 @@
-"""What a store holds, in numbers, and what opening it met."""
+"""Statistics of a store, and the result of opening it."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from ingest.ingester.head_log import HeadLogOpened
 
 @dataclass(frozen=True, slots=True)
 class StoreStatus:
-    """What a store holds, for pages and metrics."""
+    """Statistics of a store, for pages and metrics."""
 
     heads: int  #: open heads
     sealed_heads: int
-    late_heads: int  #: of both kinds, those of late profiles
+    late_heads: int  #: out-of-order heads, open or sealed
     head_bytes: int
     head_profiles: int
     head_series: int
@@ -22,21 +22,21 @@ class StoreStatus:
     wbl_bytes: int
     wbl_segments: int
     local_blocks: int
-    damaged_blocks: int  #: set aside because they cannot be read
-    quarantine_bytes: int  #: of those, and copies of damaged places of the logs
+    damaged_blocks: int  #: quarantined because they cannot be read
+    quarantine_bytes: int  #: size of the quarantined blocks and WAL ranges
     read_only: bool
-    read_only_reason: str  #: a sentence; empty while writes are taken
-    read_only_since_ms: int | None  #: None while they are
-    oldest_unuploaded_ms: int | None  #: since when it holds what the bucket does not; None when that is nothing
+    read_only_reason: str  #: empty while writes are accepted
+    read_only_since_ms: int | None  #: None while writes are accepted
+    oldest_unuploaded_ms: int | None  #: arrival of the oldest data that is not in the bucket; None if there is none
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """What opening a store met."""
+    """Result of opening a store."""
 
     wal: HeadLogOpened
     wbl: HeadLogOpened
     metrics: HeadLogOpened
     damaged_blocks: tuple[str, ...]
-    blocks_written: int  #: blocks of sealed heads that were written to keep memory within its bound
-    write_failure: str  #: why no more of them could be written; empty when nothing failed
+    blocks_written: int  #: blocks written during the replay to bound memory
+    write_failure: str  #: why writing them failed; empty if it did not

@@ -14,7 +14,7 @@ from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import payload_key
 from ingest.adapters.push_queue import PushQueue
 from ingest.adapters.redis_line import Command, RedisLine
-from ingest.ingester.committer import Answer, WriteMessage
+from ingest.ingester.committer import AddressedAck, WriteMessage
 from ingest.profiles.record.acks import Ack
 
 
@@ -77,7 +77,7 @@ class Scene:
     def __post_init__(self) -> None:
         self.queue = PushQueue(cast(RedisLine, self.line), "queue", self.write, self.fetch_seconds, pause_seconds=0.0)
 
-    def write(self, messages: Sequence[WriteMessage]) -> list[Answer]:
+    def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
         self.commits.append(list(messages))
         return [(f"asker of {one.batch_id}", Ack(one.batch_id, "a", {})) for one in messages]
 

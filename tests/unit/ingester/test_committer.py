@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.ingester.committer import Answer, Committer, WriteMessage
+from ingest.ingester.committer import AddressedAck, Committer, WriteMessage
 from ingest.profiles.record.acks import Ack, AckCode
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.stores import STORED, Ingesters, held, once, payload
@@ -57,7 +57,7 @@ def test_while_the_flush_is_under_way_nobody_is_answered_and_nothing_else_is_wri
     ingesters, disk = Ingesters(tmp_path / "ingester"), SlowDisk()
     ingesters.files = disk
     committer = Committer("a", ingesters.open(), lambda codes: None, lambda error: None)
-    answers: list[Answer] = []
+    answers: list[AddressedAck] = []
     called: list[str] = []
 
     def write() -> None:
@@ -82,7 +82,7 @@ def test_while_the_flush_is_under_way_nobody_is_answered_and_nothing_else_is_wri
 def test_messages_that_come_together_share_a_flush_and_each_asker_gets_its_own_answer(
     committer: Committer, log: Log
 ) -> None:
-    answers: list[Answer] = committer.commit([message(1), message(2)])
+    answers: list[AddressedAck] = committer.commit([message(1), message(2)])
     assert log.commits == [[b"1", b"2"]]
     assert answers == [(f"asker{one}", Ack(f"batch{one}", "a", {f"payload{one}": STORED})) for one in (1, 2)]
 

@@ -192,7 +192,7 @@ def test_without_any_push_a_look_at_the_disk_finds_out_that_it_takes_bytes_again
     fill(files)
     store.commit([payload(1)])
     reason = store.status().read_only_reason
-    assert reason.startswith("Cannot write to the log")
+    assert reason.startswith("Cannot write to the WAL")
     store.look_at_disk()
     assert store.status().read_only, "it takes none yet"
     mend(files)
