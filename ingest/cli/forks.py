@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ingest.cli.attach import processes
-from ingest.cli.program_name import program_name
+from phlareweb.agent.delivery.program_name import program_name
 
 #: Files of agents that do not start again in a fork, and the beginning of the name of a thread that they always have.
 _AGENTS = ((re.compile(r"/pyroscope(?:_io)?/[^/\n]*\.so"), "reqwest-interna"),)

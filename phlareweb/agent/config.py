@@ -1,16 +1,15 @@
-"""What a profiled Django project says of itself: ``PHLARE_AGENT_*`` variables, of which only the address is needed."""
+"""The settings of the profiler: ``PHLARE_AGENT_*`` variables, none of which is required under ``phlare run``."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from urllib.parse import urlsplit
 
+from phlareweb.agent.delivery.validation import is_server_url, parse_labels
 from phlareweb.variables import Problem, ProblemId, Variables
 
-#: With this one the sampler takes fewer where it would need more than a hundredth of the program's processor time.
 DEFAULT_SAMPLE_RATE_HZ = 100
-#: Samples a second beyond which the sampler costs more than what it shows is worth.
+#: Above this rate the overhead outweighs the gain in resolution.
 MAX_SAMPLE_RATE_HZ = 1000
 
 
@@ -30,7 +29,7 @@ class Start(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class AgentConfig:
-    """How a process is profiled; without an address it is not."""
+    """How a process is profiled. With an empty ``url`` it is not."""
 
     url: str = ""
     application: str = ""
@@ -45,22 +44,24 @@ class AgentConfig:
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:
-    """Read the variables. ``application`` names the service unless one does, ``folder`` is that of its source."""
+    """Read the variables. ``application`` is the default service name, ``folder`` the root of the source code."""
     url = env.env_text("PHLARE_AGENT_URL", unit="URL")
-    if url and not _is_server(url):
+    if url and not is_server_url(url):
         message = "PHLARE_AGENT_URL: not an address of a server."
         env.problems.append(Problem(ProblemId.NOT_A_URL, "PHLARE_AGENT_URL", message, "Write http://host:4040."))
         url = ""
     release = env.env_text("PHLARE_AGENT_RELEASE")
     labels = {
         "release": release,
-        "version": release,  # by which the server divides the history of functions
+        "version": release,  # the server splits the history of functions by this label
         "environment": env.env_text("PHLARE_AGENT_ENVIRONMENT"),
         **_source_labels(env, folder),
+        **_custom_labels(env),
     }
+    otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip()
     return AgentConfig(
         url=url,
-        application=env.env_text("PHLARE_AGENT_APPLICATION") or application,
+        application=env.env_text("PHLARE_AGENT_APPLICATION") or otel_service or application,
         token=_token(env),
         tenant=env.env_text("PHLARE_AGENT_TENANT"),
         labels=tuple((name, value) for name, value in labels.items() if value),
@@ -78,17 +79,17 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
     )
 
 
-def _is_server(url: str) -> bool:
+def _custom_labels(env: Variables) -> dict[str, str]:
+    name = "PHLARE_AGENT_LABELS"
     try:
-        parts = urlsplit(url)
-        _ = parts.port
-    except ValueError:
-        return False
-    return parts.scheme in ("http", "https") and bool(parts.hostname)
+        return parse_labels(env.env_text(name, unit="comma-separated"))
+    except ValueError as error:
+        env.problems.append(Problem(ProblemId.NOT_A_CHOICE, name, f"{name}: {error}", "Example: region=eu,team=shop"))
+        return {}
 
 
 def _token(env: Variables) -> str:
-    """Return the token without what editors and shells leave around it. Nothing would be sent with a broken one."""
+    """Return the token without the quotes, white space and byte-order mark that editors and shells add."""
     name = "PHLARE_AGENT_TOKEN"
     token = env.env_secret(name).strip("\ufeff\"' \r\n")
     if token.isprintable():
@@ -101,7 +102,7 @@ def _source_labels(env: Variables, folder: str) -> dict[str, str]:
     """Return the labels by which source lines are found in their repository; the first three are Pyroscope's."""
     repository = env.env_text("PHLARE_AGENT_REPOSITORY")
     if repository.startswith("http") and "@" in repository.partition("://")[2].partition("/")[0]:
-        message = "PHLARE_AGENT_REPOSITORY: has credentials, which everybody who sees the profiles could read."
+        message = "PHLARE_AGENT_REPOSITORY: has credentials, which every reader of the profiles could see."
         hint = "Write https://github.com/acme/shop."
         env.problems.append(Problem(ProblemId.NOT_A_URL, "PHLARE_AGENT_REPOSITORY", message, hint))
         repository = ""

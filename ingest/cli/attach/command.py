@@ -20,9 +20,9 @@ from ingest.cli.attach.sampler import Sampler, SamplerFailed, find_program
 from ingest.cli.attach.windows import Window, windows
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, printable, say_json
-from ingest.cli.program_name import program_name
 from ingest.cli.pushing import label
 from ingest.cli.stopping import stopped_by_ctrl_c
+from phlareweb.agent.delivery.program_name import program_name
 
 #: Between two looks for a program that was started again.
 _PAUSE_SECONDS = 0.5

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.cli.program_name import program_name
+from phlareweb.agent.delivery.program_name import program_name
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,50 @@
+"""Merges profiles of one schema in bounded memory."""
+
+from __future__ import annotations
+
+from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ProfileSchema, Samples
+
+#: Replaces the callers in the smallest samples of a profile that has too many.
+TRUNCATED: Frame = ("(truncated)", "", 0)
+
+
+class ProfileAccumulator:
+    """The sum of profiles, or the latest snapshot of a gauge, with at most ``max_samples`` distinct samples."""
+
+    def __init__(self, schema: ProfileSchema, max_samples: int) -> None:
+        self._max_samples = max_samples
+        self.profile = ProcessProfile(schema, 0, 0, {})
+
+    def add(self, profile: ProcessProfile) -> None:
+        """Merge ``profile``, which is neither changed nor referenced afterwards."""
+        schema, start_ns, end_ns, samples = self.profile
+        if schema.is_gauge and profile.end_ns < end_ns:
+            return
+        if schema.is_gauge or not end_ns:
+            start_ns, samples = profile.start_ns, {}
+        add_samples(samples, profile.samples)
+        if len(samples) > self._max_samples:
+            samples = truncate(samples, self._max_samples // 2)
+        self.profile = ProcessProfile(schema, min(start_ns, profile.start_ns), max(end_ns, profile.end_ns), samples)
+
+
+def add_samples(total: Samples, samples: Samples) -> None:
+    """Add ``samples`` to ``total`` in place."""
+    for key, values in samples.items():
+        known = total.get(key)
+        total[key] = list(values) if known is None else [a + b for a, b in zip(known, values, strict=True)]
+
+
+def truncate(samples: Samples, limit: int) -> Samples:
+    """Return at most ``limit`` + 1 samples with the same totals.
+
+    The largest stay whole. The others lose their callers and labels but keep their innermost function, so self values
+    stay exact unless there are more functions than half of ``limit``.
+    """
+    ranked = sorted(samples.items(), key=lambda item: max(item[1]), reverse=True)
+    result = dict(ranked[: limit // 2])
+    for (stack, _), values in ranked[limit // 2 :]:
+        leaf = tuple((function, file, 0) for function, file, _ in stack[:1] if function != TRUNCATED[0])
+        key = ((*leaf, TRUNCATED), ())
+        add_samples(result, {key if key in result or len(result) < limit else ((TRUNCATED,), ()): values})
+    return result

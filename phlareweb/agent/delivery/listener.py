@@ -1,0 +1,95 @@
+"""Receives and authenticates the messages of profiled processes."""
+
+from __future__ import annotations
+
+import os
+import selectors
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+
+from phlareweb.agent.delivery.protocol import HEADER, ProcessMessage, decode_message, peer_uid
+
+#: Each program that shares an uploader registers one secret. The least recently used are evicted.
+_MAX_SECRETS = 10_000
+_READ_BYTES = 1 << 20
+
+
+class MessageListener:
+    """A non-blocking reader, so that a process that is stopped in the middle of a message delays no other."""
+
+    def __init__(self, listener: socket.socket, secret: bytes = b"") -> None:
+        self._listener = listener
+        self._secrets = dict.fromkeys([secret] if secret else [])
+        self._buffers: dict[socket.socket, bytearray] = {}
+        self._selector = selectors.DefaultSelector()
+        listener.setblocking(False)
+        self._selector.register(listener, selectors.EVENT_READ)
+
+    def wake_at_exit_of(self, pid: int) -> None:
+        """End a wait in :meth:`receive` as soon as a process exits. Does nothing before Linux 5.3."""
+        with suppress(OSError, AttributeError):
+            self._selector.register(os.pidfd_open(pid), selectors.EVENT_READ, pid)
+
+    def receive(self, timeout: float) -> Iterator[tuple[ProcessMessage, socket.socket]]:
+        """Wait up to ``timeout`` seconds, then yield each message and its connection, which the caller closes.
+
+        Messages come in the order of their connections, and so those of one process in the order they were sent.
+        """
+        for key, _ in self._selector.select(timeout):
+            if key.data is not None:
+                self._selector.unregister(key.fd)
+                os.close(key.fd)
+        for connection in list(self._buffers):
+            yield from self._read(connection)
+        while True:
+            try:
+                connection, _ = self._listener.accept()
+            except OSError:
+                return
+            connection.setblocking(False)
+            self._buffers[connection] = bytearray()
+            self._selector.register(connection, selectors.EVENT_READ)
+            yield from self._read(connection)
+
+    def drain_and_close(self) -> Iterator[tuple[ProcessMessage, socket.socket]]:
+        """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
+        self._listener.shutdown(socket.SHUT_RD)
+        yield from self.receive(0)
+        self._listener.close()
+
+    def _read(self, connection: socket.socket) -> Iterator[tuple[ProcessMessage, socket.socket]]:
+        try:
+            body = self._read_body(connection)
+        except BlockingIOError:
+            return
+        except OSError:
+            body = None
+        self._selector.unregister(connection)
+        del self._buffers[connection]
+        if body is None:
+            connection.close()
+        else:
+            yield decode_message(body), connection
+
+    def _read_body(self, connection: socket.socket) -> bytes | None:
+        """Return the body; None if it is cut off or not authenticated. Raises BlockingIOError to wait for more."""
+        buffer = self._buffers[connection]
+        while data := connection.recv(_READ_BYTES):
+            buffer += data
+            if len(buffer) >= HEADER.size:
+                secret, size = HEADER.unpack_from(buffer)
+                if not self._authenticate(connection, secret):
+                    return None
+                if len(buffer) >= HEADER.size + size:
+                    return bytes(buffer[HEADER.size :])
+        return None
+
+    def _authenticate(self, connection: socket.socket, secret: bytes) -> bool:
+        if secret not in self._secrets and peer_uid(connection) not in (0, os.geteuid()):
+            return False
+        self._secrets.pop(secret, None)
+        self._secrets[secret] = None
+        if len(self._secrets) > _MAX_SECRETS:
+            del self._secrets[next(iter(self._secrets))]
+        return True

@@ -1,0 +1,78 @@
+"""Encodes pprof profiles and push requests. The protobuf package may be absent from the program's environment."""
+
+from __future__ import annotations
+
+import gzip
+from collections.abc import Iterable, Mapping
+
+from phlareweb.agent.delivery.profiles import Frame, ProcessProfile, ValueType
+
+_UINT64_MASK = (1 << 64) - 1
+
+
+def encode_pprof(profile: ProcessProfile) -> bytes:
+    """Return the gzipped ``perftools.profiles.Profile``. Equal profiles give equal bytes."""
+    strings = {"": 0}
+    functions: dict[tuple[str, str], int] = {}
+    locations: dict[Frame, bytes] = {}  # the id of each, as a varint
+    parts = []
+
+    def string(text: str) -> int:
+        return strings.setdefault(text, len(strings))
+
+    def value_type(pair: ValueType) -> bytes:
+        return _integers(string(pair[0]), string(pair[1]))
+
+    def add_location(frame: Frame) -> bytes:
+        name, file, line = frame
+        if (name, file) not in functions:
+            functions[name, file] = len(functions) + 1
+            parts.append(_bytes(5, _integers(len(functions), string(name), 0, string(file))))
+        locations[frame] = _varint(len(locations) + 1)
+        parts.append(_bytes(4, _integers(len(locations)) + _bytes(4, _integers(functions[name, file], line))))
+        return locations[frame]
+
+    schema = profile.schema
+    parts += [_bytes(1, value_type(pair)) for pair in schema.sample_types]
+    for (stack, labels), values in profile.samples.items():
+        sample = _bytes(1, b"".join([locations.get(frame) or add_location(frame) for frame in stack]))
+        sample += _bytes(2, b"".join(map(_varint, values)))
+        sample += b"".join([_bytes(3, value_type(pair)) for pair in labels])
+        parts.append(_bytes(2, sample))
+    parts.append(_integers(profile.start_ns, profile.end_ns - profile.start_ns, first_field=9))
+    parts.append(_bytes(11, value_type(schema.period_type)) + _integers(schema.period, first_field=12))
+    parts += [_text(6, text) for text in strings]
+    return gzip.compress(b"".join(parts), compresslevel=6, mtime=0)
+
+
+def encode_push_request(series: Iterable[tuple[Mapping[str, str], ProcessProfile]]) -> bytes:
+    """Return the ``push.v1.PushRequest`` for profiles with the labels of their series."""
+    parts = []
+    for labels, profile in series:
+        pairs = {**labels, "__name__": profile.schema.name}.items()
+        encoded = b"".join([_bytes(1, _text(1, name) + _text(2, value)) for name, value in pairs])
+        parts.append(_bytes(1, encoded + _bytes(2, _bytes(1, encode_pprof(profile)))))
+    return b"".join(parts)
+
+
+def _integers(*values: int, first_field: int = 1) -> bytes:
+    """Encode consecutive integer fields."""
+    return b"".join([_varint(field << 3) + _varint(value) for field, value in enumerate(values, first_field) if value])
+
+
+def _text(field: int, text: str) -> bytes:
+    return _bytes(field, text.encode(errors="backslashreplace"))  # a file name may contain surrogates
+
+
+def _bytes(field: int, data: bytes) -> bytes:
+    return _varint(field << 3 | 2) + _varint(len(data)) + data
+
+
+def _varint(value: int) -> bytes:
+    value &= _UINT64_MASK
+    encoded = bytearray()
+    while value > 0x7F:
+        encoded.append(value & 0x7F | 0x80)
+        value >>= 7
+    encoded.append(value)
+    return bytes(encoded)

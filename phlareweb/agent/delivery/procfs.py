@@ -1,0 +1,24 @@
+"""Reads the state of a process from ``/proc``."""
+
+from __future__ import annotations
+
+
+def start_time(pid: int) -> int | None:
+    """Return when a process started, which distinguishes it from a later one with its pid; None if it has ended."""
+    fields = _stat(pid)
+    return None if not fields or fields[0] in (b"Z", b"X") else int(fields[19])
+
+
+def parent_pid(pid: int) -> int | None:
+    """Return the pid of the parent; None if the process has ended."""
+    fields = _stat(pid)
+    return int(fields[1]) if fields else None
+
+
+def _stat(pid: int) -> list[bytes]:
+    """Return the fields after the name, which may contain spaces and parentheses."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            return file.read().rpartition(b")")[2].split()
+    except (FileNotFoundError, ProcessLookupError):
+        return []

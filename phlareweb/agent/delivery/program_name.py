@@ -1,0 +1,93 @@
+"""Derives the default service name from a command line."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+
+#: Script and module names that do not identify a program. The name of the folder is used instead.
+_GENERIC_NAMES = frozenset(
+    {"", "-", "__main__", "api", "app", "application", "asgi", "bash", "config", "main", "manage", "run", "server"}
+    | {"sh", "src", "wsgi"}
+)
+#: Servers that take the application as an argument.
+_SERVERS = frozenset({"daphne", "granian", "gunicorn", "hypercorn", "uvicorn", "waitress-serve"})
+_CELERY = frozenset({"celery", "celeryd"})
+#: Commands that run one other program, with the number of words that follow them before it, options aside.
+_WRAPPERS = {
+    **dict.fromkeys(("ddtrace-run", "env", "nice", "nohup", "opentelemetry-instrument", "time", "uvx"), 0),
+    **dict.fromkeys(("conda", "hatch", "pdm", "pipenv", "pipx", "pixi", "poetry", "timeout", "uv"), 1),
+}
+#: The options of wrappers that take a value. Those of opentelemetry-instrument all do.
+_WRAPPER_OPTIONS = frozenset(
+    {"-n", "-p", "-s", "-u", "-w", "--directory", "--env-file", "--extra", "--from", "--group", "--index", "--name"}
+    | {"--package", "--project", "--python", "--spec", "--with", "--with-editable", "--with-requirements"}
+)
+_PYTHON = r"(?:python|pypy)[0-9.t]*"
+_APPLICATION = r"([A-Za-z_]\w*)(?:\.\w+)*(?::[\w.()]+)?"
+
+
+def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
+    """Return the name of the program that ``command`` starts in the working directory ``folder``."""
+    # A server may have replaced its arguments with a title, such as "gunicorn: master [shop.wsgi]".
+    words = unwrap(re.split(r"[\s\[\]()]+", command[0]) if len(command) == 1 else command)
+    names = [os.path.basename(word).removesuffix(":") for word in words]
+    if not _CELERY.isdisjoint(names):
+        found = _celery_application(words)
+    elif not _SERVERS.isdisjoint(names):
+        found = _served_package(words[min(at for at, name in enumerate(names) if name in _SERVERS) + 1 :])
+    else:
+        script = _script(words[1:] if is_python(words) else words)
+        found = os.path.basename(script).removesuffix(".py")
+        if script.endswith(".py"):
+            folder = os.path.dirname(os.path.join(folder, script))
+    return os.path.basename(os.path.normpath(folder)) or "python" if found in _GENERIC_NAMES else found
+
+
+def is_python(command: Sequence[str]) -> bool:
+    """Return whether the first word is a Python interpreter."""
+    return bool(command) and re.fullmatch(_PYTHON, os.path.basename(command[0])) is not None
+
+
+def unwrap(command: Sequence[str]) -> list[str]:
+    """Return ``command`` without leading wrappers such as ``uv run`` and ``env NAME=value``."""
+    words = list(command)
+    while words and (wrapper := os.path.basename(words[0])) in _WRAPPERS:
+        rest, skip = words[1:], _WRAPPERS[wrapper]
+        while rest and rest[0] != "-m" and (skip or rest[0].startswith("-") or "=" in rest[0]):
+            word = rest.pop(0)
+            is_otel_option = wrapper == "opentelemetry-instrument" and re.fullmatch(r"--\w+", word)
+            if word in _WRAPPER_OPTIONS or is_otel_option:
+                del rest[:1]
+            elif not word.startswith("-") and skip:
+                skip -= 1
+        if not rest:
+            break
+        words = rest
+    return words
+
+
+def _celery_application(words: Sequence[str]) -> str:
+    for word, following in zip(words, [*words[1:], ""], strict=True):
+        if word in ("-A", "--app") or word.startswith("--app="):
+            return re.split(r"[.:]", word.removeprefix("--app=") if "=" in word else following)[0]
+    return "celery"
+
+
+def _served_package(words: Iterable[str]) -> str:
+    """Return the package of the argument that looks most like an application; values of options are arguments too."""
+    likely = [match for word in words if not word.endswith(".py") and (match := re.fullmatch(_APPLICATION, word))]
+    return max(likely, key=lambda match: (":" in match[0], "." in match[0]))[1] if likely else ""
+
+
+def _script(words: Sequence[str]) -> str:
+    """Return the path of the script or the name of the package that an interpreter runs; empty for neither."""
+    for at, word in enumerate(words):
+        if word == "-c":
+            break
+        if word == "-m":
+            return "".join(words[at + 1 : at + 2]).partition(".")[0]
+        if not word.startswith("-") and words[at - 1 : at] not in (["-W"], ["-X"]):
+            return word.rstrip("/")
+    return ""

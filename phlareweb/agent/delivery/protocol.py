@@ -1,0 +1,103 @@
+"""The protocol between profiled processes and their uploader: one message per connection to a Unix socket.
+
+The socket has an abstract address, so it needs no writable folder and outlasts ``chroot`` and ``setuid``. Any user
+can connect to such an address. The uploader therefore decodes a message only if the sender runs as the uploader's user
+or as root, or knows the secret of such a sender, as a fork that has dropped its privileges does.
+
+This module uses ``_socket``, which gevent and test plugins do not patch and which imports nothing.
+"""
+
+from __future__ import annotations
+
+import _socket
+import marshal
+import os
+import struct
+import sys
+from typing import NamedTuple
+
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema
+
+#: Part of every address, so that processes of incompatible releases never share an uploader.
+ADDRESS_PREFIX = "phlare-uploader-1-"
+#: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
+UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
+#: How long the last process of a program waits at exit for the server.
+EXIT_WAIT_SECONDS = 2.0
+
+SECRET_BYTES = 16
+HEADER = struct.Struct(f"!{SECRET_BYTES}sI")  #: the secret and the size of the body
+_PEER_CREDENTIALS = struct.Struct("iII")
+#: All supported Python versions read and write this version of the format.
+_MARSHAL_VERSION = 4
+
+
+class Destination(NamedTuple):
+    """The server that receives the profiles of a process."""
+
+    url: str  #: may contain a user and a password
+    token: str
+    tenant: str
+    upload_seconds: int
+
+
+class ProcessMessage(NamedTuple):
+    """What a profiled process sends to the uploader."""
+
+    pid: int
+    origin_pid: int  #: the process that created the channel; differs from ``pid`` in a fork
+    destination: Destination
+    service: str
+    labels: LabelPairs
+    profiles: list[ProcessProfile]
+    is_last: bool  #: the process is exiting
+
+
+def encode_message(message: ProcessMessage, secret: bytes) -> bytes:
+    """Return header and body. Raises ValueError if a profile contains anything but built-in types."""
+    profiles = [(tuple(schema), *rest) for schema, *rest in message.profiles]
+    fields = {**message._asdict(), "destination": tuple(message.destination), "profiles": profiles}
+    body = marshal.dumps(fields, _MARSHAL_VERSION)
+    return HEADER.pack(secret, len(body)) + body
+
+
+def decode_message(body: bytes) -> ProcessMessage:
+    """Decode the body of an authenticated message."""
+    fields = marshal.loads(body)
+    fields["destination"] = Destination(*fields["destination"])
+    fields["profiles"] = [ProcessProfile(ProfileSchema(*schema), *rest) for schema, *rest in fields["profiles"]]
+    return ProcessMessage(**fields)
+
+
+def peer_uid(connection: _socket.socket) -> int:
+    """Return the effective user id of the process at the other end."""
+    credentials = connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER_CREDENTIALS.size)
+    return int(_PEER_CREDENTIALS.unpack(credentials)[1])
+
+
+def spawn_uploader(address: str, *arguments: str) -> int:
+    """Start an uploader at ``address``; return the pid of a child that exits as soon as the uploader is detached.
+
+    The address accepts connections when this returns. Raises OSError, with EADDRINUSE if another process was first.
+    """
+    listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    try:
+        listener.bind(f"\0{address}")
+        listener.listen(_socket.SOMAXCONN)
+        # Isolated mode: the program's modules and its sitecustomize must not be loaded.
+        options = ["-I", "-S", *(["-B"] if sys.dont_write_bytecode else [])]
+        script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "uploader_main.py")
+        python = _interpreter()
+        actions = [(os.POSIX_SPAWN_DUP2, listener.fileno(), 0), (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
+        command = [python, *options, script, *arguments]
+        return os.posix_spawn(python, command, os.environ, file_actions=actions, setsid=True)
+    finally:
+        listener.close()
+
+
+def _interpreter() -> str:
+    """Return the path of Python. Where it is embedded, as in uWSGI, ``sys.executable`` is the host program."""
+    if os.path.basename(sys.executable or "").startswith("python"):
+        return sys.executable
+    name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"
+    return os.path.join(sys.base_exec_prefix, "bin", name)

@@ -1,0 +1,110 @@
+"""Sends one push request to the configured server. Redirects are not followed: they could leak the token."""
+
+from __future__ import annotations
+
+import base64
+import json
+import ssl
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from urllib.parse import unquote, unquote_to_bytes, urlsplit
+
+from phlareweb.agent.delivery.protocol import Destination
+
+TIMEOUT_SECONDS = 10.0
+_PATH = "/push.v1.PusherService/Push"
+_MAX_RESPONSE_BYTES = 1 << 16
+_MAX_REASON_LENGTH = 300
+
+
+class PushError(Exception):
+    """A push failed. The message states the cause and contains no credentials."""
+
+
+class PushRejectedError(PushError):
+    """The server responded, and would respond the same to a retry."""
+
+
+class ServerBusyError(PushError):
+    """The server, or a proxy in front of it, asks for a retry."""
+
+
+def public_url(url: str) -> str:
+    """Return ``url`` without user, password, query and trailing slash."""
+    parts = urlsplit(url)
+    return parts._replace(netloc=parts.netloc.rpartition("@")[2], query="", fragment="").geturl().rstrip("/")
+
+
+class PushClient:
+    """The HTTP client for one destination."""
+
+    def __init__(self, destination: Destination) -> None:
+        self._url = url = urlsplit(destination.url)
+        self._tls = ssl.create_default_context() if url.scheme == "https" else None
+        self._headers: dict[str, str | bytes] = {"Content-Type": "application/proto", "User-Agent": "phlare-agent"}
+        self._secrets = [destination.token, unquote(url.password or url.username or "")]
+        if destination.token:
+            self._headers["Authorization"] = f"Bearer {destination.token}".encode()
+        elif url.username or url.password:
+            pair = b":".join(unquote_to_bytes(part or "") for part in (url.username, url.password))
+            self._secrets.append(base64.b64encode(pair).decode())
+            self._headers["Authorization"] = f"Basic {self._secrets[-1]}"
+        if destination.tenant:
+            self._headers["X-Scope-OrgID"] = destination.tenant.encode()
+
+    def push(self, body: bytes) -> None:
+        """Return once the server has stored the profiles in ``body``. Raises PushError."""
+        try:
+            response, content = self._post(body)
+        except ssl.SSLCertVerificationError as error:
+            hint = "set SSL_CERT_FILE to trust a private CA"
+            raise PushError(f"TLS certificate verification failed: {error.verify_message} ({hint})") from error
+        except ssl.SSLError as error:
+            raise PushError(f"TLS error: {error.reason or error.strerror}") from error
+        except TimeoutError as error:
+            raise PushError(f"no response within {TIMEOUT_SECONDS:g} s") from error
+        except OSError as error:
+            raise PushError(error.strerror or str(error)) from error
+        except HTTPException as error:
+            raise PushError(f"invalid HTTP exchange ({type(error).__name__})") from error
+        except ValueError as error:  # its message would repeat the header
+            raise PushRejectedError("the URL or the tenant contains characters that HTTP does not allow") from error
+        self._check(response, content)
+
+    def _post(self, body: bytes) -> tuple[HTTPResponse, bytes]:
+        host, port = self._url.hostname or "", self._url.port
+        if self._tls is None:
+            connection = HTTPConnection(host, port or 80, timeout=TIMEOUT_SECONDS)
+        else:
+            connection = HTTPSConnection(host, port or 443, timeout=TIMEOUT_SECONDS, context=self._tls)
+        try:
+            connection.request("POST", self._url.path.rstrip("/") + _PATH, body, self._headers)
+            response = connection.getresponse()
+            return response, response.read(_MAX_RESPONSE_BYTES)
+        finally:
+            connection.close()
+
+    def _check(self, response: HTTPResponse, content: bytes) -> None:
+        status = response.status
+        if status < 300:
+            if response.headers.get_content_type() == "text/html":
+                raise PushRejectedError("the response is a web page, not that of a profiling server")
+            return
+        if status < 400:
+            try:
+                target = public_url(response.getheader("Location", "")).removesuffix(_PATH)
+            except ValueError:
+                target = "an invalid URL"
+            raise PushRejectedError(
+                f"HTTP {status} redirect to {self._redact(target)}, which is not followed: configure the final URL"
+            )
+        try:
+            reason = str(json.loads(content)["message"])
+        except (ValueError, KeyError, TypeError):
+            reason = response.reason
+        error_type = ServerBusyError if status in (408, 429) or status >= 500 else PushRejectedError
+        raise error_type(f"HTTP {status}: {self._redact(reason).rstrip('.')}")
+
+    def _redact(self, text: str) -> str:
+        for secret in filter(None, self._secrets):
+            text = text.replace(secret, "(hidden)")
+        return text[:_MAX_REASON_LENGTH]

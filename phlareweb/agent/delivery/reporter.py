@@ -1,0 +1,170 @@
+"""What the uploader writes to the program's stderr: errors, and under ``phlare run`` the link and the summary."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import threading
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlencode
+
+from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.push_client import PushError, public_url
+from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_cache, top_functions
+
+_MS_NS = 1_000_000
+_NOT_LOADED = (
+    "not profiled: no Python process loaded the profiler. It needs Python 3.11 or later, without -I, -E and -S, and "
+    "the PYTHONPATH that phlare run sets."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RunOptions:
+    """What ``phlare run`` passes to its uploader."""
+
+    pid: int  #: of the command
+    service: str
+    start_ns: int
+    output: str  #: the absolute path given with ``-o``, or empty
+    is_wrapper: bool  #: the command, such as ``uv run``, runs one program and exits with it
+
+
+def say(*lines: str) -> None:
+    """Write lines to stderr. Names of functions and messages of servers must not control the terminal."""
+    text = "".join("".join(char if char.isprintable() else " " for char in line) + "\n" for line in lines)
+    with suppress(OSError):
+        os.write(2, text.encode(errors="replace"))
+
+
+class Reporter:
+    """Reports each cause of failed uploads once, and is silent otherwise."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._causes: set[tuple[str, str]] = set()
+        self._is_failing = False
+
+    def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
+        """Take note of a message from a profiled process."""
+
+    def upload_ended(self, url: str, error: PushError | None) -> None:
+        """Take note of an attempt to upload. Safe from any thread."""
+        with self._lock:
+            was_failing, self._is_failing = self._is_failing, error is not None
+            if error is None:
+                self._on_success(public_url(url))
+            elif not was_failing and (cause := (url, str(error).partition(":")[0])) not in self._causes:
+                self._causes.add(cause)
+                say(f"phlare: cannot upload profiles to {public_url(url)}: {error}.{self._fallback()}")
+
+    def checkpoint(self) -> None:
+        """Take note that the program may be about to end."""
+
+    def finish(self, is_complete: bool) -> None:
+        """Take note that the program has ended; ``is_complete`` if the server has stored all of its profiles."""
+
+    def _on_success(self, url: str) -> None:
+        """Take note that the server at ``url`` has stored a profile."""
+
+    def _fallback(self) -> str:
+        return ""
+
+
+class RunReporter(Reporter):
+    """Also links to the profile once the server has one, saves it if the server has none, and prints a summary."""
+
+    def __init__(self, options: RunOptions) -> None:
+        super().__init__()
+        self.options = options
+        self._profile = RunProfile()
+        self._path = Path(options.output) if options.output else cache_path(options.service, options.start_ns)
+        self._series: dict[str, set[str]] = {}  #: values by label, for the selector of this run
+        self._url = ""  #: of the server, once it has stored a profile
+        self._has_ended = False
+
+    def record(self, labels: Mapping[str, str], profiles: Iterable[ProcessProfile]) -> None:
+        """Add the profiles to that of the whole run."""
+        for name in ("service_name", "host", "pod", "process"):
+            self._series.setdefault(name, set()).add(labels.get(name, ""))
+        for profile in profiles:
+            self._profile.add(labels["process"], profile)
+
+    def checkpoint(self) -> None:
+        """Write the requested file now: the caller may read it as soon as the command exits."""
+        if self.options.output:
+            with suppress(OSError):  # reported by finish()
+                self._profile.save(self._path)
+
+    def finish(self, is_complete: bool) -> None:
+        """Save the profile if necessary, and print the summary if stderr is a terminal."""
+        with self._lock:
+            self._has_ended = True
+            if not self._series:
+                say(f"phlare: {_NOT_LOADED}")
+                return
+            paths = self._save() if self.options.output or not self._url else []
+            if os.isatty(2):
+                say(*self._summary(paths, is_complete))
+
+    def _on_success(self, url: str) -> None:
+        if not self._url and not self._has_ended:
+            self._url = url
+            query = urlencode({"query": _selector({"service_name": {self.options.service}})})
+            say(f"phlare: profiling {self.options.service}, see {url}/explore?{query}")
+
+    def _fallback(self) -> str:
+        return "" if self._url else f" The profile is saved at exit; push it later with: {self._push_command()}"
+
+    def _push_command(self) -> str:
+        return shlex.join(["phlare", "push", str(self._path), "--service", self.options.service])
+
+    def _save(self) -> list[Path]:
+        try:
+            if self.options.output:
+                return self._profile.save(self._path)
+            self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            paths = self._profile.save(self._path)
+            prune_cache(self._path.parent)
+        except OSError as error:
+            say(f"phlare: cannot save the profile to {self._path}: {error.strerror}.")
+            return []
+        return paths
+
+    def _summary(self, paths: list[Path], is_complete: bool) -> list[str]:
+        profile = self._profile.time_profile()
+        if not profile.samples:
+            return [f"phlare: {self.options.service} ended before the first sample."]
+        lines = top_functions(self.options.service, profile)
+        if self._url:
+            missing = "" if is_complete else " (the server lacks a part of it)"
+            lines.append(f"This run{missing}: {self._run_link(profile)}")
+        lines += [f"Saved: {path}" for path in paths]
+        if paths and not self._url:
+            lines.append(f"Open it on the Upload page of a server (phlareweb up), or push it: {self._push_command()}")
+        return lines
+
+    def _run_link(self, profile: ProcessProfile) -> str:
+        """No other process of the service on this host has had these process numbers during this time range."""
+        parameters = {
+            "query": _selector(self._series),
+            "from": self.options.start_ns // _MS_NS,
+            "until": max(profile.end_ns, time.time_ns()) // _MS_NS + 1,
+        }
+        return f"{self._url}/explore?{urlencode(parameters)}"
+
+
+def _selector(series: Mapping[str, set[str]]) -> str:
+    matchers = []
+    for name, values in series.items():
+        if len(values) > 1:
+            escaped = ("".join(f"\\{char}" if char in r"\.+*?()|[]{}^$" else char for char in one) for one in values)
+            matchers.append(f"{name}=~{json.dumps('|'.join(sorted(escaped)), ensure_ascii=False)}")
+        elif values != {""}:
+            matchers.append(f"{name}={json.dumps(min(values), ensure_ascii=False)}")
+    return f"{{{','.join(matchers)}}}"

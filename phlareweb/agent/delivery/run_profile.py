@@ -1,0 +1,106 @@
+"""The profile of a whole ``phlare run``, for the summary and for saved files."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+
+from phlareweb.agent.delivery.accumulator import ProfileAccumulator
+from phlareweb.agent.delivery.pprof import encode_pprof
+from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
+from phlareweb.user_folders import user_cache_folder
+
+#: Distinct samples per saved profile, which bounds the uploader's memory and the file, however long the program runs.
+MAX_SAMPLES = 20_000
+#: The cache folder retains the newest files only.
+MAX_CACHED_FILES = 20
+_SUFFIX = ".pb.gz"
+_TOP_FUNCTIONS = 10
+_CPU, _WALL, _MEMORY = "process_cpu", "wall", "memory"
+_EMPTY = ProcessProfile(ProfileSchema(_CPU, (("cpu", "nanoseconds"),), ("cpu", "nanoseconds")), 0, 0, {})
+
+
+class RunProfile:
+    """Time and memory of all processes of a run."""
+
+    def __init__(self) -> None:
+        self._sums: dict[ProfileSchema, ProfileAccumulator] = {}
+        self._snapshots: dict[str, ProcessProfile] = {}  #: the latest memory in use, by process number
+
+    def add(self, process: str, profile: ProcessProfile) -> None:
+        """Add a profile of the process with the number ``process``."""
+        schema = profile.schema._replace(period=0)
+        if schema.name == _MEMORY and schema.is_gauge:
+            self._snapshots[process] = profile
+        elif schema.name in (_CPU, _MEMORY) or (schema.name == _WALL and not self._has(_CPU)):
+            self._sums.setdefault(schema, ProfileAccumulator(profile.schema, MAX_SAMPLES)).add(profile)
+
+    def time_profile(self) -> ProcessProfile:
+        """Return CPU time, or wall time if only that was sampled."""
+        name = _CPU if self._has(_CPU) else _WALL
+        return next((merged.profile for schema, merged in self._sums.items() if schema.name == name), _EMPTY)
+
+    def save(self, path: Path) -> list[Path]:
+        """Write the time profile to ``path`` as pprof, and memory beside it if it was profiled. Raises OSError."""
+        files = {path: self.time_profile()}
+        if (memory := self._memory_profile()) is not None:
+            suffix = _SUFFIX if path.name.endswith(_SUFFIX) else path.suffix
+            files[path.with_name(f"{path.name.removesuffix(suffix)}.memory{suffix}")] = memory
+        for target, profile in files.items():
+            target.write_bytes(encode_pprof(profile))
+        return list(files)
+
+    def _has(self, name: str) -> bool:
+        return any(schema.name == name for schema in self._sums)
+
+    def _memory_profile(self) -> ProcessProfile | None:
+        """Return allocations and the sum of each process's last memory in use as one profile."""
+        parts = [merged.profile for schema, merged in self._sums.items() if schema.name == _MEMORY]
+        parts += self._snapshots.values()
+        if not parts:
+            return None
+        types = tuple(dict.fromkeys(pair for part in parts for pair in part.schema.sample_types))
+        merged = ProfileAccumulator(parts[0].schema._replace(sample_types=types, is_gauge=False), MAX_SAMPLES)
+        for part in parts:
+            columns = {pair: index for index, pair in enumerate(part.schema.sample_types)}
+            samples = {
+                key: [values[columns[pair]] if pair in columns else 0 for pair in types]
+                for key, values in part.samples.items()
+            }
+            merged.add(part._replace(samples=samples))
+        return merged.profile
+
+
+def top_functions(service: str, profile: ProcessProfile) -> list[str]:
+    """Return the lines of a table of the functions with the most self time."""
+    column = [unit for _, unit in profile.schema.sample_types].index("nanoseconds")
+    own: Counter[tuple[str, str]] = Counter()
+    total: Counter[tuple[str, str]] = Counter()
+    for (stack, _), values in profile.samples.items():
+        own.update({frame[:2]: values[column] for frame in stack[:1]})
+        total.update({frame[:2]: values[column] for frame in stack})  # a recursive function counts once
+    whole = sum(values[column] for values in profile.samples.values())
+    clock = "CPU" if profile.schema.name == _CPU else "wall"
+    lines = [f"phlare: {service} used {whole / 1e9:.2f} s of {clock} time", f"{'self':>18}{'total':>11}  function"]
+    for (function, file), self_ns in (+own).most_common(_TOP_FUNCTIONS):
+        name = f"{function} ({os.path.basename(file)})" if file else function
+        lines.append(f"{self_ns / whole:7.1%}{self_ns / 1e9:9.2f} s{total[function, file] / 1e9:9.2f} s  {name}")
+    return lines
+
+
+def cache_path(service: str, start_ns: int) -> Path:
+    """Return where the profile of a run is saved if no server stores it."""
+    name = re.sub(r"[^\w-]+", "_", service, flags=re.ASCII)[:64]
+    started = time.strftime("%Y%m%d-%H%M%S", time.localtime(start_ns // 1_000_000_000))
+    return user_cache_folder() / "profiles" / f"{name}-{started}-{os.getpid()}{_SUFFIX}"
+
+
+def prune_cache(folder: Path) -> None:
+    """Delete all but the newest ``MAX_CACHED_FILES`` profiles."""
+    with suppress(FileNotFoundError):  # another run is pruning
+        for path in sorted(folder.glob(f"*{_SUFFIX}"), key=os.path.getmtime)[:-MAX_CACHED_FILES]:
+            path.unlink()

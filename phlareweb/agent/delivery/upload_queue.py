@@ -1,0 +1,92 @@
+"""The requests that wait for one server, and the thread that sends and retries them."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+
+from phlareweb.agent.delivery.push_client import PushError, PushRejectedError, ServerBusyError
+
+#: While the server is unavailable, the oldest requests beyond either limit are dropped.
+MAX_REQUESTS = 60
+MAX_BYTES = 32 << 20
+_FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.25, 10.0
+#: A busy server is reported only after this many attempts in a row: it is normal during a restart.
+_QUIET_ATTEMPTS = 5
+
+
+class UploadQueue:
+    """Sends requests in order. A retry is safe because the server identifies a profile by its content."""
+
+    def __init__(self, push: Callable[[bytes], None], on_result: Callable[[PushError | None], None]) -> None:
+        """The sender thread calls ``on_result`` with None after a success, and with each error worth reporting."""
+        self._push, self._on_result = push, on_result
+        self._requests: deque[bytes] = deque()
+        self._changed = threading.Condition()
+        self._attempt_start: float | None = None  #: monotonic time; None between attempts
+        self._error: PushError | None = None  #: of the latest attempt
+        self._dropped = 0
+        threading.Thread(target=self._run, daemon=True).start()
+
+    def put(self, body: bytes) -> None:
+        """Queue a request, and end the pause before a retry."""
+        with self._changed:
+            self._requests.append(body)
+            while len(self._requests) > MAX_REQUESTS or sum(map(len, self._requests)) > MAX_BYTES:
+                self._requests.popleft()
+                self._dropped += 1
+            self._changed.notify_all()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the server has stored every request so far."""
+        with self._changed:
+            return not self._requests and not self._dropped
+
+    def flush(self, seconds: float) -> PushError | None:
+        """Retry at once and wait until the queue is empty; return the reason if it is not.
+
+        The wait ends early if the server is unreachable. An attempt in progress counts towards ``seconds``, so a server
+        that has been silent for that long causes no further delay.
+        """
+        with self._changed:
+            if not self._requests:
+                return None
+            if self._attempt_start is None:
+                self._attempt_start = time.monotonic()
+                self._changed.notify_all()
+            self._changed.wait_for(self._is_settled, self._attempt_start + seconds - time.monotonic())
+            return (self._error or PushError(f"no response within {seconds:g} s")) if self._requests else None
+
+    def _is_settled(self) -> bool:
+        is_unreachable = self._attempt_start is None and type(self._error) is PushError
+        return not self._requests or is_unreachable
+
+    def _run(self) -> None:
+        failures = 0
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._requests)
+                body, self._attempt_start = self._requests[0], time.monotonic()
+            error = self._attempt(body)
+            is_final = error is None or isinstance(error, PushRejectedError)
+            failures = 0 if is_final else failures + 1
+            if not isinstance(error, ServerBusyError) or failures >= _QUIET_ATTEMPTS:
+                self._on_result(error)
+            with self._changed:
+                self._error, self._attempt_start = error, None
+                self._changed.notify_all()
+                if not is_final:
+                    self._changed.wait(min(_FIRST_BACKOFF_SECONDS * 2 ** min(failures - 1, 8), _MAX_BACKOFF_SECONDS))
+                elif self._requests and self._requests[0] is body:
+                    self._requests.popleft()
+                    self._dropped += error is not None
+
+    def _attempt(self, body: bytes) -> PushError | None:
+        try:
+            self._push(body)
+        except PushError as error:
+            return error
+        return None

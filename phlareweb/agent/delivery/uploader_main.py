@@ -1,0 +1,28 @@
+"""The script of the uploader process. Its standard input is the listening socket.
+
+It runs in isolated mode without site-packages. ``phlare run`` passes its options in one argument.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+
+def main() -> None:
+    """Detach from the program, then serve it until it ends."""
+    # The program must not see a child that it did not start, so this happens before any slow import.
+    if os.fork():
+        os._exit(0)
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+    root = os.path.abspath(os.path.join(__file__, *[os.pardir] * 4))
+    os.chdir("/")
+    sys.path.append(root)
+    from importlib import import_module
+
+    import_module("phlareweb.agent.delivery.uploader").serve(sys.argv[1:])
+    os._exit(0)  # a sender thread may still be blocked in a DNS lookup
+
+
+if __name__ == "__main__":
+    main()
