@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from ingest.cli import reading, watching
+from ingest.cli import reading, running, watching
 from ingest.cli.attach.command import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
@@ -13,7 +13,6 @@ from ingest.cli.doctor import doctor
 from ingest.cli.history import history, where
 from ingest.cli.pushing import push
 from ingest.cli.report import report
-from ingest.cli.running import run
 from ingest.cli.sql import sql
 from ingest.cli.tokens import tokens
 
@@ -27,8 +26,16 @@ def cli() -> None:
     """
 
 
+class RunCommand(click.Command):
+    """Lists ``phlare run``, which parses its own arguments."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Run the program; does not return."""
+        running.run(args)
+
+
 for command in (
-    run,
+    RunCommand("run", help=running.SUMMARY),
     push,
     attach,
     reading.types,

@@ -1,54 +1,110 @@
-"""Starts the profiler in each Python process below `phlare run`, then whatever this module stands before."""
+"""Starts the profiler in each Python process under ``phlare run``, then runs the ``sitecustomize`` that this one hides.
 
-from __future__ import annotations
+Any interpreter that the program starts imports this file, so its syntax must be valid in old versions of Python too.
+"""
 
 import os
 import sys
-from importlib.machinery import EXTENSION_SUFFIXES, ModuleSpec, PathFinder
-from importlib.util import module_from_spec
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from importlib.machinery import ModuleSpec
+    from types import ModuleType
 
 _HERE = os.path.dirname(os.path.abspath(__file__))
-#: Where `phlare` has the packages that the profiler needs, for programs whose own environment lacks them. All others
-#: stay hidden: programs try which packages they have.
-_FOLDERS = {"phlareweb": os.path.dirname(os.path.dirname(os.path.dirname(_HERE)))}
-_COMPILED = ("ddtrace", "_ddtrace_internal", "bytecode", "envier", "wrapt", "typing_extensions", "opentelemetry")
+sys.path[:] = [folder for folder in sys.path if os.path.abspath(folder or ".") != _HERE]
+
+#: The interpreter looks for ``threading`` at exit to join threads, whoever imported it.
+_NEVER_HIDDEN = ("phlareweb", "threading", *sys.builtin_module_names)
 
 
-class _Lender:
-    """Finds packages of the profiler where the program's environment lacks them."""
+class _ProfilerModules:
+    """An importer that holds the modules that only the profiler has imported.
+
+    In ``sys.modules`` they would shadow a project's own ``calendar.py`` or ``types`` package. When the program imports
+    such a name, it is resolved as usual, and if that leads to the same file, the loaded module is reused.
+    """
+
+    def __init__(self, modules: "dict[str, ModuleType]") -> None:
+        self._modules = modules
+
+    def find_spec(self, name: str, path: "Sequence[str] | None" = None, _target: object = None) -> "ModuleSpec | None":
+        if path is not None or name not in self._modules:
+            return None
+        module = self._modules.pop(name)  # so that the search does not come back here
+        finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
+        spec = next(filter(None, (finder.find_spec(name, None) for finder in finders)), None)
+        if spec is not None and module.__spec__ is not None and spec.origin == module.__spec__.origin:
+            self._modules[name] = module
+            spec.loader = _ReusingLoader(name, self._modules)  # type: ignore[assignment]
+        return spec
+
+
+class _ReusingLoader:
+    """Puts a hidden module and its submodules back. For all else, such as ``python -m``, it is the module's loader."""
+
+    def __init__(self, name: str, hidden: "dict[str, ModuleType]") -> None:
+        self._name, self._hidden = name, hidden
+        self._module, self._spec = hidden[name], hidden[name].__spec__
+
+    def create_module(self, _spec: "ModuleSpec") -> "ModuleType":
+        return self._module
+
+    def exec_module(self, module: "ModuleType") -> None:
+        module.__spec__ = self._spec
+        for name in list(self._hidden):
+            if name.partition(".")[0] == self._name:
+                sys.modules[name] = self._hidden.pop(name)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._module.__loader__, name)
+
+
+class _PackageLender:
+    """Finds ``phlareweb``, and no other package of the command's environment, if the program's lacks it."""
 
     @staticmethod
-    def find_spec(name: str, path: object = None, _target: object = None) -> ModuleSpec | None:
-        return PathFinder.find_spec(name, [_FOLDERS[name]]) if path is None and name in _FOLDERS else None
+    def find_spec(name: str, _path: object = None, _target: object = None) -> "ModuleSpec | None":
+        if name != "phlareweb":
+            return None
+        # The path finder is always loaded, whereas importing importlib.machinery would load more modules.
+        finder = next(finder for finder in sys.meta_path if getattr(finder, "__name__", "") == "PathFinder")
+        return finder.find_spec(name, [os.path.dirname(os.path.dirname(os.path.dirname(_HERE)))])
 
 
-def _prepare() -> bool:
-    """Lend packages; returns whether to profile this process, which may be one of Python's own helpers."""
-    if sys.version_info < (3, 11):  # noqa: UP036  programs start other Pythons
-        _complain("Python 3.11 or later is needed.")
-        return False
+def _start_profiler() -> None:
+    if sys.version_info < (3, 11):  # noqa: UP036
+        raise RuntimeError("Python 3.11 or later is needed")
     if any("multiprocessing.resource_tracker" in argument for argument in sys.orig_argv):
-        return False
-    folder = os.environ.get("_PHLARE_PACKAGES", "")
-    suffix = EXTENSION_SUFFIXES[0]  # that of this version of Python
-    if os.path.exists(os.path.join(folder, "ddtrace/internal/datadog/profiling/ddup/_ddup" + suffix)):
-        _FOLDERS.update(dict.fromkeys(_COMPILED, folder))
-    sys.meta_path.append(_Lender)
-    return True
-
-
-def _complain(reason: str) -> None:
-    print("phlare: not profiled: " + reason, file=sys.stderr)
-
-
-sys.path[:] = [folder for folder in sys.path if os.path.abspath(folder or ".") != _HERE]
-if _prepare():
+        return
+    path, loaded = sys.path[:], {name.partition(".")[0] for name in sys.modules}
+    # The standard library comes first, so that the profiler does not import the project's modules either.
+    library = os.path.dirname(os.__file__)
+    sys.path[:] = sorted(path, key=lambda folder: folder != library and os.path.basename(folder) != "lib-dynload")
+    sys.meta_path.append(_PackageLender)
     try:
-        from phlareweb.agent.process import profile_program
+        __import__("phlareweb.agent.process", fromlist=["profile_program"]).profile_program()
+    finally:
+        sys.path[:] = path
+        visible = loaded.union(_NEVER_HIDDEN)
+        hidden = {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] not in visible}
+        sys.meta_path.insert(0, _ProfilerModules(hidden))
 
-        profile_program()
-    except Exception as error:  # a program is never ended by its profiler
-        _complain(f"{type(error).__name__}: {error}")
-if (_spec := PathFinder.find_spec("sitecustomize")) is not None and _spec.loader is not None:
-    sys.modules["sitecustomize"] = module_from_spec(_spec)
-    _spec.loader.exec_module(sys.modules["sitecustomize"])
+
+def _run_next_sitecustomize() -> None:
+    itself = sys.modules.pop(__name__)
+    try:
+        __import__(__name__)
+    except ImportError as error:
+        if error.name != __name__:
+            raise
+    finally:
+        sys.modules.setdefault(__name__, itself)
+
+
+try:
+    _start_profiler()
+except Exception as error:  # the profiler must never stop a program
+    sys.stderr.write("phlare: not profiled: " + type(error).__name__ + ": " + str(error) + "\n")
+_run_next_sitecustomize()

@@ -8,27 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-from ingest.cli.running import name_of
 from tests.support.cluster.cluster import ROOT, clean_environment
-
-FOLDER = Path("/srv/shop")
-
-
-@pytest.mark.parametrize(
-    ("command", "name"),
-    [
-        ("python checkout.py --fast", "checkout"),
-        ("/usr/bin/python3 -X dev jobs/mail.py", "mail"),
-        ("python /srv/till/app.py", "till"),
-        ("python -m shop", "shop"),
-        ("gunicorn --preload shop.wsgi", "shop"),
-        ("celery -A shop worker", "shop"),
-    ],
-)
-def test_the_name_is_that_of_the_script_or_else_of_the_folder(command: str, name: str) -> None:
-    assert name_of(command.split(), FOLDER) == name
 
 
 def run(*command: str, folder: Path = ROOT) -> subprocess.CompletedProcess[str]:
