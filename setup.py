@@ -7,10 +7,11 @@ of whoever installs it to profile a Django project. ``phlareweb.home`` finds the
 import atexit
 import os
 import shutil
+import sys
 import tempfile
 from pathlib import Path
 
-from setuptools import setup
+from setuptools import Extension, setup
 from setuptools.command.build_py import build_py
 
 #: What the server reads when it runs, relative to the root of the checkout.
@@ -47,6 +48,24 @@ def requirements() -> list[str]:
     return [line for line in lines if line and not line.startswith("#")]
 
 
+def extensions() -> list[Extension]:
+    """Return the compiled part of the profiler: one binary for all Python versions, left out without a compiler."""
+    folder = Path("phlareweb", "agent", "native")
+    sources = sorted(map(str, folder.glob("*.c")))
+    if sys.platform != "linux" or not sources:
+        return []
+    native = Extension(
+        "phlareweb.agent._native",
+        sources,
+        depends=sorted(map(str, folder.glob("*.h"))),
+        libraries=["rt", "dl"],
+        extra_compile_args=["-std=gnu11", "-fvisibility=hidden"],
+        py_limited_api=True,
+        optional=True,
+    )
+    return [native]
+
+
 def work_folders() -> dict[str, dict[str, str]]:
     """Return where setuptools keeps what it makes on the way: here, or elsewhere if the checkout is somebody else's."""
     if os.access(".", os.W_OK):
@@ -58,13 +77,16 @@ def work_folders() -> dict[str, dict[str, str]]:
 
 setup(
     cmdclass={"build_py": BuildWithServer},
-    options=work_folders(),
+    ext_modules=extensions(),
+    options={"bdist_wheel": {"py_limited_api": "cp311"}, **work_folders()},
     extras_require={
         # For images and machines without a network; elsewhere the first start installs them.
         "server": requirements(),
         # What `phlareweb.agent` needs in a project that is profiled, whose other packages are its own.
         # pyroscope-io takes the samples of PHLARE_AGENT_CLOCK=wall.
         "agent": ["ddtrace==4.16.1", "pyroscope-io>=1.4"],
+        # Every `phlare` command but `run`, which needs nothing. Equal to CLIENT_MINIMUMS in phlareweb/dependencies.py.
+        "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.0"],
         # What `phlareweb.open` and `phlare sql` read with.
         "sql": ["duckdb>=2.0", "pyarrow>=26.0"],
         # What names native code: read by general workers and web processes.

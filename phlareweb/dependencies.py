@@ -1,26 +1,35 @@
-"""The packages that the server imports: found missing in a millisecond, and installed by the first start.
+"""Installs the packages of the server and of the client on first use, without changing an application's environment.
 
-The distribution depends on none of them, because projects install it for ``phlareweb.agent`` beside their own versions
-of Django and Celery. Imports the standard library only.
+The distribution depends on none of them, because projects install it for the profiler beside their own versions of
+Django, Celery and urllib3. Missing packages go into a private virtual environment in the user's cache folder. The only
+exception is the server in an environment that contains nothing else. This module imports the standard library only.
 """
 
 from __future__ import annotations
 
+import fcntl
 import importlib
-import json
+import importlib.util
 import os
 import re
-import shlex
 import site
 import subprocess
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from importlib import metadata
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from phlareweb.user_folders import user_cache_folder
+
+#: The packages of ``phlare`` and the oldest versions that work. The extra ``client`` installs these.
+CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.0"}
+#: An environment with only these and the server's packages belongs to no application.
+_TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"})
+#: The file that makes the original environment's packages importable in the private one, after its own.
+_LINK = "phlareweb-origin.pth"
 _PIN = re.compile(r"(?P<name>[\w.-]+)(?:\[[\w,-]+\])?==(?P<version>[^\s;]+)")
-_STEP = 10  #: packages between two lines about the installation
+_PROGRESS_STEP = 10  #: packages between two progress lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +44,26 @@ class Pin:
     def is_for_all(self) -> bool:
         """Return whether every platform needs it."""
         return ";" not in self.line
+
+
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """The packages that a command imports."""
+
+    extra: str  #: the extra of the distribution that installs them
+    pins: Sequence[Pin]
+    minimums: Mapping[str, str] = field(default_factory=dict)  #: any version of the other packages is accepted
+
+
+def server_needs(requirements: Path) -> Needs:
+    """Return all packages of a requirements file."""
+    return Needs("server", list(read_pins(requirements.read_text(encoding="utf-8"))))
+
+
+def client_needs(requirements: Path) -> Needs:
+    """Return the packages of ``phlare``. ``phlare run`` needs none."""
+    pins = [pin for pin in server_needs(requirements).pins if pin.name in CLIENT_MINIMUMS]
+    return Needs("client", pins, CLIENT_MINIMUMS)
 
 
 def read_pins(requirements: str) -> Iterator[Pin]:
@@ -63,95 +92,106 @@ def installed_versions(folders: Iterable[str]) -> dict[str, str]:
     return found
 
 
-def are_installed(requirements: Path, only: Collection[str] = ()) -> bool:
-    """Whether the packages of ``requirements``, or those of ``only``, are there."""
-    return not any(pin.is_for_all for pin in _missing(_pins(requirements, only)))
+def is_ready(needs: Needs) -> bool:
+    """Return whether :func:`ensure` would install nothing."""
+    return _is_satisfied(needs, sys.path) or _is_satisfied(needs, [str(_site_packages(_private_prefix())), *sys.path])
 
 
-def ensure(requirements: Path, only: Collection[str] = ()) -> None:
-    """Install the missing packages of ``requirements``, or those of ``only``, where nothing else has to change.
+def ensure(needs: Needs) -> str:
+    """Install what is missing. Return the interpreter to run the command with, or "" for this one.
 
-    Exits with a message when an installed package would have to change, or when pip fails.
+    Exits with a message if pip fails.
     """
-    pins = _pins(requirements, only)
-    missing = _missing(pins)
-    if not any(pin.is_for_all for pin in missing):
-        return
+    if _is_satisfied(needs, sys.path):
+        return ""
     installed = installed_versions(sys.path)
-    if others := [pin for pin in pins if installed.get(pin.name, pin.version) != pin.version]:
-        sys.exit(_conflict(others, installed))
-    if (code := _install(missing)) != 0:
-        sys.exit(
-            f"phlareweb: the packages it needs could not be installed (pip ended with {code}; its reason is above).\n"
-            f"Install them yourself, or use an environment of its own:\n{_own_environment()}"
-        )
-    # pip takes the user's folder when that of the interpreter is read-only; it may be new.
-    site.main()
-    importlib.invalidate_caches()
+    pinned = {pin.name: pin.version for pin in needs.pins}
+    is_dedicated = all(pinned.get(name) == version or name in _TOOLS for name, version in installed.items())
+    if needs.extra == "server" and is_dedicated and importlib.util.find_spec("pip"):
+        _install(needs, sys.executable, sys.prefix, installed)
+        site.main()  # pip uses the user's site folder if the interpreter's is read-only, and that may be new
+        importlib.invalidate_caches()
+        return ""
+    prefix = _private_prefix()
+    python = str(prefix / "bin" / "python")
+    if python == sys.executable:
+        sys.exit(f"phlareweb: packages are missing from its private environment. Delete {prefix} and try again.")
+    try:
+        prefix.mkdir(parents=True, exist_ok=True)
+        with (prefix / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (_site_packages(prefix) / _LINK).exists():
+                _create_environment(prefix)
+            folders = [str(_site_packages(prefix)), *sys.path]
+            if not _is_satisfied(needs, folders):
+                _install(needs, python, str(prefix), installed_versions(folders))
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(_failure(needs, f"cannot create {prefix}: {error}"))
+    return python
 
 
-def _pins(requirements: Path, only: Collection[str]) -> list[Pin]:
-    return [pin for pin in read_pins(requirements.read_text(encoding="utf-8")) if not only or pin.name in only]
+def _is_satisfied(needs: Needs, folders: Iterable[str]) -> bool:
+    installed = installed_versions(folders)
+    return all(
+        _numbers(installed[pin.name]) >= _numbers(needs.minimums.get(pin.name, ""))
+        if pin.name in installed
+        else not pin.is_for_all
+        for pin in needs.pins
+    )
 
 
-def _missing(pins: list[Pin]) -> list[Pin]:
-    installed = installed_versions(sys.path)
-    return [pin for pin in pins if pin.name not in installed]
+def _private_prefix() -> Path:
+    """Return the private environment that belongs to this one and to this version of Python."""
+    if (_site_packages(Path(sys.prefix)) / _LINK).exists():
+        return Path(sys.prefix)
+    name = f"{zlib.crc32(os.fsencode(sys.prefix + sys.version)):08x}"
+    return user_cache_folder() / "environments" / name
 
 
-def _install(pins: list[Pin]) -> int:
-    """Run pip, telling how far it is; its errors go to the terminal as they are. Returns its exit code."""
-    print(f"phlareweb: installing {len(pins)} packages into {sys.prefix}; only the first start does.", file=sys.stderr)
+def _site_packages(prefix: Path) -> Path:
+    return prefix / "lib" / f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}" / "site-packages"
+
+
+def _create_environment(prefix: Path) -> None:
+    options = ["--without-pip"] if importlib.util.find_spec("pip") else []
+    subprocess.run([sys.executable, "-m", "venv", *options, str(prefix)], check=True, stdout=sys.stderr)
+    folders = [*([site.getusersitepackages()] if site.ENABLE_USER_SITE else []), *site.getsitepackages()]
+    lines = [f"import site; site.addsitedir({folder!a})\n" for folder in folders]
+    (_site_packages(prefix) / _LINK).write_text("".join(lines), encoding="ascii")
+
+
+def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str]) -> None:
+    """Run pip with progress lines on stderr, where its errors go too. Exits if it fails."""
+    lines = [pin.line for pin in needs.pins if installed.get(pin.name) != pin.version]
+    print(f"phlareweb: installing {len(lines)} packages into {prefix}; only the first start does.", file=sys.stderr)
     options = ["--no-input", "--disable-pip-version-check", "--root-user-action=ignore", "--progress-bar=off"]
+    options.append("--no-warn-conflicts")  # with an application's packages, which never run with these
     if not sys.dont_write_bytecode:
         # Python compiles what is imported; compiling all of it would take a third of the time.
         options.append("--no-compile")
-    command = [sys.executable, "-m", "pip", "install", *options, *(pin.line for pin in pins)]
+    command = [python, "-m", "pip", "install", *options, *lines]
     collected = 0
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, errors="replace") as pip:
         for line in pip.stdout or ():
             if line.startswith("Collecting "):
                 collected += 1
-                if collected % _STEP == 0:
-                    print(f"phlareweb: {collected} of {len(pins)} downloaded", file=sys.stderr)
+                if collected % _PROGRESS_STEP == 0:
+                    print(f"phlareweb: {collected} of {len(lines)} downloaded", file=sys.stderr)
             elif line.startswith("Installing collected packages"):
                 print("phlareweb: unpacking them", file=sys.stderr)
-    return pip.returncode
+    if pip.returncode != 0:
+        sys.exit(_failure(needs, f"pip exited with status {pip.returncode}; its reason is above"))
 
 
-def _conflict(pins: list[Pin], installed: Mapping[str, str]) -> str:
-    named = [f"{pin.name} {pin.version} (installed: {installed[pin.name]})" for pin in pins[:3]]
-    more = f" and {len(pins) - 3} more" if len(pins) > 3 else ""
+def _failure(needs: Needs, reason: str) -> str:
     return (
-        f"phlareweb needs other versions of packages that this environment has: {', '.join(named)}{more}.\n"
-        f"Nothing was changed. Install it into an environment of its own:\n{_own_environment()}"
+        f"phlareweb: the packages it needs could not be installed ({reason}).\n"
+        f"Install phlareweb with the extra [{needs.extra}], preferably in a virtual environment of its own."
     )
 
 
-def _own_environment() -> str:
-    """Return the commands that make one, from where this installation came from."""
-    return (
-        "  python3 -m venv phlareweb-env\n"
-        f"  phlareweb-env/bin/pip install {shlex.quote(_source())}\n"
-        "  phlareweb-env/bin/phlareweb up"
-    )
-
-
-def _source() -> str:
-    """Return the argument for pip that installs this package with everything the server needs."""
-    try:
-        itself = metadata.distribution("phlareweb")
-        origin = json.loads(itself.read_text("direct_url.json") or "{}")
-    except (metadata.PackageNotFoundError, ValueError):
-        return "phlareweb[server]"
-    if not (url := origin.get("url")):
-        return f"phlareweb[server]=={itself.version}"
-    if vcs := origin.get("vcs_info"):
-        url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"
-        if "+file:" in url:
-            # Many pips take no such address behind an @.
-            return f"{url}#egg=phlareweb[server]"
-    return f"phlareweb[server] @ {url}"
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]+", version)[:3]))
 
 
 def _normalized(name: str) -> str:

@@ -1,22 +1,18 @@
 """The commands of an installed package: ``phlareweb``, which is ``manage.py`` under another name, and ``phlare``.
 
-What they run is imported by name once the packages it needs are there.
+Everything is imported by name and late: the packages may have to be installed first, and ``phlare run`` has to start
+quickly.
 """
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Collection
 from importlib import import_module
 
-from phlareweb.dependencies import are_installed, ensure
 from phlareweb.home import HOME
-from phlareweb.up import loading
 
-#: All that the command-line client uses.
-_CLIENT = frozenset({"click", "protobuf", "py-spy", "tqdm", "urllib3"})
-_ASKS_FOR_HELP = frozenset({"-h", "--help", "help"})
+_HELP_ARGUMENTS = frozenset({"-h", "--help", "help"})
 
 _FIRST_HELP = """\
 Usage: phlareweb COMMAND    run the server of a continuous-profiling database
@@ -24,6 +20,7 @@ Usage: phlareweb COMMAND    run the server of a continuous-profiling database
 
   phlareweb up      start the server; the first start installs the packages it needs
   phlareweb demo    fill it with profiles of a small shop
+  phlare run        run a Python program and profile it; needs no other package
   phlare doctor     find out why no profiles arrive
 
 Each command has its own --help as soon as these packages are installed.
@@ -32,23 +29,34 @@ Each command has its own --help as soon as these packages are installed.
 
 def phlareweb() -> None:
     """Run a command of ``manage.py``."""
-    _prepare()
-    os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # not that of a project whose shell this may be
-    loading.prepare(sys.argv[1:])
+    _prepare("phlareweb")
+    os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # the shell may have that of another project
+    import_module("phlareweb.up.loading").prepare(sys.argv[1:])
     import_module("phlareweb.manage").run(["phlareweb", *sys.argv[1:]])
 
 
 def phlare() -> None:
     """Run the client."""
-    _prepare(_CLIENT)
+    if sys.argv[1:2] == ["run"]:
+        # PYTHONPATH is the program's, whose modules may have the names of standard ones.
+        theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
+        sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
+        import_module("ingest.cli.running").run(sys.argv[2:])
+    _prepare("phlare")
     import_module("ingest.cli.main").cli(prog_name="phlare")
 
 
-def _prepare(packages: Collection[str] = ()) -> None:
-    """Make the packages of the server importable, its own ones before any of the same name."""
+def _prepare(command: str) -> None:
+    """Make the packages of a command importable, the project's own before any of the same name."""
+    dependencies = import_module("phlareweb.dependencies")
     requirements = HOME / "requirements.txt"
-    if not _ASKS_FOR_HELP.isdisjoint(sys.argv[1:]) and not are_installed(requirements, packages):
+    needs = dependencies.client_needs(requirements) if command == "phlare" else dependencies.server_needs(requirements)
+    if not _HELP_ARGUMENTS.isdisjoint(sys.argv[1:]) and not dependencies.is_ready(needs):
         print(_FIRST_HELP, end="")
         sys.exit()
-    ensure(requirements, packages)
+    if python := dependencies.ensure(needs):
+        code = f"import sys; sys.argv.pop(0); from phlareweb.entry import {command}; {command}()"
+        # Scripts of packages that the private environment shares with this one, such as py-spy, stay here.
+        os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(sys.executable)])
+        os.execv(python, [python, "-P", "-c", code, *sys.argv])
     sys.path.insert(0, str(HOME))
