@@ -47,7 +47,7 @@ class HourlyProfiles:
         for line in whole(self.querier.select_series(selection, HOUR_MS, group_by, None, average=False)):
             found[line.labels] = values = np.full(hours, np.nan)
             at = (np.array(line.timestamps_ms) - selection.start_ms) // HOUR_MS
-            values[at] = np.array(line.values) / (1 if one.is_level else _NS_PER_HOUR)
+            values[at] = np.array(line.values) / (1 if one.is_gauge else _NS_PER_HOUR)
         return found
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:

@@ -98,7 +98,7 @@ class AttentionWatch:
         resting = sent.keys() - week_ago.keys() if any(hour[0] > 0 for hour in week_ago.values()) else ()
         found += judge_senders(sent, resting, last_push_ms, profiles.until_ms)
         for one in types:
-            if one.is_level and one.sample_unit == "bytes":
+            if one.is_gauge and one.sample_unit == "bytes":
                 found += judge_memory(profiles, one, cpu)
         # Two profilers may tell of the same.
         return list({finding.id: finding for finding in found}.values())

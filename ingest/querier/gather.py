@@ -9,13 +9,16 @@ is let go between two questions comes back as *gone*, and the reading starts aga
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import msgspec
+import numpy as np
 
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.selector import matchers_from_json, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.levels import Levels
+from ingest.profiles.stacks.columns import U64
 from ingest.querier.plan import PartDigest, PartIdentities, PartRead, Plan, is_all_of, make_plan, settle
 from ingest.querier.ports import (
     BUCKET,
@@ -29,6 +32,7 @@ from ingest.querier.ports import (
 )
 from ingest.querier.reading import Reading
 from ingest.querier.rolled_up import RolledUp, Rollups, rows_of_blocks
+from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import QueryRefused, SourceReport, Unavailable
 from ingest.reading.messages import (
     BlockRef,
@@ -127,7 +131,7 @@ class Gatherer:
 
     def _without_deleted(self, request: ReadRequest) -> ReadRequest:
         """Return the request with what its sources are to pass over."""
-        deleted = self._deletions(request.tenant, request.start_ns, request.end_ns)
+        deleted = self._deletions(request.tenant, *request.scan_range)
         return msgspec.structs.replace(request, deleted=list(deleted))
 
     def _attempt(self, reading: Reading, request: ReadRequest, rotation: int, from_rollups: bool) -> Gathered:
@@ -137,35 +141,36 @@ class Gatherer:
         ahead = {source: reply for source, reply in told.items() if reply.rows or reply.values}
         digests = {source: _digests_of(source, reply) for source, reply in told.items()}
         counted = [one for each in digests.values() for one in each if one.part_id not in ignored]
+        if (wider := _without_sample_labels(request, told.values())) is not None:
+            # The holds of gauge profiles also depend on the samples of the same processes that do not match.
+            selected = np.concatenate([np.zeros(0, np.uint64), *(one.processes for one in counted)])
+            request = wider
+            told, ignored, blocks = self._digests(reading, request)
+            every = (one for source, reply in told.items() for one in _digests_of(source, reply))
+            counted = [one.only(np.isin(one.processes, selected)) for one in every if one.part_id not in ignored]
+            counted = [one for one in counted if len(one.fingerprint)]
         # 2. Plan from whom each profile is taken, so that none counts twice. What was answered ahead may be all of it.
         plan = make_plan(counted, rotation, ahead)
         done = {source: reply for source, reply in ahead.items() if is_all_of(digests[source], plan)}
         # 3. Compare single profiles where copies of a series differ.
         identities = self._identities(reading, request, plan, blocks) if plan.disputed else []
         reads = settle(plan, identities)
-        # 4. Tell sources how long profiles stand if these say what is in use: that depends on what all have.
-        levels = None if request.present is None else Levels(request, counted, reads)
-        if levels is not None:
-            request = levels.request
-        # 5. Take from merged sums what they can answer.
+        layout = None if request.weighting is None else ProcessLayout(counted, reads)
+        # 4. Use the roll-ups that can stand in for rows.
         summed = RolledUp()
         if self._rollups is not None and from_rollups:
-            interval_ns = 0 if levels is None else levels.interval_ns
-            summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, interval_ns)
-        # 6. Ask for the rest by the plan.
-        by_source: dict[str, list[PartSelection]] = {}
-        for read in reads:
-            if read.part_id not in summed.blocks:
-                selection = _selection(read) if levels is None else levels.selection(_selection(read), read)
-                by_source.setdefault(read.source, []).append(selection)
-        requests = {
-            source: self._with_parts(request, source, selections, blocks)
-            for source, selections in by_source.items()
-            if source not in done
-        }
-        replies = (*done.values(), *self._ask_planned(reading, requests).values(), *summed.replies)
-        if levels is not None:
-            replies = tuple(levels.completed(reply) for reply in replies)
+            summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout)
+        rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
+        selections = [_selection(read) for read in rest]
+        # 5. If rows are weighted by time, give each part the adjacent timestamps that other parts have.
+        if layout is not None:
+            wanted = layout.wanted_timestamps([read.part_id for read in rest])
+            selections = layout.with_neighbours(selections, self._timestamps(reading, request, reads, wanted, blocks))
+        # 6. Read the rest by the plan.
+        planned = zip((read.source for read in rest), selections, strict=True)
+        replies = (*done.values(), *self._ask_parts(reading, request, planned, blocks).values(), *summed.replies)
+        if layout is not None:
+            replies = tuple(layout.upgraded(request, reply) for reply in replies)
         return Gathered(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
 
     def _digests(
@@ -173,9 +178,9 @@ class Gatherer:
     ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef]]:
         """Return the digests of each source, the parts that do not count, and the blocks of the bucket."""
         ask = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
-        # How long a profile stands depends on what all have.
-        replies = self._ask_ingesters(reading, ask, ahead=request.op if request.present is None else None)
-        tenant_and_range = request.tenant, request.start_ns, request.end_ns
+        # Weights depend on the rows of all sources, so weighted rows cannot be read ahead.
+        replies = self._ask_ingesters(reading, ask, ahead=request.op if request.weighting is None else None)
+        tenant_and_range = request.tenant, *request.scan_range
         # Before the blocks: what is replaced between the two questions is then seen twice, which the plan settles. The
         # other way round neither the replaced nor those that replace them would be seen.
         superseded = self._catalogue.superseded(*tenant_and_range)
@@ -199,23 +204,46 @@ class Gatherer:
     def _identities(
         self, reading: Reading, request: ReadRequest, plan: Plan, blocks: Mapping[str, BlockRef]
     ) -> list[PartIdentities]:
-        by_source: dict[str, list[PartSelection]] = {}
-        for (source, part_id), fingerprint in plan.disputed.items():
-            by_source.setdefault(source, []).append(PartSelection(part_id, whole=u64_bytes(fingerprint)))
-        ask = msgspec.structs.replace(request, op=ReadOp.IDENTITIES)
-        requests = {source: self._with_parts(ask, source, parts, blocks) for source, parts in by_source.items()}
-        replies = self._ask_planned(reading, requests)
+        disputed = (
+            (source, PartSelection(part_id, whole=u64_bytes(fingerprint)))
+            for (source, part_id), fingerprint in plan.disputed.items()
+        )
+        replies = self._ask_parts(reading, msgspec.structs.replace(request, op=ReadOp.IDENTITIES), disputed, blocks)
         return [found for source, reply in replies.items() for found in _identities_of(source, reply)]
 
-    def _with_parts(
+    def _timestamps(
         self,
+        reading: Reading,
         request: ReadRequest,
-        source: str,
-        selections: Sequence[PartSelection],
+        reads: Sequence[PartRead],
+        wanted: Mapping[str, U64],
         blocks: Mapping[str, BlockRef],
-    ) -> ReadRequest:
-        wanted = [blocks[one.part_id] for one in selections] if source == BUCKET else []
-        return _for_parts(request, wanted, selections)
+    ) -> Collection[ReadReply]:
+        """Fetch timestamps from the ``wanted`` parts, which are given with their interleaved processes."""
+        selections = (
+            (read.source, msgspec.structs.replace(_selection(read), interleaved=u64_bytes(wanted[read.part_id])))
+            for read in reads
+            if read.part_id in wanted
+        )
+        ask = msgspec.structs.replace(request, op=ReadOp.IDENTITIES, timestamps=True, functions=False)
+        return self._ask_parts(reading, ask, selections, blocks).values()
+
+    def _ask_parts(
+        self,
+        reading: Reading,
+        request: ReadRequest,
+        selections: Iterable[tuple[str, PartSelection]],
+        blocks: Mapping[str, BlockRef],
+    ) -> dict[str, ReadReply]:
+        """Send the request for each selection to the source that it is paired with."""
+        by_source: dict[str, list[PartSelection]] = {}
+        for source, selection in selections:
+            by_source.setdefault(source, []).append(selection)
+        requests = {
+            source: _for_parts(request, [blocks[one.part_id] for one in parts] if source == BUCKET else [], parts)
+            for source, parts in by_source.items()
+        }
+        return self._ask_planned(reading, requests)
 
     def _ask_planned(self, reading: Reading, requests: Mapping[str, ReadRequest]) -> dict[str, ReadReply]:
         """Send the requests of a plan. Any failure means that the plan no longer holds."""
@@ -290,6 +318,19 @@ def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence
     return msgspec.structs.replace(request, parts=list(parts), blocks=list(blocks))
 
 
+def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -> ReadRequest | None:
+    """Return the request scanning all samples of its processes, or None if it does not select by sample labels."""
+    if request.weighting is None:
+        return None
+    sample_labels = {name for reply in digests for name in reply.strings} - {LABEL_PROFILE_TYPE}
+    matchers = matchers_from_json(request.matchers)
+    of_processes = [one for one in matchers if one.name not in sample_labels]
+    if len(of_processes) == len(matchers):
+        return None
+    weighting = msgspec.structs.replace(request.weighting, matchers=matchers_to_json(of_processes))
+    return msgspec.structs.replace(request, weighting=weighting)
+
+
 def _nobody(silent: Collection[str]) -> bool:
     """Return True if no source is silent: a plan needs all its sources."""
     return not silent
@@ -307,6 +348,7 @@ def _digests_of(source: str, reply: ReadReply) -> list[PartDigest]:
             u64_column(one.digest_lo),
             i64_column(one.min_time_ns),
             i64_column(one.max_time_ns),
+            u64_column(one.process) if one.process else None,
         )
         for one in reply.digests
     ]

@@ -12,6 +12,7 @@ from typing import Final, Protocol, TypeVar
 import structlog
 from pyarrow import ArrowException
 
+from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
@@ -24,7 +25,6 @@ from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.interruption import Abandoned, check_wanted
-from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups.reader import HourSums, Wanted, read_function
 from ingest.storage.rollups.schema import HOUR_NS
 
@@ -128,7 +128,7 @@ class FunctionHistory:
 
 @dataclass(slots=True)
 class _Step:
-    """Sums while they grow; those of a level are times the nanoseconds for which there is so much."""
+    """Sums while they grow; those of a gauge are times the nanoseconds for which there is so much."""
 
     self_value: int = 0
     total_value: int = 0
@@ -195,20 +195,20 @@ class History:
             return [sums for sums in read_function(file, wanted) if select_labels(query.matchers, _labels_of(sums))]
 
         lines: dict[Labels, dict[int, _Step]] = {}
-        present: dict[int, list[Spans]] = defaultdict(list)  # of a level, by step
+        present: dict[int, list[Coverage]] = defaultdict(list)  # of a gauge, by step
         missing: list[Span] = []
         repeated: list[Span] = []
         copies = _Copies()
         for tenant, rollup, stored in self.read_each(query.tenants, asked, read, missing):
             found = _without_deleted(stored, rollup, query.profile_type, missing)
             repeated += copies.add(tenant, rollup, found)
-            if query.profile_type.is_level:
+            if query.profile_type.is_gauge:
                 found = _standing(found)
             for sums in found:
                 _add(lines, sums, query)
                 if sums.present is not None:
                     present[_step_of(sums, query)].append(sums.present)
-        there_ns = {start_ms: Spans.together(spans).length_ns for start_ms, spans in present.items()}
+        there_ns = {start_ms: Coverage.union(spans).length_ns for start_ms, spans in present.items()}
         made = (HistoryLine(labels, _points(steps, there_ns)) for labels, steps in sorted(lines.items()))
         shown = tuple(line for line in made if query.function is None or any(point.profiles for point in line.points))
         return FunctionHistory(shown, asked, join_spans(missing, asked), join_spans(repeated, asked))
@@ -334,7 +334,7 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
 
 
 def _standing(found: Sequence[HourSums]) -> list[HourSums]:
-    """Return the sums of a level in one roll-up with how long their profiles stand. An older one does not say it: its
+    """Return the sums of a gauge in one roll-up with how long their profiles stand. An older one does not say it: its
     hours are taken for full of the profiles of one process.
     """
     profiles = {(one.service, one.labels, one.time_ns): one.profiles for one in found if one.is_whole}
@@ -344,14 +344,14 @@ def _standing(found: Sequence[HourSums]) -> list[HourSums]:
         else replace(
             one,
             stands_ns=HOUR_NS // max(1, profiles.get((one.service, one.labels, one.time_ns), 1)),
-            present=Spans.from_pairs([one.time_ns, one.time_ns + HOUR_NS]),
+            present=Coverage.from_pairs([one.time_ns, one.time_ns + HOUR_NS]),
         )
         for one in found
     ]
 
 
 def _points(steps: dict[int, _Step], there_ns: Mapping[int, int]) -> list[HistoryPoint]:
-    """Return the points of a line; ``there_ns`` tells of a level for how long there are profiles in each step."""
+    """Return the points of a line; ``there_ns`` tells of a gauge for how long there are profiles in each step."""
 
     def point(start_ms: int, step: _Step) -> HistoryPoint:
         held = [step.self_value, step.total_value, step.whole]

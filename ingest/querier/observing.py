@@ -29,15 +29,15 @@ def observing(merge: ReadRequest) -> ReadRequest:
     )
 
 
-def sums_of(replies: Iterable[ReadReply], stands_ns: float) -> list[FunctionSums]:
-    """Return the sums by function of all sources; of a level in values that stand for ``stands_ns``, which is not 0."""
+def sums_of(replies: Iterable[ReadReply], weight: float) -> list[FunctionSums]:
+    """Return the sums by function of all sources; of a gauge in values of the given ``weight``, which is then not 0."""
     return [
-        FunctionSums(one.names, i64_column(one.cell), i64_column(one.function), _total(one, stands_ns))
+        FunctionSums(one.names, i64_column(one.cell), i64_column(one.function), _total(one, weight))
         for reply in replies
         for one in reply.functions
     ]
 
 
-def _total(sums: FunctionSumsReply, stands_ns: float) -> I64:
+def _total(sums: FunctionSumsReply, weight: float) -> I64:
     total = i64_column(sums.total)
-    return np.rint(total * (sums.stands_ns / stands_ns)).astype(np.int64) if stands_ns else total
+    return np.rint(total * (sums.weight / weight)).astype(np.int64) if weight else total

@@ -12,7 +12,7 @@ from ingest.reading.messages import ReadOp, ReadRequest
 _NS_PER_MS: Final = 1_000_000
 #: Largest time in ms whose ns fits int64.
 MAX_MS: Final = (2**63 - 1) // _NS_PER_MS - 1
-#: Most steps of a level, which has a value in each of them, however few profiles there are.
+#: Most steps of a gauge, which has a value in each of them, however few profiles there are.
 _MOST_STEPS: Final = 100_000
 
 
@@ -27,8 +27,8 @@ def over_time(
 ) -> ReadRequest:
     """Return the request for the rows that belong to the points of a range. Raises QueryRefused for too many points."""
     start_ms, end_ms = bounds
-    is_level = sel.is_level and op is ReadOp.POINTS
-    if is_level and end_ms - start_ms > _MOST_STEPS * step_ms:
+    is_gauge = sel.is_gauge and op is ReadOp.POINTS
+    if is_gauge and end_ms - start_ms > _MOST_STEPS * step_ms:
         message = f"The range has more than {_MOST_STEPS} steps. Choose longer ones."
         raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
     return ReadRequest(
@@ -41,5 +41,4 @@ def over_time(
         origin_ns=start_ms * _NS_PER_MS,
         labels=list(group_by),
         choice=sel.choice,
-        present=b"" if is_level else None,
     )

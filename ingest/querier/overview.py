@@ -84,7 +84,7 @@ def overview(
     services: dict[str, ServiceUsage] = {}
     answers: list[Answer[Any]] = []
     for one in types.value:
-        if one.is_level and one.sample_unit == "bytes":
+        if one.is_gauge and one.sample_unit == "bytes":
             steps = Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms)
             answers.append(querier.select_series(steps, step_ms, (LABEL_SERVICE_NAME,), None, average=False))
             held = _by_service(answers[-1].value, "")
@@ -125,15 +125,15 @@ def overview(
 
 
 def _memory(querier: Querier, sel: Selection, answers: list[Answer[Any]]) -> Mapping[str, Amount]:
-    """Return the levels of services, now and in as much time before; answers are added to ``answers``."""
+    """Return the memory in use of services, now and in as much time before; answers are added to ``answers``."""
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
-    found = [querier.levels(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
+    found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
     answers += found
     before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in answer.value} for answer in found)
     return {
         name: Amount(
             one.value,
-            before[name].value if name in before and before[name].present_ms >= _ENOUGH * one.present_ms else None,
+            before[name].value if name in before and before[name].covered_ms >= _ENOUGH * one.covered_ms else None,
         )
         for name, one in now.items()
     }

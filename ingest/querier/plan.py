@@ -22,9 +22,9 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.coverage import overlapping
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.meta import COMPACTED
-from ingest.storage.parts.levels import latest_so_far
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +40,19 @@ class PartDigest:
     digest_lo: U64
     min_time_ns: I64
     max_time_ns: I64
+    process: U64 | None = None  #: of gauges, see :attr:`processes`
+
+    @property
+    def processes(self) -> U64:
+        """Process id of each series: its fingerprint, unless it has sample labels."""
+        return self.fingerprint if self.process is None else self.process
+
+    def only(self, keep: NDArray[np.bool_]) -> PartDigest:
+        """Return the digest of the series that are marked in ``keep``."""
+        if keep.all():
+            return self
+        columns = ("fingerprint", "count", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
+        return replace(self, process=self.processes[keep], **{name: getattr(self, name)[keep] for name in columns})
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +106,7 @@ def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collectio
     parts = collapse_parts(digests)
     alone = _compacted_alone(parts)
     whole = {_key(part): part.fingerprint[mine] for part, mine in zip(parts, alone, strict=True) if mine.any()}
-    rest = [_with_series(part, ~mine) for part, mine in zip(parts, alone, strict=True) if not mine.all()]
+    rest = [part.only(~mine) for part, mine in zip(parts, alone, strict=True) if not mine.all()]
     compared = _compare(rest, rotation, ahead) if rest else Plan({})
     for key, fingerprint in compared.whole.items():
         whole[key] = np.concatenate([whole[key], fingerprint]) if key in whole else fingerprint
@@ -102,14 +115,6 @@ def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collectio
 
 def _key(part: PartDigest) -> tuple[str, str]:
     return part.source, part.part_id
-
-
-def _with_series(part: PartDigest, keep: NDArray[np.bool_]) -> PartDigest:
-    """Return the part with only these of its series."""
-    if keep.all():
-        return part
-    columns = ("fingerprint", "count", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
-    return replace(part, **{name: getattr(part, name)[keep] for name in columns})
 
 
 def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
@@ -122,14 +127,7 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
     fingerprint = np.concatenate([part.fingerprint for part in parts])
     low = np.concatenate([part.min_time_ns for part in parts])
     high = np.concatenate([part.max_time_ns for part in parts])
-    order = np.lexsort((low, fingerprint))
-    fingerprint, low, high = fingerprint[order], low[order], high[order]
-    same = fingerprint[1:] == fingerprint[:-1]
-    clash = np.zeros(len(order), np.bool_)
-    clash[1:] = same & (latest_so_far(fingerprint, high)[:-1] >= low[1:])  # with one that begins before
-    clash[:-1] |= same & (low[1:] <= high[:-1])  # with one that begins after
-    alone = np.empty(len(order), np.bool_)
-    alone[order] = ~clash
+    alone = ~overlapping(fingerprint, low, high)
     ends = np.cumsum([len(part.fingerprint) for part in parts])[:-1]
     return [mine & (part.owner == COMPACTED) for part, mine in zip(parts, np.split(alone, ends), strict=True)]
 
@@ -147,14 +145,14 @@ def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str])
     np.add.at(count, cell, np.concatenate([part.count for part in parts]).astype(np.uint64))
     np.add.at(high, cell, np.concatenate([part.digest_hi for part in parts]))
     np.add.at(low, cell, np.concatenate([part.digest_lo for part in parts]))
-    overlapping = _cells_with_overlap(parts, cell, cells)
+    overlaps = _cells_with_overlap(parts, cell, cells)
     held = (count > 0).reshape(len(series), len(owners))
     table = np.stack([count, high, low], axis=1).reshape(len(series), len(owners), 3)
     turns = [(owner not in ahead, (number - rotation) % len(owners)) for number, owner in enumerate(owners)]
     chosen = _first_holder(held, sorted(range(len(owners)), key=turns.__getitem__))
     reference = table[np.arange(len(series)), chosen][:, None, :]
     agree = ((table == reference).all(axis=2) | ~held).all(axis=1)
-    agree &= ~overlapping.reshape(len(series), len(owners)).any(axis=1)
+    agree &= ~overlaps.reshape(len(series), len(owners)).any(axis=1)
     return _assemble(parts, fingerprint, part_index, series_index, owner_of_part, chosen, agree)
 
 

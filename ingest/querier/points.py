@@ -7,21 +7,21 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import Exemplar, Heatmap, HeatmapSeries, HeatmapSlot, Level, TimeSeries
+from ingest.querier.types import Exemplar, GaugeAverage, Heatmap, HeatmapSeries, HeatmapSlot, TimeSeries
 from ingest.reading.messages import (
     HEATMAP_BUCKETS,
     ExemplarsReply,
-    LevelReply,
+    IntegralReply,
     PointsReply,
     f64_column,
     i64_column,
     u64_column,
 )
-from ingest.storage.parts.levels import Spans
 
 _NS_PER_MS = 1_000_000
-#: Digits behind the point of what is in use: a constant level stays one, whatever it was multiplied with.
+#: Decimal places of a gauge. Rounding keeps a constant gauge constant, whatever its weights were.
 _DIGITS = 3
 
 _Cells = dict[int, tuple[int, int]]  # step (or step and bucket) -> total, count
@@ -48,58 +48,65 @@ def merge_points(
     )
 
 
-def merge_levels(
-    levels: Sequence[LevelReply],
+def merge_gauges(
+    integrals: Sequence[IntegralReply],
     points: Sequence[PointsReply],
     start_ms: int,
     step_ms: int,
     limit: int | None,
     with_exemplars: bool = False,
 ) -> tuple[TimeSeries, ...]:
-    """Return the level of each label group in a step, averaged over the time in which any group is there, so that lines
-    add up to that of all. The largest come first, ``limit`` keeps that many (0 or None: all).
+    """Return the gauge of each label group in each step that has a profile or is at least half covered.
+
+    All groups are averaged over the time that any of them covers, so the lines add up to the line of all. The largest
+    come first; ``limit`` keeps that many (0 or None: all).
     """
-    held = _held(levels)
+    groups = _by_group(integrals)
     best = {labels: best for labels, (_, best) in _merged(points).items()}
-    taken = {step for one in points for step in i64_column(one.step).tolist()}
-    steps = np.array(sorted({step for line in held.values() for step in line}), np.int64)
-    spans = Spans.together(Spans.from_bytes(one.present) for one in levels)
+    with_profiles = {step for one in points for step in i64_column(one.step).tolist()}
+    steps = np.array(sorted({step for line in groups.values() for step in line}), np.int64)
+    coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals)
     ends_ns = (start_ms + 1 + steps * step_ms) * _NS_PER_MS
-    there_ns = dict(
-        zip(steps.tolist(), spans.lengths_ns(ends_ns - step_ms * _NS_PER_MS, ends_ns).tolist(), strict=True)
-    )
-    shown = {step for step, there in there_ns.items() if step in taken or 2 * there >= step_ms * _NS_PER_MS}
+    lengths_ns = coverage.lengths_ns(ends_ns - step_ms * _NS_PER_MS, ends_ns)
+    covered_ns = dict(zip(steps.tolist(), lengths_ns.tolist(), strict=True))
+    shown = {step for step, length in covered_ns.items() if step in with_profiles or 2 * length >= step_ms * _NS_PER_MS}
     lines = []
-    for labels, line in held.items():
-        mine = sorted(shown & line.keys())
-        exemplars = [best.get(labels, {}).get(step) for step in mine] if with_exemplars else None
-        values = [round(line[step] / there_ns[step], _DIGITS) for step in mine]
-        lines.append(TimeSeries(labels, [start_ms + step * step_ms for step in mine], values, exemplars))
+    for labels, line in groups.items():
+        own = sorted(shown & line.keys())
+        exemplars = [best.get(labels, {}).get(step) for step in own] if with_exemplars else None
+        values = [round(line[step] / covered_ns[step], _DIGITS) for step in own]
+        lines.append(TimeSeries(labels, [start_ms + step * step_ms for step in own], values, exemplars))
     ranked = sorted((line for line in lines if line.values), key=lambda line: (-sum(line.values), line.labels))
     return tuple(ranked[: limit or None])
 
 
-def levels_of(levels: Sequence[LevelReply]) -> tuple[Level, ...]:
-    """Return the average level of each label group while it is there, the largest first, given the whole range as one
-    step.
-    """
-    spans: dict[Labels, list[Spans]] = defaultdict(list)
-    for one in levels:
-        spans[_labels(one.labels)].append(Spans.from_bytes(one.present))
+def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: int) -> tuple[TimeSeries, ...]:
+    """Return the time-weighted total of each label group in each step, ordered by labels."""
+    return tuple(
+        TimeSeries(labels, [start_ms + step * step_ms for step in sorted(line)], [line[step] for step in sorted(line)])
+        for labels, line in sorted(_by_group(integrals).items())
+    )
+
+
+def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ...]:
+    """Return the average of each label group over the time that it covers itself, the largest first."""
+    covered: dict[Labels, list[Coverage]] = defaultdict(list)
+    for one in integrals:
+        covered[_labels(one.labels)].append(Coverage.from_bytes(one.coverage))
     found = []
-    for labels, line in _held(levels).items():
-        there_ns = max(1, Spans.together(spans[labels]).length_ns)
-        found.append(Level(labels, round(sum(line.values()) / there_ns, _DIGITS), there_ns // _NS_PER_MS))
+    for labels, line in _by_group(integrals).items():
+        length_ns = Coverage.union(covered[labels]).length_ns
+        found.append(GaugeAverage(labels, round(sum(line.values()) / length_ns, _DIGITS), length_ns // _NS_PER_MS))
     return tuple(sorted(found, key=lambda one: (-one.value, one.labels)))
 
 
-def _held(levels: Sequence[LevelReply]) -> dict[Labels, dict[int, float]]:
-    """Return by label group and step what is held times the nanoseconds of that."""
+def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, float]]:
+    """Sum the integrals by label group and step."""
     groups: dict[Labels, dict[int, float]] = defaultdict(lambda: defaultdict(float))
-    for one in levels:
-        line = groups[_labels(one.labels)]
-        for step, held in zip(i64_column(one.step).tolist(), f64_column(one.held).tolist(), strict=True):
-            line[step] += held
+    for one in integrals:
+        labels = _labels(one.labels)
+        for step, value in zip(i64_column(one.step).tolist(), f64_column(one.value).tolist(), strict=True):
+            groups[labels][step] += value
     return groups
 
 

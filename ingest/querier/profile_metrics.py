@@ -186,7 +186,7 @@ def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
 
 def _units(one: ProfileType, step_ms: int) -> float:
     """Return the divisor of a step's value: seconds of CPU a second are cores, what is in use stays."""
-    return 1.0 if one.is_level else _UNITS_PER_SECOND.get(one.sample_unit, 1.0) * step_ms / 1000
+    return 1.0 if one.is_gauge else _UNITS_PER_SECOND.get(one.sample_unit, 1.0) * step_ms / 1000
 
 
 def _told(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:

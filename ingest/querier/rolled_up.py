@@ -17,6 +17,7 @@ import structlog
 from pyarrow import ArrowException
 
 from ingest.profiles.cost_choice import CostChoice
+from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_labels
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
@@ -26,6 +27,7 @@ from ingest.profiles.stacks.weighed import merge_weighed
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.querier.ports import BUCKET
 from ingest.querier.rolled_up_costs import CostsFile, weekly_costs
+from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, Unavailable
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
 from ingest.storage.block.kept_answers import KeptAnswers
@@ -33,9 +35,8 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups.flamegraph_reader import Cell, FlameGraphFile
-from ingest.storage.rollups.schema import DAY_NS, HOUR_NS
+from ingest.storage.rollups.schema import DAY_NS, GAUGE_VERSION, HOUR_NS
 
 log = structlog.get_logger(__name__)
 
@@ -97,17 +98,17 @@ class _Question:
 
     request: ReadRequest
     matchers: Sequence[Matcher]
-    interval_ns: int
+    interval_ns: int  #: usual interval between the profiles of a gauge, 0 if unknown
 
 
 @dataclass(frozen=True, slots=True)
 class _Sums:
-    """Answer of one file; the last two fields are for levels."""
+    """Answer of one file; the last two fields are for gauges."""
 
     rows: int
     tree: StackProfile
-    stands_ns: float = 0.0
-    present: bytes = b""
+    weight: float = 0.0
+    coverage: bytes = b""
 
 
 class Rollups:
@@ -121,12 +122,16 @@ class Rollups:
         self._kept = KeptAnswers(_KEPT_BYTES)
 
     def answer(
-        self, request: ReadRequest, rows: Mapping[str, int], blocks: Collection[str], interval_ns: int = 0
+        self,
+        request: ReadRequest,
+        rows: Mapping[str, int],
+        blocks: Collection[str],
+        layout: ProcessLayout | None,
     ) -> RolledUp:
         """Answer a MERGE request by name for deleted blocks, and for those of the visible ``blocks`` whose roll-up is
         of as many ``rows`` as are to be read. Raises Unavailable.
 
-        ``interval_ns`` is how far profiles of a level are usually apart, 0 if nobody knows: older roll-ups lack it.
+        ``layout`` is that of the rows of a gauge.
         """
         found = RolledUp()
         matchers = matchers_from_json(request.matchers)
@@ -134,19 +139,23 @@ class Rollups:
             return self._costs(request, request.costs, rows, blocks)
         if not self._labels.issuperset(matcher.name for matcher in matchers):
             return found
+        if layout is not None:
+            self_contained = layout.self_contained(request.start_ns, request.end_ns)
+            rows = {block: count for block, count in rows.items() if block in self_contained}
         is_long = request.end_ns - request.start_ns > SHORT_NS
         stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
         wanted = [
             one for one in stored if (is_long and one.block in rows) or not (one.has_block or one.block in blocks)
         ]
         if wanted:
-            present: list[Spans] = []
-            trees = self._trees(wanted, _Question(request, matchers, interval_ns), rows, found, present)
-            merged, stands_ns = _merged(chain(trees, ((empty_stack_profile(), 1.0),)), request.present is not None)
+            covered: list[Coverage] = []
+            interval_ns = 0 if layout is None else layout.usual_interval_ns
+            trees = self._trees(wanted, _Question(request, matchers, interval_ns), rows, found, covered)
+            merged, weight = _merged(chain(trees, ((empty_stack_profile(), 1.0),)), request.weighting is not None)
             if found.rows:
-                there = Spans.together(present).to_bytes()
+                there = Coverage.union(covered).to_bytes()
                 profile = encode_stack_profile(merged)
-                found.replies = (ReadReply(rows=found.rows, profile=profile, stands_ns=stands_ns, present=there),)
+                found.replies = (ReadReply(rows=found.rows, profile=profile, weight=weight, coverage=there),)
         return found
 
     def _costs(
@@ -182,25 +191,26 @@ class Rollups:
         question: _Question,
         rows: Mapping[str, int],
         found: RolledUp,
-        present: list[Spans],
+        covered: list[Coverage],
     ) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the trees of the files that can be used, each with how long its values stand if it is of a level; note
-        in ``found`` which these are, and in ``present`` when there are profiles.
+        """Yield the trees of the files that can be used, each with the weight of its values if it is of a gauge.
+
+        Records in ``found`` which files these are, and in ``covered`` the time that their profiles cover.
         """
         request = question.request
 
         def read(one: StoredFlameGraphs) -> _Sums | str:
             if one.block not in rows:
                 return self._read(one, question, (request.start_ns, request.end_ns), None)
-            name = f"{one.key} {rows[one.block]} {request.present is None} {request.matchers}".encode()
+            name = f"{one.key} {rows[one.block]} {request.weighting is None} {request.matchers}".encode()
             kept = self._kept.get(name)
             if kept is not None:
                 reply = decode_reply(kept)
-                return _Sums(reply.rows, decode_stack_profile(reply.profile), reply.stands_ns, reply.present)
+                return _Sums(reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage)
             answer = self._read(one, question, _EVER, rows[one.block])
             if not isinstance(answer, str):
                 tree = encode_stack_profile(answer.tree)
-                reply = ReadReply(answer.rows, profile=tree, stands_ns=answer.stands_ns, present=answer.present)
+                reply = ReadReply(answer.rows, profile=tree, weight=answer.weight, coverage=answer.coverage)
                 self._kept.put(name, encode_reply(reply))
             return answer
 
@@ -210,8 +220,8 @@ class Rollups:
                     found.rows += answer.rows
                     found.blocks.add(one.block)
                     found.has_hours |= one.block not in rows and answer.rows > 0
-                    present.append(Spans.from_bytes(answer.present))
-                    yield answer.tree, answer.stands_ns
+                    covered.append(Coverage.from_bytes(answer.coverage))
+                    yield answer.tree, answer.weight
                 elif one.block not in rows:
                     found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", answer))
 
@@ -225,13 +235,13 @@ class Rollups:
             count = sum(cell.profiles for cell in cells)
             if rows is not None and count != rows:
                 return f"has {count} rows of {rows}"
-            if question.request.present is None:
+            if question.request.weighting is None:
                 return _Sums(count, merge_profiles(file.trees(cells)))
-            if rows is not None and any(cell.present is None for cell in cells):
-                return "does not say how long its profiles stand"
+            if rows is not None and file.gauge_version < GAUGE_VERSION:
+                return "has the gauge weights of an earlier version"
             known = [_with_times(cell, question.interval_ns) for cell in cells]
-            there = Spans.together(cell.present for cell in known if cell.present is not None)
-            return _Sums(count, *merge_weighed(file.level_trees(known)), there.to_bytes())
+            there = Coverage.union(cell.present for cell in known if cell.present is not None)
+            return _Sums(count, *merge_weighed(file.gauge_trees(known)), there.to_bytes())
         except (NotFound, ArrowException, OSError, ValueError) as error:
             log.warning("rollup_left_out", key=one.key, problem=str(error))
             return str(error)
@@ -251,17 +261,19 @@ def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> 
     }
 
 
-def _merged(trees: Iterable[tuple[StackProfile, float]], is_level: bool) -> tuple[StackProfile, float]:
-    return merge_weighed(trees) if is_level else (merge_profiles(tree for tree, _ in trees), 0.0)
+def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tuple[StackProfile, float]:
+    return merge_weighed(trees) if is_gauge else (merge_profiles(tree for tree, _ in trees), 0.0)
 
 
 def _with_times(cell: Cell, interval_ns: int) -> Cell:
-    """Return the cell of a level with how long its profiles stand. An older roll-up does not say it: then its hour is
-    taken for full of profiles that are as far apart as usual, or of those of one process if nobody knows that.
+    """Return the cell of a gauge with its weight and coverage.
+
+    The oldest roll-ups have neither. Their hours count as fully covered by profiles ``interval_ns`` apart, or by those
+    of one process if that is 0.
     """
     if cell.present is not None:
         return cell
-    whole = Spans.from_pairs([cell.start_ns, cell.start_ns + cell.step_ns])
+    whole = Coverage.from_pairs([cell.start_ns, cell.start_ns + cell.step_ns])
     return replace(cell, stands_ns=interval_ns or cell.step_ns // max(1, cell.profiles), present=whole)
 
 
@@ -280,7 +292,7 @@ def _chosen(
 
     start_ns, end_ns = span
     every_day = matching(DAY_NS)
-    if question.request.present is not None and any(cell.present is None for cell in every_day):
+    if question.request.weighting is not None and any(cell.present is None for cell in every_day):
         every_day = []  # only hours tell when there were profiles
     days = [
         cell

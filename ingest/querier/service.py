@@ -27,26 +27,42 @@ from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighed import scaled
 from ingest.querier.gather import Gathered, Gatherer
 from ingest.querier.holdings import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
-from ingest.querier.levels import time_of
 from ingest.querier.naming import Naming, NativeNames
 from ingest.querier.observing import observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
-from ingest.querier.points import heatmap_floors, levels_of, merge_heatmap, merge_levels, merge_points
+from ingest.querier.points import (
+    gauge_averages,
+    heatmap_floors,
+    merge_gauges,
+    merge_heatmap,
+    merge_integrals,
+    merge_points,
+)
 from ingest.querier.ports import Catalogue, DeletionsOf
 from ingest.querier.rolled_up import ROLLUPS
 from ingest.querier.tenants import read_each, together
+from ingest.querier.time_weights import covered_ns, time_weighted
 from ingest.querier.types import (
     Answer,
     Extent,
+    GaugeAverage,
     Heatmap,
-    Level,
     QueryCost,
     QueryRefused,
     Selection,
     TimeSeries,
     Unavailable,
 )
-from ingest.reading.messages import ALL_AT_ONCE, CostsReply, Page, ReadOp, ReadReply, ReadRequest, distinct_labels
+from ingest.reading.messages import (
+    ALL_AT_ONCE,
+    CostsReply,
+    IntegralReply,
+    Page,
+    ReadOp,
+    ReadReply,
+    ReadRequest,
+    distinct_labels,
+)
 from ingest.reading.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 
@@ -61,7 +77,7 @@ class _Merged:
 
     profile: StackProfile
     found: Gathered
-    stands_ns: float = 0.0  #: of a level: how long its values stand
+    weight: float = 0.0  #: of a value of 1 if rows are weighted by time
     unit: float = 1.0  #: what a value of 1 is in the answer
 
 
@@ -179,9 +195,7 @@ class Querier:
         Whole profiles are compared, whatever samples the selections choose.
         """
         merged = [self._merged(sel, by_name=True, observe=True) for sel in (left, right)]
-        sides = [
-            Side(one.profile, sums_of(one.found.replies, one.stands_ns), one.found.rows, one.unit) for one in merged
-        ]
+        sides = [Side(one.profile, sums_of(one.found.replies, one.weight), one.found.rows, one.unit) for one in merged]
         found = [one.found for one in merged]
         compared = compare(sides[0], sides[1], smallest_change)
         return Answer(compared, together([one.sources for one in found]), sum(one.rows for one in found))
@@ -239,27 +253,30 @@ class Querier:
     ) -> Answer[tuple[TimeSeries, ...]]:
         """Return values over time: a point at t sums (or averages) the rows in (t - step, t].
 
-        Of a level it has what instances hold together on average, whatever ``average`` says.
+        A gauge is averaged over time and added over processes, whatever ``average`` says.
         """
         check_step(step_ms)
         bounds = self._bounds(sel, required=True)
-        request = over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by)
+        request = self._weighted(sel, over_time(sel, ReadOp.POINTS, bounds, step_ms, group_by))
         found = self._rows(sel, msgspec.structs.replace(request, exemplars=exemplars))
         points = [point for reply in found.replies for point in reply.points]
         with_exemplars = exemplars is not ExemplarKind.NONE
-        if sel.is_level:
-            levels = [level for reply in found.replies for level in reply.levels]
-            series = merge_levels(levels, points, bounds[0], step_ms, limit, with_exemplars)
+        if sel.is_gauge:
+            series = merge_gauges(_integrals(found), points, bounds[0], step_ms, limit, with_exemplars)
+        elif sel.over_duration:
+            series = merge_integrals(_integrals(found), bounds[0], step_ms)
         else:
             series = merge_points(points, bounds[0], step_ms, limit, average, with_exemplars)
         return Answer(series, found.sources, found.rows)
 
-    def levels(self, sel: Selection, group_by: tuple[str, ...]) -> Answer[tuple[Level, ...]]:
-        """Return the average level of each label group while it is there."""
+    def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> Answer[tuple[GaugeAverage, ...]]:
+        """Return the average of a gauge for each label group, as a flame graph of that group alone has it."""
         bounds = self._bounds(sel, required=True)
         request = over_time(sel, ReadOp.POINTS, (bounds[1], bounds[1]), bounds[1] - bounds[0] + 1, group_by)
-        found = self._rows(sel, request)
-        return Answer(levels_of([one for reply in found.replies for one in reply.levels]), found.sources, found.rows)
+        found = self._rows(sel, self._weighted(sel, request))
+        with_profiles = {tuple(one.labels) for reply in found.replies for one in reply.points}
+        averages = tuple(one for one in gauge_averages(_integrals(found)) if one.labels in with_profiles)
+        return Answer(averages, found.sources, found.rows)
 
     def heatmap(
         self,
@@ -298,7 +315,7 @@ class Querier:
             profile, found = self._merge(plain, by_name=False)
             return chosen_frames(profile, sel.frames, sel.choice.call_site), found
         merged = self._merged(sel, by_name, nodes=nodes)
-        return scaled(merged.profile, merged.unit) if merged.stands_ns else merged.profile, merged.found
+        return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.found
 
     def _merged(self, sel: Selection, by_name: bool, observe: bool = False, nodes: int = 0) -> _Merged:
         bounds = self._bounds(sel, required=True)
@@ -311,18 +328,24 @@ class Querier:
             (bounds[1] + 1) * _NS_PER_MS,
             by_name=by_name,
             choice=sel.choice if naming is None else naming.choice,
-            present=b"" if sel.is_level else None,
         )
+        request = self._weighted(sel, request)
         # Roll-ups are without names for native code.
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and naming is not None
         found = self._rows(sel, observing(request) if observe else request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
             raise Unavailable("A process of an older version cannot select by value. Try again after the upgrade.")
-        profile, stands_ns = merged_profiles(found.replies)
-        if profile is None:
+        profile, weight = merged_profiles(found.replies)
+        if profile is None or not (found.rows or sel.over_duration):
             return _Merged(empty_stack_profile(), found)
         profile = profile if naming is None else naming.put_in(profile, by_name)
-        return _Merged(profile, found, stands_ns, stands_ns / time_of(found.replies) if stands_ns else 1.0)
+        return _Merged(profile, found, weight, weight / covered_ns(found.replies) if sel.is_gauge else weight or 1.0)
+
+    def _weighted(self, sel: Selection, request: ReadRequest) -> ReadRequest:
+        """Return the request with the time weighting that the selection needs, if any."""
+        if not (sel.is_gauge or sel.over_duration):
+            return request
+        return time_weighted(request, sel.is_gauge, self._now_ms() * _NS_PER_MS)
 
     def _metadata(
         self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE
@@ -380,6 +403,10 @@ class Querier:
             message = f"The range is {end_ms - start_ms} ms long; the limit max_query_length is {longest_ms} ms."
             raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
         return start_ms, end_ms
+
+
+def _integrals(found: Gathered) -> list[IntegralReply]:
+    return [one for reply in found.replies for one in reply.integrals]
 
 
 def checked_nodes(max_nodes: int, limits: Limits) -> int:

@@ -35,11 +35,14 @@ class Selection:
     choice: SampleChoice = EVERY_SAMPLE
     adds_up: bool = False  #: sum all profiles, also where each says how much there is
     frames: FrameChoice = EVERY_FRAME  #: applied to merged stacks, which are then by name
+    #: Profiles count for the part of their duration (of a gauge: their hold) that is in the range or step, even if
+    #: none has its timestamp there. Otherwise a sum counts at its timestamp, and a range without timestamps is empty.
+    over_duration: bool = False
 
     @property
-    def is_level(self) -> bool:
+    def is_gauge(self) -> bool:
         """Return whether values are averages over the range of the amount in all instances, and not sums."""
-        return self.profile_type is not None and self.profile_type.is_level and not self.adds_up
+        return self.profile_type is not None and self.profile_type.is_gauge and not self.adds_up
 
     @property
     def conditions(self) -> tuple[Matcher, ...]:
@@ -99,12 +102,12 @@ class TimeSeries:
 
 
 @dataclass(frozen=True, slots=True)
-class Level:
-    """Average amount of a group while it has profiles."""
+class GaugeAverage:
+    """Average of a gauge for one label group, over the time that the profiles of this group cover."""
 
     labels: Labels
     value: float
-    present_ms: int  #: how long that is
+    covered_ms: int
 
 
 @dataclass(frozen=True, slots=True)

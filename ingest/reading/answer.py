@@ -14,15 +14,17 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.cost_choice import CostChoice
-from ingest.profiles.labels.labels import fingerprint
+from ingest.profiles.coverage import Coverage
+from ingest.profiles.gauges import sample_label_names
+from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.record.record import encode_stack_profile
 from ingest.profiles.sample_choice import EVERY_SAMPLE, Band, ExemplarKind
-from ingest.profiles.stacks.columns import I64, U64, Labels, StackProfile
+from ingest.profiles.stacks.columns import I64, U64, Labels, StackProfile, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighed import merge_weighed
-from ingest.reading.levels import LevelTimeline, standing_rows
 from ingest.reading.messages import (
     CostsReply,
     FunctionSumsReply,
@@ -33,20 +35,25 @@ from ingest.reading.messages import (
     ReadOp,
     ReadReply,
     ReadRequest,
+    TimestampsReply,
+    TimeWeighting,
     encode_labels,
     i64_bytes,
     i64_column,
     u64_bytes,
     u64_column,
 )
+from ingest.reading.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
 from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, values_of
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
 from ingest.storage.parts.deletions import Visible
+from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.interruption import check_wanted
-from ingest.storage.parts.levels import Spans
 from ingest.storage.parts.part import Part, Rows, SeriesDigest, empty_rows, series_digests
+from ingest.storage.parts.sampling import merge_samples
 from ingest.storage.parts.series_table import Series
+from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
 #: Most rows that are read ahead: where replicas differ it was for nothing, which is not to take long.
@@ -83,21 +90,27 @@ class _Reader:
         self._selections = {selection.part_id: selection for selection in request.parts}
         self._gone = set(self._selections)  # parts the request names that were not met yet
         self._damaged = damaged
-        self._matchers: tuple[Matcher, ...] = matchers_from_json(request.matchers)
+        self._weighting = request.time_weighting
+        self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
+        self._start_ns, self._end_ns = request.scan_range
+        self._sample_labels: set[str] = set()
         self._visible = Visible(request.deleted)
 
     def answer(self) -> ReadReply:
         match self._request.op:
             case ReadOp.DIGESTS:
                 digests = [one for one in self._over(self._in_range(), self._digest) if one is not None]
-                return ReadReply(damaged=self._damaged, digests=digests)
+                return ReadReply(damaged=self._damaged, digests=digests, strings=sorted(self._sample_labels))
+            case ReadOp.IDENTITIES if self._request.timestamps:
+                timestamps = list(self._over(self._selected(), self._timestamps))
+                return ReadReply(damaged=self._damaged, gone=sorted(self._gone), timestamps=timestamps)
             case ReadOp.IDENTITIES:
                 identities = list(self._over(self._selected(), self._identities))
                 return ReadReply(damaged=self._damaged, gone=sorted(self._gone), identities=identities)
             case ReadOp.MERGE:
                 if self._request.costs is not None:
                     return self._costs(self._request.costs)
-                merged = self._merge() if self._request.present is None else self._merge_level()
+                merged = self._merge() if self._weighting is None else self._merge_weighted(self._weighting)
                 return msgspec.structs.replace(merged, in_band=self._request.choice.band is not None)
             case ReadOp.POINTS:
                 return self._timeline(add_points)
@@ -122,8 +135,7 @@ class _Reader:
                 raise ValueError(f"{self._request.op} is no question about profiles")
 
     def _in_range(self) -> Iterator[Part]:
-        start_ns, end_ns = self._request.start_ns, self._request.end_ns
-        return (part for part in self._parts if part.min_time_ns < end_ns and part.max_time_ns >= start_ns)
+        return (part for part in self._parts if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns)
 
     def _over(self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
         """Read every part; one that cannot be read is noted and passed over."""
@@ -145,7 +157,7 @@ class _Reader:
         series = part.select_series(self._matchers)
         if not len(series):
             return empty_rows()
-        rows = part.rows(series, self._request.start_ns, self._request.end_ns)
+        rows = part.rows(series, self._start_ns, self._end_ns)
         return _of_profiles(self._visible.rows(part, rows), self._request.choice.profile_ids)
 
     def _held(self, part: Part) -> PartHeldReply:
@@ -162,6 +174,9 @@ class _Reader:
         )
 
     def _digest(self, part: Part) -> PartDigestReply | None:
+        is_gauge = self._weighting is not None and self._weighting.is_gauge
+        marked = part.series.label_values(LABEL_SAMPLE_LABELS) if is_gauge else []
+        self._sample_labels.update(*map(sample_label_names, marked))
         digest = self._series_digests(part)
         if not len(digest.series):
             return None
@@ -176,12 +191,13 @@ class _Reader:
             u64_bytes(digest.digest_lo[order]),
             i64_bytes(digest.min_time_ns[order]),
             i64_bytes(digest.max_time_ns[order]),
+            u64_bytes(processes(part)[digest.series][order]) if marked else b"",
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
         """Summarise the matching rows by series; where all rows of a series match, a block need not read them."""
         request = self._request
-        is_inside = request.start_ns <= part.min_time_ns and part.max_time_ns < request.end_ns
+        is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
         if is_inside and not request.choice.profile_ids and self._visible.is_whole(part):
             return part.digests(part.select_series(self._matchers))
         return series_digests(self._matching_rows(part))
@@ -197,6 +213,9 @@ class _Reader:
             u64_bytes(rows.id_hi[keep]),
             u64_bytes(rows.id_lo[keep]),
         )
+
+    def _timestamps(self, part: Part) -> TimestampsReply:
+        return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part))
 
     def _rows_to_read(self, part: Part) -> Rows:
         """The rows of a part that the request names, whole series and single rows together."""
@@ -218,8 +237,8 @@ class _Reader:
             if (band := self._request.choice.band) is not None:
                 rows = rows.take(_in_band(part, rows, band))
             if self._request.functions:
-                merged, sums = merge_with_functions(self._request, part, rows)
-                functions.append(sums)
+                merged, sums = part.merge_functions(rows.row_index, _cells(self._request, part, rows))
+                functions.append(_function_sums_reply(sums))
             else:
                 merged = part.merge(rows.row_index, self._request.by_name, self._request.choice)
             counted += len(rows)
@@ -240,57 +259,78 @@ class _Reader:
         costs = list(chain.from_iterable(self._over(self._selected(), read)))
         return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
 
-    def _merge_level(self) -> ReadReply:
+    def _timed(self, weighting: TimeWeighting, part: Part) -> TimedRows:
+        """Return the rows to read that cover some time of the range. Not all of them need match the selector."""
+        return timed_rows(self._request, weighting, self._selections[part.part_id], part, self._rows_to_read(part))
+
+    def _matches(self, part: Part, rows: Rows) -> NDArray[np.bool_]:
+        """Mark the rows that match the selector. The others have only been read for their timestamps."""
+        return np.isin(rows.series, part.select_series(matchers_from_json(self._request.matchers)))
+
+    def _is_in_range(self, rows: Rows) -> NDArray[np.bool_]:
+        return (rows.time_ns >= self._request.start_ns) & (rows.time_ns < self._request.end_ns)
+
+    def _merge_weighted(self, weighting: TimeWeighting) -> ReadReply:
+        request = self._request
         counted = 0
         functions = []
-        there: list[Spans] = []
+        covered: list[Coverage] = []
 
-        def read(part: Part) -> list[tuple[StackProfile, float]]:
+        def read(part: Part) -> tuple[StackProfile, float] | None:
             nonlocal counted
-            rows = self._rows_to_read(part)
+            timed = self._timed(weighting, part)
+            if (band := request.choice.band) is not None:
+                timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
+                timed = timed.take(_in_band(part, timed.rows, band))
+            covered.append(Coverage.of(timed.start_ns, timed.end_ns))
+            timed = timed.take(np.flatnonzero(self._matches(part, timed.rows)))
+            rows, weights = timed.rows, timed.weights
             if not len(rows):
-                return []
-            stood = standing_rows(self._request, part, rows)
-            if (band := self._request.choice.band) is not None:
-                stood = stood.only(_in_band(part, rows, band))
-                rows = stood.rows
-            merged = []
-            for at, stands_ns in stood.classes():
-                if self._request.functions:
-                    profile, sums = merge_with_functions(self._request, part, rows.take(at))
-                    functions.append(msgspec.structs.replace(sums, stands_ns=stands_ns))
-                else:
-                    profile = part.merge(rows.row_index[at], self._request.by_name, self._request.choice)
-                merged.append((profile, stands_ns))
-            there.append(Spans(stood.found.start_ns, stood.found.end_ns))
-            counted += len(rows)
-            return merged
+                return None
+            counted += int(np.count_nonzero(self._is_in_range(rows)))
+            unit = unit_of(weights, rows.total)
+            if request.choice.span_band is not None:  # its bounds apply to values as they are stored
+                unit = float(weights.mean())
+                weights = np.full(len(rows), unit)
+            weighted = WeightedRows(part, weights / unit)
+            if request.functions:
+                profile, sums = merge_functions(weighted, rows.row_index, _cells(request, part, rows))
+                functions.append(_function_sums_reply(sums, unit))
+                return profile, unit
+            return merge_samples(weighted, rows.row_index, request.by_name, request.choice), unit
 
-        merged, stands_ns = merge_weighed(chain.from_iterable(self._over(self._selected(), read)))
+        merged, weight = merge_weighed(filter(None, self._over(self._selected(), read)))
+        if not request.by_name:  # a compacted block repeats the stacks that its services share
+            merged = merge_profiles((merged, empty_stack_profile()))
+        coverage = Coverage.union(covered)
         return ReadReply(
             rows=counted,
             damaged=self._damaged,
             gone=sorted(self._gone),
-            profile=encode_stack_profile(merged) if counted else b"",
+            profile=encode_stack_profile(merged) if coverage.length_ns else b"",
             functions=functions,
-            stands_ns=stands_ns,
-            present=Spans.together(there).to_bytes(),
+            weight=weight,
+            coverage=coverage.to_bytes(),
         )
 
     def _timeline(self, add: Callable[[ReadRequest, Part, Rows, Timeline], int]) -> ReadReply:
-        timeline = Timeline(tuple(self._request.labels), self._request.exemplars is not ExemplarKind.NONE)
-        levels = LevelTimeline(self._request)
+        request = self._request
+        timeline = Timeline(tuple(request.labels), request.exemplars is not ExemplarKind.NONE)
+        integrals = IntegralTimeline(request)
 
         def read(part: Part) -> int:
-            rows = self._rows_to_read(part)
-            if self._request.present is not None and len(rows):
-                levels.add(part, rows)
-            return add(self._request, part, rows, timeline)
+            if self._weighting is None:
+                return add(request, part, self._rows_to_read(part), timeline)
+            timed = self._timed(self._weighting, part)
+            rows, matches = timed.rows, self._matches(part, timed.rows)
+            total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
+            integrals.add(part, timed, total * matches)
+            return add(request, part, rows.take(np.flatnonzero(matches & self._is_in_range(rows))), timeline)
 
         counted = sum(self._over(self._selected(), read))
         gone = sorted(self._gone)
         return ReadReply(
-            rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), levels=levels.replies()
+            rows=counted, damaged=self._damaged, gone=gone, points=timeline.points(), integrals=integrals.replies()
         )
 
     def _values(self) -> ReadReply:
@@ -355,11 +395,13 @@ def _identity_keys(fingerprint: U64, high: U64, low: U64) -> NDArray[np.void]:
 MAX_INSTANCES: Final = 64
 
 
-def merge_with_functions(request: ReadRequest, part: Part, rows: Rows) -> tuple[StackProfile, FunctionSumsReply]:
-    """Return the rows merged by name, and what functions had of them."""
-    step: I64 = (rows.time_ns - request.origin_ns) // request.step_ns
-    profile, sums = part.merge_functions(rows.row_index, (step, _instances(request, part, rows)))
-    return profile, FunctionSumsReply(sums.names, i64_bytes(sums.cell), i64_bytes(sums.function), i64_bytes(sums.total))
+def _cells(request: ReadRequest, part: Part, rows: Rows) -> tuple[I64, I64]:
+    """Return the step and the instance of each row. A gauge profile from before the range counts in the first step."""
+    return np.maximum((rows.time_ns - request.origin_ns) // request.step_ns, 0), _instances(request, part, rows)
+
+
+def _function_sums_reply(sums: FunctionSums, weight: float = 0.0) -> FunctionSumsReply:
+    return FunctionSumsReply(sums.names, i64_bytes(sums.cell), i64_bytes(sums.function), i64_bytes(sums.total), weight)
 
 
 def _instances(request: ReadRequest, part: Part, rows: Rows) -> I64:

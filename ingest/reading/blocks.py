@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ingest.profiles.gauges import MAX_GAP_NS, is_settled
 from ingest.reading.answer import answer
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.reading.samples import OF_SAMPLES, answer_samples
@@ -19,7 +20,6 @@ from ingest.reading.slices import joined
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.parts.interruption import check_wanted
-from ingest.storage.parts.levels import LEAST_GAP_NS, Spans
 
 #: Questions whose answers are small beside the work they save. What functions had by step is none: steps move.
 _KEPT: Final = frozenset({ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES})
@@ -30,25 +30,26 @@ def answer_from_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: l
     if request.op in OF_SAMPLES:
         return answer_samples(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE
-    if request.op not in _KEPT or (is_merge and not request.by_name) or request.functions:
+    names_parts = is_merge or request.timestamps
+    if not (request.op in _KEPT or request.timestamps) or (is_merge and not request.by_name) or request.functions:
         return answer(request, blocks, damaged)
     selections = {selection.part_id: selection for selection in request.parts}
     replies = []
     for block in blocks:
         check_wanted()
         selection = selections.pop(block.part_id, None)
-        if is_merge and selection is None:
+        if names_parts and selection is None:
             continue
         parts = [] if selection is None else [selection]
         replies.append(_answer_of(block, msgspec.structs.replace(request, parts=parts, blocks=[])))
     whole = joined(replies) if replies else ReadReply()
-    gone = sorted(selections) if is_merge else []
+    gone = sorted(selections) if names_parts else []
     return msgspec.structs.replace(whole, gone=gone, damaged=damaged + whole.damaged)
 
 
 def _answer_of(block: Block, request: ReadRequest) -> ReadReply:
     """Answer a request about one block, with the answer that it kept if there is one."""
-    if not (request.start_ns <= block.min_time_ns and block.max_time_ns < request.end_ns):
+    if not _is_cacheable(block, request):
         return answer(request, [block])
     question = _question(block, request)
     kept = block.answers.get(question)
@@ -60,14 +61,22 @@ def _answer_of(block: Block, request: ReadRequest) -> ReadReply:
     return reply
 
 
+def _is_cacheable(block: Block, request: ReadRequest) -> bool:
+    """Return whether the reply about a block depends neither on the range of the request nor on the current time."""
+    weighting = request.time_weighting
+    if weighting is None or request.op is not ReadOp.MERGE:
+        start_ns, end_ns = request.scan_range
+        return start_ns <= block.min_time_ns and block.max_time_ns < end_ns
+    is_inside = request.start_ns <= block.min_time_ns and block.max_time_ns + MAX_GAP_NS <= request.end_ns
+    return weighting.is_gauge and is_inside and is_settled(block.max_time_ns, weighting.now_ns)
+
+
 def _question(block: Block, request: ReadRequest) -> bytes:
     """Return, in short, what the answer about a whole block depends on. The range and the steps of a timeline are not
     part of it: they move with the clock.
     """
     deleted = [one for one in request.deleted if one.overlaps(block.min_time_ns, block.max_time_ns)]
-    present = request.present
-    if present is not None:
-        present = Spans.from_bytes(present).within(block.min_time_ns, block.max_time_ns + LEAST_GAP_NS).to_bytes()
+    weighting = request.time_weighting
     asked = ReadRequest(
         request.op,
         request.tenant,
@@ -78,7 +87,8 @@ def _question(block: Block, request: ReadRequest) -> bytes:
         labels=request.labels,
         choice=request.choice,
         deleted=deleted,
-        present=present,
         costs=request.costs,
+        weighting=weighting and msgspec.structs.replace(weighting, start_ns=0, end_ns=0, now_ns=0),
+        timestamps=request.timestamps,
     )
     return hashlib.blake2b(encode_request(asked), digest_size=16).digest()

@@ -65,8 +65,27 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
     row_fingerprint: bytes = b""  #: uint64[m]
     row_hi: bytes = b""  #: uint64[m]
     row_lo: bytes = b""  #: uint64[m]
-    interval: bytes = b""  #: int64[n], ns between profiles of these series; of levels alone
-    row_interval: bytes = b""  #: int64[m], the same for single rows
+    #: int64[n] and int64[m], the mean interval of each series. Only sources of earlier versions read them.
+    legacy_interval: bytes = b""
+    legacy_row_interval: bytes = b""
+    #: With a time weighting: uint64[k] and int64[k], the timestamps around and between those of these rows.
+    neighbour_process: bytes = b""
+    neighbour_time_ns: bytes = b""
+    interleaved: bytes = b""  #: uint64, the processes of which all timestamps are requested
+
+
+class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
+    """Makes each row count for the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
+
+    That depends on rows which the request does not select: those just outside its range, and those of the same
+    processes with other sample labels. Digests, identities and selections are of all rows that are described here.
+    """
+
+    is_gauge: bool  #: rows count for their holds; otherwise their values are spread over their durations
+    matchers: str
+    start_ns: int
+    end_ns: int
+    now_ns: int = 0
 
 
 class Page(msgspec.Struct, array_like=True, frozen=True):
@@ -105,12 +124,27 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     functions: bool = False  #: MERGE: also what functions had in each step and instance; ``labels`` name an instance
     ahead: ReadOp | None = None  #: DIGESTS: do this at once too, over all rows with a digest; older versions do not
     takes_packed: bool = False  #: SAMPLES: the asker reads times that are packed; older versions do not
-    #: MERGE, POINTS: of a level, when there are profiles (:meth:`~ingest.storage.parts.levels.Spans.to_bytes`). Empty
-    #: as long as nobody knows, None where values are summed. Older versions sum all.
-    present: bytes | None = None
+    #: MERGE, POINTS of a gauge: the range as a coverage. Earlier versions send and read it in place of ``weighting``.
+    legacy_coverage: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
     costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
     page: Page = ALL_AT_ONCE  #: SAMPLES; older versions answer with all samples
+    weighting: TimeWeighting | None = None  #: MERGE, POINTS
+    #: IDENTITIES: timestamps in place of identities. Not an operation of its own, which earlier versions would reject.
+    timestamps: bool = False
+
+    @property
+    def time_weighting(self) -> TimeWeighting | None:
+        """The ``weighting``, also of a querier of an earlier version."""
+        if self.weighting is None and self.legacy_coverage is not None:
+            return TimeWeighting(True, self.matchers, self.start_ns, self.end_ns)
+        return self.weighting
+
+    @property
+    def scan_range(self) -> tuple[int, int]:
+        """Start and exclusive end of the rows that the result may depend on."""
+        scanned = self.weighting or self
+        return scanned.start_ns, scanned.end_ns
 
     def shared_by(self, sources: int) -> ReadRequest:
         """Return the request for one of so many sources, whose answers the asker holds at once."""
@@ -131,6 +165,7 @@ class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
     digest_lo: bytes
     min_time_ns: bytes
     max_time_ns: bytes
+    process: bytes = b""  #: of gauges; empty if the process ids are the fingerprints
 
 
 class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):
@@ -141,6 +176,13 @@ class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):
     fingerprint: bytes
     id_hi: bytes
     id_lo: bytes
+
+
+class TimestampsReply(msgspec.Struct, array_like=True, frozen=True):
+    """Timestamps of the processes in one part."""
+
+    process: bytes  #: uint64[n]
+    time_ns: bytes  #: int64[n]
 
 
 class ExemplarsReply(msgspec.Struct, array_like=True, frozen=True):
@@ -178,16 +220,16 @@ class FunctionSumsReply(msgspec.Struct, array_like=True, frozen=True):
     cell: bytes  #: int64[n], number of the step, 0 at ``origin_ns``; or -1, -2, ... for an instance
     function: bytes  #: int64[n], index into ``names``; their number stands for the profiles as a whole
     total: bytes  #: int64[n], with what the function calls; recursion counts once
-    stands_ns: float = 0.0  #: of a level: how long each of these values stands
+    weight: float = 0.0  #: with a time weighting: the weight of a value of 1
 
 
-class LevelReply(msgspec.Struct, array_like=True, frozen=True):
-    """Amount of one label group over time."""
+class IntegralReply(msgspec.Struct, array_like=True, frozen=True):
+    """Time-weighted totals of one label group."""
 
     labels: list[tuple[str, str]]
     step: bytes  #: int64[n], ascending, numbered as in :class:`PointsReply`
-    held: bytes  #: float64[n], the sum of what each of its series holds in the step, times the ns in which it is there
-    present: bytes  #: when any of them is there, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
+    value: bytes  #: float64[n], the sum of the totals of the rows times their weights in the step
+    coverage: bytes  #: the time that its rows cover, see :meth:`ingest.profiles.coverage.Coverage.to_bytes`
 
 
 class PartHeldReply(msgspec.Struct, array_like=True, frozen=True):
@@ -236,19 +278,21 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     points: list[PointsReply] = []
     profile: bytes = b""  #: :func:`ingest.profiles.record.record.encode_stack_profile`
     series: list[msgspec.Raw] = []  #: labels, see :func:`encode_labels`
-    strings: list[str] = []
+    strings: list[str] = []  #: also with the digests of gauges: the names of sample labels
     held: list[PartHeldReply] = []
     values: tuple[int, int] | None = None  #: smallest and largest
     functions: list[FunctionSumsReply] = []  #: beside ``profile``, where they were asked for; older versions have none
     samples: list[SamplesReply] = []
     whole: list[str] = []  #: ids of parts of which nothing is left to say; of metrics, and not in older versions
-    stands_ns: float = 0.0  #: MERGE of a level: how long each value of ``profile`` stands; 0 from older versions
-    present: bytes = b""  #: the same: when there are profiles, see :meth:`ingest.storage.parts.levels.Spans.to_bytes`
-    levels: list[LevelReply] = []  #: POINTS of a level, beside ``points``; older versions have none
+    #: MERGE with a time weighting: the weight of a value of 1 in ``profile``, for gauges in nanoseconds. Otherwise 0.
+    weight: float = 0.0
+    coverage: bytes = b""  #: likewise: the time that the rows cover
+    integrals: list[IntegralReply] = []  #: POINTS with a time weighting, beside ``points``
     costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
     in_band: bool = False  #: MERGE: the choice has a band, and it was applied; older versions merge all
     #: SAMPLES, where they are more than the page's most: about the weight of runs of series, each with its last one.
     weights: list[tuple[bytes, int]] = []
+    timestamps: list[TimestampsReply] = []
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

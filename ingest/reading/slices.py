@@ -12,12 +12,13 @@ from typing import TypeVar
 
 import msgspec
 
+from ingest.profiles.coverage import Coverage
+from ingest.profiles.gauges import DEFAULT_HOLD_NS
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighed import merge_weighed
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
-from ingest.storage.parts.levels import USUAL_INTERVAL_NS, Spans
 
 T = TypeVar("T")
 
@@ -53,7 +54,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
     """Return the answers to all slices as the one that a single worker would have given, but for the order in it."""
     if len(replies) == 1:
         return replies[0]
-    profile, stands_ns = merged_profiles(replies)
+    profile, weight = merged_profiles(replies)
     values = [reply.values for reply in replies if reply.values is not None]
     return ReadReply(
         rows=sum(reply.rows for reply in replies),
@@ -70,9 +71,10 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         samples=_all(reply.samples for reply in replies),
         whole=_all(reply.whole for reply in replies),
         values=(min(low for low, _ in values), max(high for _, high in values)) if values else None,
-        stands_ns=stands_ns,
-        present=_together(replies),
-        levels=_all(reply.levels for reply in replies),
+        weight=weight,
+        coverage=_coverage(replies),
+        integrals=_all(reply.integrals for reply in replies),
+        timestamps=_all(reply.timestamps for reply in replies),
         costs=_all(reply.costs for reply in replies),
         weights=_all(reply.weights for reply in replies),
         in_band=all(reply.in_band for reply in replies),
@@ -80,21 +82,21 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
 
 
 def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, float]:
-    """Return the merged profiles of some answers, None without any; and how long their values stand, 0 for sums."""
+    """Return the merged profiles of the replies, None without any, and the weight of a value of 1, 0 for plain sums."""
     found = [reply for reply in replies if reply.profile]
     profiles = (decode_stack_profile(reply.profile) for reply in found)
-    if not any(reply.stands_ns for reply in found):
+    if not any(reply.weight for reply in found):
         return merge_profiles(profiles) if found else None, 0.0
-    # A worker of an older version sums profiles, without a word on how long they stand.
-    return merge_weighed(zip(profiles, (reply.stands_ns or USUAL_INTERVAL_NS for reply in found), strict=True))
+    # A worker of an earlier version returns plain sums.
+    return merge_weighed(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in found), strict=True))
 
 
-def _together(replies: Sequence[ReadReply]) -> bytes:
-    """Return when any answer has profiles; nothing if one does not say it."""
+def _coverage(replies: Sequence[ReadReply]) -> bytes:
+    """Return the time that any reply covers; nothing if a reply with a profile does not report it."""
     found = [reply for reply in replies if reply.profile]
-    if not found or not all(reply.present for reply in found):
+    if not all(reply.coverage for reply in found):
         return b""
-    return Spans.together(Spans.from_bytes(reply.present) for reply in found).to_bytes()
+    return Coverage.union(Coverage.from_bytes(reply.coverage) for reply in found).to_bytes()
 
 
 def _runs(blocks: Sequence[BlockRef], most_blocks: int, most_bytes: int) -> Iterator[list[BlockRef]]:

@@ -186,7 +186,7 @@ class UsageReader:
         """Return the bytes in use by service, on average while it has profiles."""
         found: dict[str, float] = {}
         for one in self._types(period):
-            if one.is_level and one.sample_unit == "bytes":
+            if one.is_gauge and one.sample_unit == "bytes":
                 for (name, _), line in self._lines(period, one, ""):
                     found[name] = max(found.get(name, 0.0), float(np.nanmean(line)))
         return found

@@ -18,7 +18,7 @@ def json_response(document: Any, status: int = 200) -> HttpResponse:
 
 def about_values(profile_type: ProfileType) -> dict[str, Any]:
     """Return the part of an answer that describes its values: see :class:`ingest.api.rest.serializers.ValuesAnswer`."""
-    return {"unit": profile_type.sample_unit, "in_use": profile_type.is_level}
+    return {"unit": profile_type.sample_unit, "in_use": profile_type.is_gauge}
 
 
 def _plain(value: Any) -> Any:

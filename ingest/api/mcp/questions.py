@@ -172,7 +172,7 @@ def about(selection: Selection) -> str:
 def amount(selection: Selection, value: int, profiles: int) -> str:
     """Return the size of so many profiles, in words."""
     assert selection.profile_type is not None
-    held = "in use on average, from" if selection.is_level else "in"
+    held = "in use on average, from" if selection.is_gauge else "in"
     return f"{quantity(value, selection.profile_type.sample_unit)} {held} {counted(profiles, 'profile')}"
 
 

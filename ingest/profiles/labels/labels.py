@@ -31,6 +31,8 @@ LABEL_PROFILE_TYPE = "__profile_type__"
 LABEL_DELTA = "__delta__"
 LABEL_ORDER = "__order__"
 LABEL_SESSION_ID = "__session_id__"
+#: Of gauge profiles: the names of the labels that came from samples and not from the process, joined by commas.
+LABEL_SAMPLE_LABELS = "__sample_labels__"
 
 DEFAULT_SERVICE_NAME = "unknown_service"
 

@@ -13,11 +13,11 @@ from ingest.profiles.reasons import Reason, Rejection
 
 SEPARATOR = ":"
 
-#: Sample types whose values say how much there is, and not how much was added since the profile before: memory and
-#: objects in use, goroutines, threads. They are averaged over time and added over instances; all others are sums.
-_LEVELS = frozenset({"heap_space", "live", "objects", "space", "thread", "threadcreate", "threads"})
+#: Sample types that are gauges: their values are an amount at one time, such as memory in use, goroutines or threads.
+#: They are averaged over time and added over processes (:mod:`ingest.profiles.gauges`). All other types are summed.
+_GAUGES = frozenset({"heap_space", "live", "objects", "space", "thread", "threadcreate", "threads"})
 #: Their first words, as in ``inuse_space``, ``goroutines`` and ``heap_live_size``.
-_LEVELS_BEGIN = ("goroutine", "heap_live", "in_use", "inuse", "live_")
+_GAUGE_PREFIXES = ("goroutine", "heap_live", "in_use", "inuse", "live_")
 
 #: Longest id a query may name: five parts as long as label values may be, with their colons.
 MAX_ID_BYTES = 5 * 2048 + 5
@@ -39,15 +39,26 @@ class ProfileType:
         return (self.sample_type, self.sample_unit) == ("cpu", "nanoseconds")
 
     @property
-    def is_level(self) -> bool:
+    def is_gauge(self) -> bool:
         """Return whether a profile measures an amount at its time, such as memory in use."""
-        kind = self.sample_type.lower().replace("-", "_")
-        return kind in _LEVELS or kind.startswith(_LEVELS_BEGIN)
+        return is_gauge_type(self.sample_type)
 
     @property
     def id(self) -> str:
         """Return the five parts joined by colons."""
         return profile_type_id(self.name, self.sample_type, self.sample_unit, self.period_type, self.period_unit)
+
+
+def is_gauge_type(sample_type: str) -> bool:
+    """Return whether a sample type, such as ``inuse_space``, is a gauge."""
+    kind = sample_type.lower().replace("-", "_")
+    return kind in _GAUGES or kind.startswith(_GAUGE_PREFIXES)
+
+
+def is_gauge_id(type_id: str) -> bool:
+    """Return whether the profile type with this id is a gauge."""
+    found = parse_profile_type(type_id)
+    return isinstance(found, ProfileType) and found.is_gauge
 
 
 def profile_type_id(name: str, sample_type: str, sample_unit: str, period_type: str, period_unit: str) -> str:

@@ -174,6 +174,20 @@ class Block:
         """Summarise all rows of each of these series, without reading them."""
         return self.series.digests(series)
 
+    def durations(self, row_index: I64) -> I64:
+        """Return the duration of each of these rows. Few queries need them, so they are not cached."""
+        found = np.zeros(len(row_index), np.int64)
+        starts = self._row_bounds().starts
+        order = np.argsort(row_index, kind="stable")
+        bounds = np.searchsorted(row_index[order], starts)
+        file = self._open(schema.PROFILES)
+        with self._reading(schema.PROFILES):
+            for group in np.flatnonzero(np.diff(bounds)).tolist():
+                table = file.read_row_group(group, columns=["duration_ns"], use_threads=False)
+                at = order[bounds[group] : bounds[group + 1]]
+                found[at] = column(table, "duration_ns", np.int64)[row_index[at] - starts[group]]
+        return found
+
     def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
         merged = merge_samples(self, row_index, by_name, choice)

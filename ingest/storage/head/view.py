@@ -15,6 +15,7 @@ from ingest.storage.head.columns import Chunk
 from ingest.storage.head.content import HeadContent, by_chunk, head_content
 from ingest.storage.head.head_kernels import (
     COUNT,
+    DURATION,
     ID_HI,
     ID_LO,
     OFFSET,
@@ -89,6 +90,10 @@ class HeadView:
             id_lo=ids[ID_LO, index],
             total=self.table[TOTAL, index],
         )
+
+    def durations(self, row_index: I64) -> I64:
+        """Return the duration of each of these rows."""
+        return self.table[DURATION, row_index]
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""

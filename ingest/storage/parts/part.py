@@ -114,8 +114,18 @@ class Part(Protocol):
     def digests(self, series: I64) -> SeriesDigest:
         """Summarise all rows of each of these series (ascending), as :func:`series_digests` does."""
 
+    def durations(self, row_index: I64) -> I64:
+        """Return int64[R], the duration of each of these rows in nanoseconds; 0 if its profile had none."""
+
+    @property
+    def node_count(self) -> int:
+        """Upper bound of the node numbers of samples."""
+
     def symbols(self) -> Symbols:
         """Return the symbols whose nodes samples are numbers in."""
+
+    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+        """Return the symbols of the nodes that have a value, see :class:`~ingest.storage.parts.sampling.Sampled`."""
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows, each row in exactly one run."""

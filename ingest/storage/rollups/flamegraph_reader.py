@@ -10,10 +10,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.named_tree import tree_of_names
 from ingest.profiles.stacks.weighed import whole_numbers
-from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.reader import lies_in
 
@@ -30,8 +30,8 @@ class Cell:
     profiles: int
     group: int  #: of rows in the file
     row: int  #: in its group
-    stands_ns: int | None = None  #: of a level: how long its profiles stand; None for sums, and in older files
-    present: Spans | None = None  #: the same: when there are profiles
+    stands_ns: int | None = None  #: of a gauge: how long a value of 1 holds; None for sums, and in the oldest files
+    present: Coverage | None = None  #: likewise: the time that its profiles cover
 
 
 class FlameGraphFile:
@@ -45,6 +45,11 @@ class FlameGraphFile:
         names = [self._file.schema.column(at).path for at in range(len(self._file.schema))]
         self._bounded = [names.index(name) for name in ("step_ns", "profile_type", "service_name")]
 
+    @property
+    def gauge_version(self) -> int:
+        """Version of the weights of gauges, see :data:`ingest.storage.rollups.schema.GAUGE_VERSION`."""
+        return int((self._file.metadata.metadata or {}).get(schema.GAUGE_VERSION_KEY.encode(), 0))
+
     def cells(self, step_ns: int, profile_type: str | None, service: str | None) -> Iterator[Cell]:
         """Yield the cells with trees for a length, a profile type and a service; None for all of these."""
         for group in range(self._file.num_row_groups):
@@ -55,9 +60,9 @@ class FlameGraphFile:
             for row, one in enumerate(table.drop_columns(schema.TREES).to_pylist()):
                 key = one["service_name"], one["profile_type"]
                 if service in (None, key[0]) and profile_type in (None, key[1]):
-                    present = None if one.get("present") is None else Spans.from_pairs(one["present"])
-                    level = one.get("stands_ns"), present
-                    yield Cell(*key, tuple(one["labels"]), one["time_ns"], step_ns, one["profiles"], group, row, *level)
+                    present = None if one.get("present") is None else Coverage.from_pairs(one["present"])
+                    gauge = one.get("stands_ns"), present
+                    yield Cell(*key, tuple(one["labels"]), one["time_ns"], step_ns, one["profiles"], group, row, *gauge)
 
     def trees(self, cells: Sequence[Cell]) -> Iterator[StackProfile]:
         """Yield the trees of some :meth:`cells`, by name: those of a row group as one, which may have siblings of one
@@ -66,8 +71,8 @@ class FlameGraphFile:
         for group in sorted({cell.group for cell in cells}):
             yield self._tree(group, [cell.row for cell in cells if cell.group == group], None)[0]
 
-    def level_trees(self, cells: Sequence[Cell]) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the same of levels, each with how long its values stand."""
+    def gauge_trees(self, cells: Sequence[Cell]) -> Iterator[tuple[StackProfile, float]]:
+        """Yield the same for a gauge, each tree with the weight of a value of 1."""
         for group in sorted({cell.group for cell in cells}):
             mine = [cell for cell in cells if cell.group == group]
             yield self._tree(group, [cell.row for cell in mine], [cell.stands_ns or 0 for cell in mine])

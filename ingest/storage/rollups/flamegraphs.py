@@ -23,8 +23,8 @@ from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import Samples
 from ingest.storage.rollups import schema
+from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
-from ingest.storage.rollups.levels import CellLevels
 from ingest.storage.rollups.writing import rollup_file
 
 #: Most nodes of the tree of a whole block, besides those that stand for others: as many as a flame graph shows.
@@ -49,7 +49,7 @@ def write_flamegraphs(block: Block, kept: Collection[str], path: Path) -> None:
     with rollup_file(path, block, *columns) as writer:
         for number in range(len(rows.extents)):
             here = rows.rows(number)
-            sums.add(here.series, here.time_ns, rows.samples(number, False, False))
+            sums.add(here.series, here.time_ns, sums.gauges.weighted(number, rows.samples(number, False, False)))
             if sums.entries > MAX_ENTRIES:
                 sums.write(writer)
         sums.write(writer)
@@ -95,7 +95,7 @@ class _Sums:
         self._first_hour = block.min_time_ns // schema.HOUR_NS
         self._hours = block.max_time_ns // schema.HOUR_NS - self._first_hour + 1
         self._keys = key_columns(groups)
-        self._levels = CellLevels(block, groups, self._series_group, self._hours)
+        self.gauges = GaugeCells(block, groups, self._series_group, self._hours)
         self._section = sections_of(groups)
         self._profiles = np.zeros(len(groups) * self._hours, np.int64)
         self._waiting: list[tuple[I64, I64]] = []
@@ -182,7 +182,7 @@ class _Sums:
                 pa.ListArray.from_arrays(offsets, pa.array(flat), type=schema.FLAMEGRAPHS.field(name).type)
                 for name, flat in zip(schema.TREES, lists, strict=True)
             ),
-            *self._levels.of(tree.cells for tree in trees),
+            *self.gauges.columns(tree.cells for tree in trees),
         ]
         writer.write_table(pa.table(columns, schema=schema.FLAMEGRAPHS), row_group_size=len(trees))
         group.trees, group.nodes = [], 0

@@ -20,8 +20,8 @@ from ingest.profiles.stacks.projection import function_names, tree_by_name
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.function_kernels import COLUMNS, function_sums, outermost
 from ingest.storage.rollups import schema
+from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import Group, groups_of, key_columns
-from ingest.storage.rollups.levels import CellLevels
 from ingest.storage.rollups.writing import rollup_file
 
 #: Sums kept in memory before they are written: 40 bytes each, and as much again to sort them.
@@ -40,7 +40,8 @@ def write_functions(block: Block, kept: Collection[str], path: Path) -> None:
     with rollup_file(path, block, schema.SCHEMA, schema.DICTIONARIES, schema.STATISTICS) as writer:
         for number in range(len(rows.extents)):
             here = rows.rows(number)
-            sums.add(series_group[here.series], here.time_ns, rows.samples(number, False, False))
+            samples = sums.gauges.weighted(number, rows.samples(number, False, False))
+            sums.add(series_group[here.series], here.time_ns, samples)
             if sums.entries > MAX_ENTRIES:
                 sums.combine()
                 if sums.entries > MAX_ENTRIES // 2:
@@ -70,7 +71,7 @@ class _Sums:
         self._rank[order] = np.arange(1, len(names) + 1)
         self._texts = pa.array([None, *(names[at] for at in order)], pa.string())
         self._keys = key_columns(groups)
-        self._levels = CellLevels(block, groups, series_group, self._hours)
+        self.gauges = GaugeCells(block, groups, series_group, self._hours)
         self._waiting: list[I64] = []
         self.entries = 0
 
@@ -106,6 +107,7 @@ class _Sums:
             group = cell // self._hours
             cells, place = np.unique(cell, return_inverse=True)
             service, profile_type, labels = (key.take(pa.array(group)) for key in self._keys)
+            gauge_columns = self.gauges.columns((one, one + 1) for one in cells.tolist())
             columns = [
                 service,
                 profile_type,
@@ -113,7 +115,7 @@ class _Sums:
                 labels,
                 pa.array((cell % self._hours + self._first_hour) * schema.HOUR_NS),
                 *(pa.array(column) for column in (self_value, total_value, profiles)),
-                *(column.take(pa.array(place)) for column in self._levels.of((one, one + 1) for one in cells.tolist())),
+                *(column.take(pa.array(place)) for column in gauge_columns),
             ]
             writer.write_table(pa.table(columns, schema=schema.SCHEMA), row_group_size=ROW_GROUP_ROWS)
         self._waiting, self.entries = [], 0

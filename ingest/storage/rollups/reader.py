@@ -10,8 +10,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
+from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
-from ingest.storage.parts.levels import Spans
 from ingest.storage.rollups import schema
 
 _compute: Any = pc
@@ -39,8 +39,8 @@ class HourSums:
     self_value: int
     total_value: int
     profiles: int
-    stands_ns: int | None = None  #: of a level: how long its profiles stand; None for sums, and in older files
-    present: Spans | None = None  #: the same: when there are profiles
+    stands_ns: int | None = None  #: of a gauge: how long a value of 1 holds; None for sums, and in the oldest files
+    present: Coverage | None = None  #: likewise: the time that its profiles cover
 
 
 class Damaged(Exception):
@@ -99,7 +99,7 @@ def read_function(source: Any, wanted: Wanted) -> Iterator[HourSums]:
             row["total_value"],
             row["profiles"],
             row.get("stands_ns"),
-            None if row.get("present") is None else Spans.from_pairs(row["present"]),
+            None if row.get("present") is None else Coverage.from_pairs(row["present"]),
         )
 
 

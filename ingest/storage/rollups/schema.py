@@ -17,8 +17,11 @@ def _field(name: str, of: Any, nullable: bool = False) -> Any:
     return pa.field(name, of, nullable=nullable)
 
 
-#: Columns of levels, such as memory in use, which files of earlier versions lack; null where values are sums.
-LEVELS: Final = [
+#: Raised when gauges are weighted differently, so that compaction rebuilds the roll-ups. 0 is what lacks the key.
+GAUGE_VERSION: Final = 1
+GAUGE_VERSION_KEY: Final = "gauge_version"
+#: Weight of a value of 1, and covered time. Null for other types than gauges; the oldest files lack the columns.
+GAUGES: Final = [
     _field("stands_ns", pa.int64(), nullable=True),
     _field("present", pa.list_(_field("element", pa.int64())), nullable=True),
 ]
@@ -33,7 +36,7 @@ SCHEMA: Final = pa.schema(
         _field("self_value", pa.int64()),
         _field("total_value", pa.int64()),
         _field("profiles", pa.int64()),
-        *LEVELS,
+        *GAUGES,
     ]
 )
 #: Keys of the footer that say whose profiles these are.
@@ -58,7 +61,7 @@ FLAMEGRAPHS: Final = pa.schema(
         _list("parents", pa.uint32()),
         _list("functions", pa.string()),
         _list("values", pa.int64()),
-        *LEVELS,
+        *GAUGES,
     ]
 )
 #: The columns that hold trees; the others say what of.

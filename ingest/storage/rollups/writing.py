@@ -10,7 +10,7 @@ from typing import Any, Final
 import pyarrow.parquet as pq
 
 from ingest.storage.block.reader import Block
-from ingest.storage.rollups.schema import OWNER
+from ingest.storage.rollups.schema import GAUGE_VERSION, GAUGE_VERSION_KEY, OWNER
 
 _COMPRESSION_LEVEL: Final = 6
 
@@ -34,4 +34,5 @@ def rollup_file(
         write_statistics=statistics,
     ) as writer:
         yield writer
-        writer.add_key_value_metadata({name: str(getattr(block, name)) for name in OWNER})
+        owner = {name: str(getattr(block, name)) for name in OWNER}
+        writer.add_key_value_metadata({**owner, GAUGE_VERSION_KEY: str(GAUGE_VERSION)})

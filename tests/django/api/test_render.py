@@ -237,4 +237,4 @@ def test_what_is_in_use_is_added_up_where_the_installation_wants_it(filled: Site
     render(filled, query=HEAP + "{}", **range_of(filled))
     times = {"start": filled.now_ms - HOUR_MS, "end": filled.now_ms}
     filled.query("SelectMergeStacktraces", {"profileTypeID": HEAP, "labelSelector": "{}", **times})
-    assert [selection.is_level for _, selection, *_ in filled.querier.asked] == [not sums] * 3
+    assert [selection.is_gauge for _, selection, *_ in filled.querier.asked] == [not sums] * 3

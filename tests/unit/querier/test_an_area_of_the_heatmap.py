@@ -19,7 +19,7 @@ from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push, read_names, samples
-from tests.unit.querier.test_levels import HEAP, asked
+from tests.unit.querier.test_gauges import HEAP, asked
 from tests.unit.querier.test_service import selection
 
 HOUR = selection(NOW_MS - HOUR_MS, NOW_MS)

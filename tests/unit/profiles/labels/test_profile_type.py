@@ -81,4 +81,4 @@ def test_every_id_that_is_written_is_read_back(profile_type: ProfileType) -> Non
     ],
 )
 def test_the_sample_type_tells_what_is_in_use(levels: str, expected: bool) -> None:
-    assert {ProfileType("any", one, "any", "", "").is_level for one in levels.split()} == {expected}
+    assert {ProfileType("any", one, "any", "", "").is_gauge for one in levels.split()} == {expected}

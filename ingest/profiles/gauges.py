@@ -1,0 +1,149 @@
+"""The definition of a gauge over time: memory in use, goroutines, threads.
+
+1. A profile holds from its timestamp until the next profile of its process.
+2. The last profile before an outage holds as long as the one before it, and no profile holds much less than its own
+   duration.
+3. A gauge over a range is the integral of what all selected processes hold, divided by the time in which any of them
+   holds a profile.
+
+:func:`hold_ends` is the only implementation. It needs nothing but the distinct timestamps of a process, and of those
+only :data:`NEIGHBOURS` on each side of a profile. So ingesters, workers, roll-ups and SQL each apply it to their own
+rows, given the adjacent timestamps, and the result does not depend on where rows are stored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint, label_value
+from ingest.profiles.stacks.columns import I64, U64, Labels
+
+_SECOND_NS: Final = 10**9
+_MINUTE_NS: Final = 60 * _SECOND_NS
+_MAX_NS: Final = 2**63 - 1
+
+#: Longest gap that a profile bridges. It allows for hourly profiles, and bounds what a query reads outside its range.
+MAX_GAP_NS: Final = 75 * _MINUTE_NS
+#: A gap is an outage if it is longer than this, and than ``_OUTAGE_FACTOR`` times the shorter adjacent gap.
+#: Shorter ones are lost pushes or a changed interval.
+MIN_OUTAGE_NS: Final = 2 * _MINUTE_NS
+_OUTAGE_FACTOR: Final = 4
+#: Hold of a profile that has neither a neighbour nor a duration.
+DEFAULT_HOLD_NS: Final = _MINUTE_NS
+#: Other durations are ignored: some profilers report how long the snapshot took, others the age of the process.
+_MIN_DURATION_NS: Final = _SECOND_NS
+_MAX_DURATION_NS: Final = 2 * _MINUTE_NS
+#: A profile that follows within this share of another's duration is from another process with the same labels.
+_OVERLAP: Final = 0.8
+#: Time allowed for a profile to be sent and stored.
+DELIVERY_NS: Final = 15 * _SECOND_NS
+
+#: Timestamps on each side of a profile that its hold depends on.
+NEIGHBOURS: Final = 2
+#: Timestamps that affect a range are at most this far before its start and after its end.
+LOOK_BACK_NS: Final = 2 * MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
+LOOK_AHEAD_NS: Final = MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
+
+
+def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> I64:
+    """Return the exclusive end of the time for which each gauge profile holds.
+
+    The arguments have one entry per row, in any order. Rows with the same process and timestamp are one profile.
+    With ``now_ns``, the newest profile of a process holds until now, unless the next one is overdue.
+    """
+    distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
+    # Gap to the next timestamp, 0 where there is none. A difference that overflows is negative.
+    gap = np.zeros(len(distinct_ns), np.int64)
+    gap[:-1] = np.where(distinct_process[1:] == distinct_process[:-1], np.diff(distinct_ns), 0)
+    gap[(gap < 0) | (gap > MAX_GAP_NS)] = 0
+    adjacent = np.where(gap > 0, gap, MAX_GAP_NS)
+    usual = np.minimum(np.roll(adjacent, 1), np.roll(adjacent, -1))
+    gap[(gap > MIN_OUTAGE_NS) & (gap > _OUTAGE_FACTOR * usual)] = 0
+    hold = np.where(gap > 0, gap, np.roll(gap, 1))[index]
+    has_duration = (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= _MAX_DURATION_NS)
+    hold = np.where(has_duration & (hold < _OVERLAP * duration_ns), duration_ns, hold)
+    hold[hold == 0] = DEFAULT_HOLD_NS
+    return _ends(time_ns, hold, _is_newest(distinct_process)[index], now_ns)
+
+
+def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
+    """Return the same for profiles whose values are sums, such as CPU time: each lasts for its duration.
+
+    A profile without a duration lasts one nanosecond.
+    """
+    distinct_process, _, index = distinct_timestamps(process, time_ns)
+    is_newest = _is_newest(distinct_process)[index] & (duration_ns > DELIVERY_NS) & (duration_ns <= MAX_GAP_NS)
+    return _ends(time_ns, np.maximum(duration_ns, 1), is_newest, now_ns)
+
+
+def is_settled(time_ns: int, now_ns: int) -> bool:
+    """Return whether the holds of profiles up to ``time_ns`` no longer depend on the current time."""
+    return now_ns >= time_ns + 2 * MAX_GAP_NS + DELIVERY_NS
+
+
+def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:
+    """Return the distinct pairs of process and timestamp, sorted, and the index of each entry among them."""
+    order = np.lexsort((time_ns, process))
+    process, time_ns = process[order], time_ns[order]
+    is_first = np.ones(len(order), np.bool_)
+    is_first[1:] = (process[1:] != process[:-1]) | (time_ns[1:] != time_ns[:-1])
+    index = np.empty(len(order), np.int64)
+    index[order] = np.cumsum(is_first) - 1
+    return process[is_first], time_ns[is_first], index
+
+
+def process_of(labels: Labels) -> int:
+    """Return the id of the process of a series: the fingerprint of its labels without those of its samples."""
+    of_samples = {LABEL_SAMPLE_LABELS, *sample_label_names(label_value(labels, LABEL_SAMPLE_LABELS))}
+    return fingerprint(tuple(pair for pair in labels if pair[0] not in of_samples))
+
+
+def sample_label_names(value: str) -> list[str]:
+    """Return the names in a value of ``__sample_labels__``."""
+    return value.split(",") if value else []
+
+
+def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Callable[[int], Labels]) -> U64:
+    """Return the process of each row, corrected for series that were stored before ``__sample_labels__`` existed.
+
+    Such a series belongs to another one if it has all of that one's labels, and only timestamps of that one.
+    """
+    by_time = np.sort(time_ns)
+    if not np.any(by_time[1:] == by_time[:-1]):
+        return process
+    order = np.argsort(series, kind="stable")
+    numbers, first = np.unique(series[order], return_index=True)
+    labelled = zip(map(labels_of, numbers.tolist()), np.split(order, first[1:]), strict=True)
+    rows_of = {labels: rows for labels, rows in labelled if not label_value(labels, LABEL_SAMPLE_LABELS)}
+    name_sets = sorted({frozenset(dict(labels)) for labels in rows_of}, key=lambda names: (len(names), sorted(names)))
+    corrected = process.copy()
+    for labels, rows in rows_of.items():
+        for names in name_sets:
+            if len(names) >= len(labels):
+                break
+            others = rows_of.get(tuple(pair for pair in labels if pair[0] in names))
+            if others is not None and np.isin(time_ns[rows], time_ns[others]).all():
+                corrected[rows] = process[others[0]]
+                break
+    return corrected
+
+
+def _is_newest(process: U64) -> NDArray[np.bool_]:
+    """Mark the last entry of each process. ``process`` is sorted."""
+    return np.append(process[1:] != process[:-1], True)[: len(process)]
+
+
+def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], now_ns: int) -> I64:
+    """Return ``time_ns + length_ns``, extended until now for the newest profiles whose successor may still arrive.
+
+    A profile is sent when its interval is over, so the successor is due one more length after the end.
+    """
+    end_ns: I64 = np.minimum(time_ns, _MAX_NS - length_ns) + length_ns
+    if not now_ns:
+        return end_ns
+    is_pending = is_newest & (end_ns < now_ns) & (end_ns > now_ns - DELIVERY_NS - length_ns)
+    return np.where(is_pending, now_ns, end_ns)

@@ -1,0 +1,175 @@
+"""The querier's side of weighting rows by time, see :mod:`ingest.profiles.gauges`.
+
+How long a profile holds depends on the adjacent timestamps of its process, which may be stored in other parts. The
+querier collects those timestamps from the deduplicated rows and sends each part its neighbours. Where the parts of a
+process follow each other, a few timestamps per part suffice. All are needed only where they are interleaved: late
+profiles, replicas with holes, sample labels on other ingesters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from ingest.profiles.coverage import Coverage, overlapping, ranges
+from ingest.profiles.gauges import (
+    DEFAULT_HOLD_NS,
+    LOOK_AHEAD_NS,
+    LOOK_BACK_NS,
+    MAX_GAP_NS,
+    MIN_OUTAGE_NS,
+    NEIGHBOURS,
+    distinct_timestamps,
+)
+from ingest.profiles.stacks.columns import I64, U64
+from ingest.querier.plan import PartDigest, PartRead
+from ingest.reading.messages import (
+    IntegralReply,
+    PartSelection,
+    PointsReply,
+    ReadReply,
+    ReadRequest,
+    TimeWeighting,
+    f64_bytes,
+    i64_bytes,
+    i64_column,
+    u64_bytes,
+    u64_column,
+)
+
+_MAX_NS: Final = 2**63 - 1
+_NO_IDS: Final = np.zeros(0, np.uint64)
+_NO_TIMES: Final = np.zeros(0, np.int64)
+
+
+def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int) -> ReadRequest:
+    """Return the request with its rows weighted by time: gauges by their holds, sums by their durations."""
+    back_ns, ahead_ns = (LOOK_BACK_NS, LOOK_AHEAD_NS) if is_gauge else (MAX_GAP_NS, MAX_GAP_NS)
+    start_ns, end_ns = max(request.start_ns - back_ns, -_MAX_NS), min(request.end_ns + ahead_ns, _MAX_NS)
+    whole = Coverage.from_pairs([request.start_ns, request.end_ns]).to_bytes()
+    weighting = TimeWeighting(is_gauge, request.matchers, start_ns, end_ns, now_ns)
+    return msgspec.structs.replace(request, weighting=weighting, legacy_coverage=whole if is_gauge else None)
+
+
+def covered_ns(replies: Sequence[ReadReply]) -> int:
+    """Return the time in which any merged profile holds, at least 1."""
+    return max(1, Coverage.union(Coverage.from_bytes(reply.coverage) for reply in replies).length_ns)
+
+
+class ProcessLayout:
+    """Which parts have rows of each process, and from when to when.
+
+    The columns have one entry per process and part that is read, ordered by process and first timestamp.
+    """
+
+    def __init__(self, digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> None:
+        by_key = {(one.source, one.part_id): one for one in digests}
+        self._digests = {read.part_id: by_key[read.source, read.part_id] for read in reads}
+        self._numbers = {read.part_id: number for number, read in enumerate(reads)}
+        columns: list[tuple[U64, I64, I64, I64]] = [(_NO_IDS, _NO_TIMES, _NO_TIMES, _NO_TIMES)]
+        for number, read in enumerate(reads):
+            digest = self._digests[read.part_id]
+            is_read = np.isin(digest.fingerprint, np.concatenate((read.whole, read.row_fingerprint)))
+            process, of_series = np.unique(digest.processes[is_read], return_inverse=True)
+            first_ns, last_ns = np.full(len(process), _MAX_NS), np.full(len(process), -_MAX_NS)
+            np.minimum.at(first_ns, of_series, digest.min_time_ns[is_read])
+            np.maximum.at(last_ns, of_series, digest.max_time_ns[is_read])
+            columns.append((process, np.full(len(process), number), first_ns, last_ns))
+        process, part, first_ns, last_ns = map(np.concatenate, zip(*columns, strict=True))
+        order = np.lexsort((first_ns, process))
+        self._process, self._part = process[order], part[order]
+        self._first_ns, self._last_ns = first_ns[order], last_ns[order]
+        self._is_interleaved = overlapping(self._process, self._first_ns, self._last_ns)
+
+    def self_contained(self, start_ns: int, end_ns: int) -> set[str]:
+        """Return the parts within a range whose holds hardly depend on other parts, so that their roll-ups are valid.
+
+        That excludes parts with an interleaved process, and with the only profile of a process that sends rarely.
+        """
+        gap_ns = self._first_ns[1:] - self._last_ns[:-1]
+        is_slow = (self._process[1:] == self._process[:-1]) & (gap_ns > MIN_OUTAGE_NS) & (gap_ns <= MAX_GAP_NS)
+        has_slow_neighbour = np.zeros(len(self._process), np.bool_)
+        has_slow_neighbour[1:] |= is_slow
+        has_slow_neighbour[:-1] |= is_slow
+        depends = self._is_interleaved | (has_slow_neighbour & (self._first_ns == self._last_ns))
+        excluded = set(self._part[depends | (self._first_ns < start_ns) | (self._last_ns >= end_ns)].tolist())
+        return {part_id for part_id, number in self._numbers.items() if number not in excluded}
+
+    def wanted_timestamps(self, read: Collection[str]) -> dict[str, U64]:
+        """Return the parts with timestamps that the parts in ``read`` depend on, and their interleaved processes."""
+        is_read = np.isin(self._part, [self._numbers[part_id] for part_id in read])
+        is_wanted = self._is_interleaved.copy()
+        # An entry may have a single timestamp, and an interleaved one need not be adjacent to its neighbours.
+        is_wanted |= np.isin(self._process, self._process[self._is_interleaved])
+        for distance in range(1, NEIGHBOURS + 1):
+            same = self._process[distance:] == self._process[:-distance]
+            is_wanted[distance:] |= same & is_read[:-distance]
+            is_wanted[:-distance] |= same & is_read[distance:]
+        wanted = set(self._part[is_wanted].tolist())
+        return {
+            part_id: self._process[self._is_interleaved & (self._part == number)]
+            for part_id, number in self._numbers.items()
+            if number in wanted
+        }
+
+    def with_neighbours(self, selections: Iterable[PartSelection], replies: Iterable[ReadReply]) -> list[PartSelection]:
+        """Return the selections with the timestamps around their rows, given the replies that have the wanted ones."""
+        found = [one for reply in replies for one in reply.timestamps]
+        process, time_ns, index = distinct_timestamps(
+            np.concatenate([self._process, self._process, *(u64_column(one.process) for one in found)]),
+            np.concatenate([self._first_ns, self._last_ns, *(i64_column(one.time_ns) for one in found)]),
+        )
+        first, last = index[: 2 * len(self._process)].reshape(2, -1)
+        first = np.maximum(first - NEIGHBOURS, np.searchsorted(process, self._process, side="left"))
+        end = np.minimum(last + NEIGHBOURS + 1, np.searchsorted(process, self._process, side="right"))
+        completed = []
+        for selection in selections:
+            own = self._part == self._numbers[selection.part_id]
+            _, near = ranges(first[own], (end - first)[own])
+            completed.append(
+                msgspec.structs.replace(
+                    selection,
+                    legacy_interval=self._legacy_intervals(selection.part_id, selection.whole),
+                    legacy_row_interval=self._legacy_intervals(selection.part_id, selection.row_fingerprint),
+                    neighbour_process=u64_bytes(process[near]),
+                    neighbour_time_ns=i64_bytes(time_ns[near]),
+                )
+            )
+        return completed
+
+    def upgraded(self, request: ReadRequest, reply: ReadReply) -> ReadReply:
+        """Return a reply as it is, or an approximation if its source is of an earlier version and sent plain sums."""
+        if reply.profile and not reply.coverage:
+            whole = request.legacy_coverage or b""
+            return msgspec.structs.replace(reply, weight=reply.weight or self._legacy_weight(request), coverage=whole)
+        if reply.points and not reply.integrals:
+            weight = self._legacy_weight(request)
+            return msgspec.structs.replace(reply, integrals=[_integral(request, one, weight) for one in reply.points])
+        return reply
+
+    @property
+    def usual_interval_ns(self) -> int:
+        """Median interval between the profiles of a series, 0 without any. For sums that were stored unweighted."""
+        intervals = np.concatenate([_NO_TIMES, *map(_mean_intervals, self._digests.values())])
+        return int(np.median(intervals)) if len(intervals) else 0
+
+    def _legacy_weight(self, request: ReadRequest) -> int:
+        return 1 if request.legacy_coverage is None else self.usual_interval_ns
+
+    def _legacy_intervals(self, part_id: str, fingerprints: bytes) -> bytes:
+        digest = self._digests[part_id]
+        return i64_bytes(_mean_intervals(digest)[np.searchsorted(digest.fingerprint, u64_column(fingerprints))])
+
+
+def _mean_intervals(digest: PartDigest) -> I64:
+    mean_ns = (digest.max_time_ns - digest.min_time_ns) // np.maximum(digest.count - 1, 1)
+    return np.where(mean_ns > 0, mean_ns, DEFAULT_HOLD_NS)
+
+
+def _integral(request: ReadRequest, points: PointsReply, weight: int) -> IntegralReply:
+    start_ns = request.origin_ns + (i64_column(points.step) - 1) * request.step_ns
+    coverage = Coverage.of(start_ns, start_ns + request.step_ns).to_bytes()
+    return IntegralReply(points.labels, points.step, f64_bytes(i64_column(points.total) * float(weight)), coverage)

@@ -1,0 +1,156 @@
+"""Integrates the rows of a part over time: gauges over their holds, sums over their durations.
+
+See :mod:`ingest.profiles.gauges` for the definition, and :mod:`ingest.querier.time_weights` for the querier's side.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.coverage import Coverage, ranges, union_by_key
+from ingest.profiles.gauges import NEIGHBOURS, distinct_timestamps, duration_ends, hold_ends, with_unmarked_samples
+from ingest.profiles.stacks.columns import I64, Labels
+from ingest.reading.messages import (
+    IntegralReply,
+    PartSelection,
+    ReadRequest,
+    TimestampsReply,
+    TimeWeighting,
+    f64_bytes,
+    i64_bytes,
+    i64_column,
+    u64_bytes,
+    u64_column,
+)
+from ingest.reading.timeline import steps_of
+from ingest.storage.parts.part import Part, Rows
+from ingest.storage.parts.weighting import processes
+
+_NS_PER_MS: Final = 1_000_000
+#: Pairs of row and step that are computed at once, about 64 bytes each.
+_MAX_CELLS: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class TimedRows:
+    """Rows of a part, each with the non-empty interval of the queried range in which it counts."""
+
+    rows: Rows
+    start_ns: I64
+    end_ns: I64  #: exclusive
+    density: NDArray[np.float64]  #: weight per nanosecond: 1 for a gauge, 1 / duration for a sum
+
+    @property
+    def weights(self) -> NDArray[np.float64]:
+        """Weight of each row in the whole range."""
+        return (self.end_ns - self.start_ns) * self.density
+
+    def take(self, index: I64) -> TimedRows:
+        """Return the rows at these positions, which ascend."""
+        return TimedRows(self.rows.take(index), self.start_ns[index], self.end_ns[index], self.density[index])
+
+
+def timed_rows(
+    request: ReadRequest, weighting: TimeWeighting, selection: PartSelection, part: Part, rows: Rows
+) -> TimedRows:
+    """Return those of ``rows`` that count in the range of the request, given the neighbours in ``selection``."""
+    process = processes(part)[rows.series]
+    if weighting.is_gauge:
+        process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), part.series.labels)
+    duration_ns = part.durations(rows.row_index)
+    neighbour_ns = i64_column(selection.neighbour_time_ns)
+    end_ns = (hold_ends if weighting.is_gauge else duration_ends)(
+        np.concatenate((process, u64_column(selection.neighbour_process))),
+        np.concatenate((rows.time_ns, neighbour_ns)),
+        np.concatenate((duration_ns, np.zeros(len(neighbour_ns), np.int64))),
+        weighting.now_ns,
+    )[: len(rows)]
+    start_ns, density = rows.time_ns, np.ones(len(rows))
+    if not weighting.is_gauge:
+        # A step includes its last millisecond, but a profile that begins then has done nothing yet.
+        delay_ns = np.where(duration_ns > 0, np.minimum(_NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
+        start_ns, end_ns, density = start_ns + delay_ns, end_ns + delay_ns, 1 / np.maximum(duration_ns, 1)
+    start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)
+    return TimedRows(rows, start_ns, end_ns, density).take(np.flatnonzero(start_ns < end_ns))
+
+
+def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
+    """Return the first and last timestamps of each process in ``rows``, and all of the interleaved processes."""
+    process, time_ns, _ = distinct_timestamps(processes(part)[rows.series], rows.time_ns)
+    is_inner = np.zeros(len(process), np.bool_)
+    is_inner[NEIGHBOURS:-NEIGHBOURS] = process[: -2 * NEIGHBOURS] == process[2 * NEIGHBOURS :]
+    is_wanted = ~is_inner | np.isin(process, u64_column(selection.interleaved))
+    return TimestampsReply(u64_bytes(process[is_wanted]), i64_bytes(time_ns[is_wanted]))
+
+
+class IntegralTimeline:
+    """Integrals by label group and step, summed part by part. Not thread-safe."""
+
+    def __init__(self, request: ReadRequest) -> None:
+        self._request = request
+        self._groups: dict[Labels, int] = {}
+        nothing = np.zeros(0, np.int64)
+        self._integrals: tuple[I64, I64, NDArray[np.float64]] = (nothing, nothing, np.zeros(0))  # group, step, value
+        self._covered: tuple[I64, I64, I64] = (nothing, nothing, nothing)  # group, start, end
+
+    def add(self, part: Part, timed: TimedRows, total: I64) -> None:
+        """Add rows of a part with these totals. A row with a total of 0 only covers time."""
+        request = self._request
+        series, of_row = np.unique(timed.rows.series, return_inverse=True)
+        group = np.array([self._number(part.series.labels(one)) for one in series.tolist()], np.int64)[of_row]
+        first = steps_of(timed.start_ns, request.origin_ns, request.step_ns)
+        count = steps_of(timed.end_ns - 1, request.origin_ns, request.step_ns) - first + 1
+        count[total == 0] = 0
+        length_ns = timed.end_ns - timed.start_ns
+        lead_ns = timed.start_ns - (request.origin_ns + (first - 1) * request.step_ns + _NS_PER_MS)
+        for batch in _batches(count):
+            row, step = ranges(first[batch], count[batch])
+            row += batch.start
+            since_ns = (step - first[row]) * request.step_ns - lead_ns[row]
+            overlap_ns = np.minimum(since_ns + request.step_ns, length_ns[row]) - np.maximum(since_ns, 0)
+            more = group[row], step, total[row] * timed.density[row] * overlap_ns
+            self._integrals = _summed(*map(np.concatenate, zip(self._integrals, more, strict=True)))
+        covered = group, timed.start_ns, timed.end_ns
+        self._covered = union_by_key(*map(np.concatenate, zip(self._covered, covered, strict=True)))
+
+    def replies(self) -> list[IntegralReply]:
+        """Return the integrals of each group, ordered by its labels."""
+        (group, step, value), (covered_group, start_ns, end_ns) = self._integrals, self._covered
+        numbers = np.arange(len(self._groups) + 1)
+        steps, covered = np.searchsorted(group, numbers), np.searchsorted(covered_group, numbers)
+        replies = []
+        for labels, number in sorted(self._groups.items()):
+            own, intervals = slice(*steps[number : number + 2]), slice(*covered[number : number + 2])
+            coverage = Coverage(start_ns[intervals], end_ns[intervals]).to_bytes()
+            replies.append(IntegralReply(list(labels), i64_bytes(step[own]), f64_bytes(value[own]), coverage))
+        return replies
+
+    def _number(self, labels: Labels) -> int:
+        group = tuple(pair for pair in labels if pair[0] in self._request.labels)
+        return self._groups.setdefault(group, len(self._groups))
+
+
+def _batches(count: I64) -> Iterator[slice]:
+    """Divide rows into batches of about ``_MAX_CELLS`` steps, given the number of steps of each row."""
+    ends = np.cumsum(count)
+    first = 0
+    while first < len(ends):
+        before = int(ends[first - 1]) if first else 0
+        end = max(first + 1, int(np.searchsorted(ends, before + _MAX_CELLS, side="right")))
+        yield slice(first, end)
+        first = end
+
+
+def _summed(group: I64, step: I64, value: NDArray[np.float64]) -> tuple[I64, I64, NDArray[np.float64]]:
+    """Sum the values with the same group and step. The result is ordered by both."""
+    if not len(group):
+        return group, step, value
+    order = np.lexsort((step, group))
+    group, step = group[order], step[order]
+    first = np.flatnonzero(np.concatenate(([True], (group[1:] != group[:-1]) | (step[1:] != step[:-1]))))
+    return group[first], step[first], np.add.reduceat(value[order], first)

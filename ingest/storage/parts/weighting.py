@@ -1,0 +1,80 @@
+"""Rows of a part that count for different lengths of time, see :mod:`ingest.profiles.gauges`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.profiles.coverage import ranges
+from ingest.profiles.gauges import process_of
+from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import I64, U64, Symbols
+from ingest.storage.parts.part import Part
+from ingest.storage.parts.sampling import SampleRun
+
+#: Resolution of a weight, relative to the largest: a value of 1 keeps six digits.
+_RESOLUTION: Final = 2.0**-20
+#: Weighted values add up to no more than this, which leaves room to add those of other parts.
+_MAX_SUM: Final = 2.0**56
+
+
+def processes(part: Part) -> U64:
+    """Return uint64[series], the process id of each series. Without sample labels it is the fingerprint."""
+    found = part.series.fingerprints().copy()
+    for series in part.series.select([Matcher(LABEL_SAMPLE_LABELS, "!=", "")]).tolist():
+        found[series] = process_of(part.series.labels(series))
+    return found
+
+
+def unit_of(weights: NDArray[np.float64], total: I64) -> float:
+    """Return the weight that a value of 1 has when rows with these weights and totals are summed as integers."""
+    return max(float(weights.max()) * _RESOLUTION, float((weights * total).sum()) / _MAX_SUM)
+
+
+def scaled_values(value: I64, factor: NDArray[np.float64]) -> I64:
+    """Return ``value * factor``, rounded."""
+    return np.rint(value * factor).astype(np.int64)
+
+
+@dataclass(frozen=True, slots=True)
+class WeightedRows:
+    """A :class:`~ingest.storage.parts.sampling.Sampled` that multiplies the values of each row by a factor."""
+
+    part: Part
+    factor: NDArray[np.float64]  #: one per entry of the ``row_index`` that :meth:`runs` is called with
+
+    @property
+    def node_count(self) -> int:
+        """Upper bound of the node numbers of samples."""
+        return self.part.node_count
+
+    def symbols(self) -> Symbols:
+        """Return the symbols of the part."""
+        return self.part.symbols()
+
+    def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
+        """Return the symbols of the nodes that have a value, and their values."""
+        return self.part.symbols_for(node_self)
+
+    def known_sums(self, row_index: I64, node_self: I64) -> I64:
+        """Return all rows: stored sums are not weighted."""
+        return row_index
+
+    def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
+        """Return the weighted samples of these rows."""
+        for run in self.part.runs(row_index, with_spans, with_traces):
+            row, sample = ranges(run.offset, run.count)
+            yield SampleRun(
+                run.at,
+                np.cumsum(run.count) - run.count,
+                run.count,
+                run.node[sample],
+                scaled_values(run.value[sample], self.factor[run.at][row]),
+                run.span[sample] if len(run.span) else run.span,
+                run.trace[sample] if len(run.trace) else run.trace,
+            )

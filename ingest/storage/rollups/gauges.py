@@ -1,0 +1,108 @@
+"""Weights of the gauge profiles in a block's roll-up, see :mod:`ingest.profiles.gauges`.
+
+Each hour of a roll-up must be valid by itself, so holds are cut at whole hours. The time that a profile holds into the
+next hour goes to the first profile of its process in that hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from math import ceil
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from ingest.profiles.coverage import Coverage, running_maximum, union_by_key
+from ingest.profiles.gauges import distinct_timestamps, hold_ends, with_unmarked_samples
+from ingest.profiles.labels.profile_type import is_gauge_id
+from ingest.profiles.stacks.columns import I64, U64
+from ingest.storage.block.reader import Block
+from ingest.storage.block.row_groups import Samples
+from ingest.storage.parts.weighting import processes, scaled_values, unit_of
+from ingest.storage.rollups import schema
+from ingest.storage.rollups.groups import Group, sections_of
+
+
+class GaugeCells:
+    """Weights and coverage by cell. A cell is one hour of one group; cells of other types than gauges have none."""
+
+    def __init__(self, block: Block, groups: Sequence[Group], series_group: I64, hours: int) -> None:
+        """``series_group`` is int64[series]. The block has ``hours`` hours, from that of its first profile on."""
+        self._hours = hours
+        self._unit_ns = np.zeros(len(groups), np.int64)
+        self._first_rows = np.cumsum([0, *(one.rows for one in block.row_groups().extents)])
+        process = processes(block)
+        factors: list[tuple[I64, NDArray[np.float64]]] = [(np.zeros(0, np.int64), np.zeros(0))]  # row index, factor
+        covered = [(np.zeros(0, np.int64),) * 3]  # cell, start, end
+        sections = sections_of(groups)
+        for section in np.unique(sections).tolist():
+            own = np.flatnonzero(sections == section)
+            if not is_gauge_id(groups[own[0]].profile_type):
+                continue
+            rows = block.rows(np.flatnonzero(np.isin(series_group, own)), block.min_time_ns, block.max_time_ns + 1)
+            series = rows.series.astype(np.int64)
+            start_ns, end_ns = _holds_by_hour(
+                with_unmarked_samples(process[series], rows.time_ns, series, block.series.labels),
+                rows.time_ns,
+                block.durations(rows.row_index),
+                block.min_time_ns // schema.HOUR_NS * schema.HOUR_NS,
+            )
+            weights = (end_ns - start_ns).astype(np.float64)
+            self._unit_ns[own] = unit_ns = ceil(unit_of(weights, rows.total))
+            factors.append((rows.row_index, weights / unit_ns))
+            hour = rows.time_ns // schema.HOUR_NS - block.min_time_ns // schema.HOUR_NS
+            covered.append(union_by_key(series_group[series] * hours + hour, start_ns, end_ns))
+        row_index, factor = map(np.concatenate, zip(*factors, strict=True))
+        order = np.argsort(row_index)
+        self._row_index, self._factor = row_index[order], factor[order]
+        self._covered = union_by_key(*map(np.concatenate, zip(*covered, strict=True)))
+
+    def weighted(self, row_group: int, samples: Samples) -> Samples:
+        """Return the samples of a row group with the values of gauges multiplied by their holds."""
+        first_row, end_row = self._first_rows[row_group : row_group + 2]
+        own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))
+        if own.start == own.stop:
+            return samples
+        factor = np.zeros(end_row - first_row)
+        factor[self._row_index[own] - first_row] = self._factor[own]
+        factor = np.repeat(factor, np.diff(samples.offsets))
+        return replace(samples, value=np.where(factor > 0, scaled_values(samples.value, factor), samples.value))
+
+    def columns(self, cell_ranges: Iterable[tuple[int, int]]) -> tuple[Any, Any]:
+        """Return the columns ``stands_ns`` and ``present``, with one entry per range of cells of one group."""
+        found = [self._of(*cells) for cells in cell_ranges]
+        unit, coverage = schema.GAUGES
+        return pa.array([one[0] for one in found], unit.type), pa.array([one[1] for one in found], coverage.type)
+
+    def _of(self, first: int, end: int) -> tuple[int, list[int]] | tuple[None, None]:
+        unit_ns = int(self._unit_ns[first // self._hours])
+        if not unit_ns:
+            return None, None
+        cell, start_ns, end_ns = self._covered
+        own = slice(*np.searchsorted(cell, (first, end)))
+        return unit_ns, Coverage.of(start_ns[own], end_ns[own]).to_pairs()
+
+
+def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
+    """Return start and end of each row's hold within its hour.
+
+    The block before is not known: a process that begins within one hold of ``first_hour_ns`` is taken to continue.
+    """
+    end_ns = hold_ends(process, time_ns, duration_ns)
+    distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
+    own_end_ns = distinct_ns.copy()
+    np.maximum.at(own_end_ns, index, end_ns)
+    hour_ns = distinct_ns // schema.HOUR_NS * schema.HOUR_NS
+    is_first = np.append(True, distinct_process[1:] != distinct_process[:-1])
+    previous_end_ns = np.roll(running_maximum(distinct_process, own_end_ns), 1)
+    continues = np.where(
+        is_first,
+        (hour_ns == first_hour_ns) & (distinct_ns - hour_ns < own_end_ns - distinct_ns),
+        (np.roll(distinct_ns, 1) < hour_ns)
+        & (previous_end_ns >= distinct_ns),
+    )
+    hour_ns = hour_ns[index]
+    return np.where(continues[index], hour_ns, time_ns), hour_ns + np.minimum(end_ns - hour_ns, schema.HOUR_NS)
