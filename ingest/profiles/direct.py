@@ -20,7 +20,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, told_language
 from ingest.profiles.pprof.normalize import SLOT_SEED, dropped_of, mended_types, plain_type, reserved_labels, with_head
 from ingest.profiles.pprof.source import around_build_id
-from ingest.profiles.prepare import StoredSeries, stored_series
+from ingest.profiles.prepare import StoredSeries, has_gauge, stored_series
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.group_kinds import Kind
 from ingest.profiles.record.identity import profile_id_in
@@ -140,9 +140,11 @@ class DirectReader:
             return None
         counts, *lanes = rows.T.tolist()
         digests = with_head(list(zip(*lanes, strict=True)), *types, period, duration_ns)
+        is_gauge = (_known_has_gauge if len(of_types) <= _KNOWN_BYTES else has_gauge)(types[0])
         groups = []
         for number, of_set in enumerate(of_sets):
-            series = (_known_series if len(of_set) + self._label_bytes <= _KNOWN_BYTES else _series)(self, of_set)
+            series_of = _known_series if len(of_set) + self._label_bytes <= _KNOWN_BYTES else _series
+            series = series_of(self, of_set, is_gauge)
             if series is None:
                 return None
             profile_id = profile_id_in(series.digest, time_ns, *digests[number])
@@ -164,9 +166,9 @@ class DirectReader:
             suspects=tuple(suspects),
         )
 
-    def series(self, texts: bytes) -> StoredSeries | None:
+    def series(self, texts: bytes, is_gauge: bool) -> StoredSeries | None:
         """Return the series of samples whose labels have these texts; None if they are dropped or refused."""
-        found = stored_series(self._tenant, self._labels, tuple(sorted(_pairs(texts))), self._limits)
+        found = stored_series(self._tenant, self._labels, tuple(sorted(_pairs(texts))), is_gauge, self._limits)
         return None if isinstance(found, Rejection) else found
 
 
@@ -182,6 +184,7 @@ def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:
 
 
 _known_types = lru_cache(_KNOWN)(_types)
+_known_has_gauge = lru_cache(_KNOWN)(has_gauge)
 
 
 def _pairs(texts: bytes) -> list[tuple[str, str]]:

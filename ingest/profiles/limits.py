@@ -43,8 +43,8 @@ class Limits:
     """Bytes of UTF-8 of one label value."""
 
     max_sessions_per_series: int = 0
-    """Distinct ``__session_id__`` values kept per series, by remainder; 0 removes the label, so that a restart of a
-    process does not make a new series."""
+    """Distinct ``__session_id__`` values kept per series, by remainder. With 0, gauge profiles keep the whole id, so
+    that processes with equal labels add up, and other profiles drop it, so that a restart makes no new series."""
 
     max_profile_size_bytes: int = 16 * MIB
     """Uncompressed pprof bytes of one profile; a file in another format may have eight times as many. Pyroscope's

@@ -13,13 +13,16 @@ from typing import NamedTuple
 import numpy as np
 
 from ingest.profiles.labels.labels import (
+    LABEL_SAMPLE_LABELS,
     LABEL_TYPE,
     LABEL_UNIT,
     placement_string,
+    split_session,
     validate_labels,
     with_sample_labels,
     without_directives,
 )
+from ingest.profiles.labels.profile_type import is_gauge_type
 from ingest.profiles.labels.relabel import RelabelRule, relabel
 from ingest.profiles.labels.relabel_text import relabeling_of
 from ingest.profiles.limits import Limits
@@ -201,7 +204,7 @@ def _prepared(
         dropped, suspects = {DROPPED_BY_RULES: 1}, []
     else:
         series, group_of_set, rejected, dropped_sets = _series_of_sets(
-            normalized.label_sets, tenant, series_labels, limits
+            normalized.label_sets, tenant, series_labels, has_gauge(normalized.sample_types), limits
         )
         if dropped_sets:
             dropped[DROPPED_BY_RULES] = dropped_sets
@@ -221,7 +224,7 @@ def _prepared(
 
 
 def _series_of_sets(
-    label_sets: Sequence[Labels], tenant: str, series_labels: Labels, limits: Limits
+    label_sets: Sequence[Labels], tenant: str, series_labels: Labels, is_gauge: bool, limits: Limits
 ) -> tuple[list[StoredSeries], list[int], tuple[Rejection, ...], int]:
     """Return the distinct series that sets of sample labels lead to, and the series of each set, -1 for none.
 
@@ -235,7 +238,7 @@ def _series_of_sets(
     room = _MAX_KNOWN_CHARS - _characters(series_labels)
     for sample_labels in label_sets:
         series_of = _known_series if _characters(sample_labels) <= room else stored_series
-        found = series_of(tenant, series_labels, sample_labels, limits)
+        found = series_of(tenant, series_labels, sample_labels, is_gauge, limits)
         group = -1
         if found is None:
             dropped += 1
@@ -247,20 +250,35 @@ def _series_of_sets(
     return series, group_of_set, tuple(rejected), dropped
 
 
+def has_gauge(sample_types: Sequence[SampleType]) -> bool:
+    """Return whether any of the sample types is a gauge."""
+    return any(is_gauge_type(kind.name) for kind in sample_types)
+
+
 def stored_series(
-    tenant: str, series_labels: Labels, sample_labels: Labels, limits: Limits
+    tenant: str, series_labels: Labels, sample_labels: Labels, is_gauge: bool, limits: Limits
 ) -> StoredSeries | Rejection | None:
-    """Return the series of samples with these labels; None if a rule drops them."""
+    """Return the series of samples with these labels; None if a rule drops them.
+
+    The series of a gauge also identifies its process: it keeps the session id and lists the labels of its samples.
+    """
     relabeling = relabeling_of(limits)
     if isinstance(relabeling, Rejection):
         return relabeling
+    series_labels, session = split_session(series_labels, limits)
     labels = relabel(relabeling.rules, with_sample_labels(series_labels, sample_labels))
     if labels is None:
         return None
     labels = without_directives(labels)
-    return validate_labels(labels, limits) or StoredSeries(
-        labels, series_digest(tenant, labels), placement_string(labels)
-    )
+    if (rejection := validate_labels(labels, limits)) is not None:
+        return rejection
+    if is_gauge:
+        of_process = dict(relabel(relabeling.rules, series_labels) or series_labels)
+        stored = {name: value for name, value in labels if name != LABEL_SAMPLE_LABELS}
+        if of_samples := [name for name in stored if name not in of_process]:
+            stored[LABEL_SAMPLE_LABELS] = ",".join(of_samples)
+        labels = tuple(sorted({**stored, **dict(session)}.items()))
+    return StoredSeries(labels, series_digest(tenant, labels), placement_string(labels))
 
 
 _known_series = lru_cache(_MAX_KNOWN_SETS)(stored_series)

@@ -10,6 +10,7 @@ series inside a store; and the *row labels*, the labels of one stored series, wh
 
 from __future__ import annotations
 
+import string
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -70,13 +71,17 @@ def sort_labels(pairs: Iterable[tuple[str, str]]) -> Labels:
 def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> Labels | Rejection:
     """Return the labels of a series from the pairs a sender attached, before relabelling.
 
-    A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is dropped, or folded when the tenant
-    allows sessions. The labels are valid, unless the tenant has relabelling rules, which may mend what is not: then
-    they are text without repeats, and few enough for rules to look at.
+    A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is folded if the tenant sets
+    ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are valid, unless the tenant
+    has relabelling rules, which may repair them: then they are text without repeats, and few enough to apply rules to.
     """
     prepared: list[tuple[str, str]] = []
+    session: Labels = ()
     has_service_name = False
     for name, value in pairs:
+        if name == LABEL_SESSION_ID and limits.max_sessions_per_series <= 0:
+            session = ((name, _session_digest(value)),) if value else ()
+            continue
         if name == LABEL_SESSION_ID:
             folded = _fold_session_id(value, limits.max_sessions_per_series)
             if folded is None:
@@ -89,8 +94,21 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
         prepared.append((LABEL_SERVICE_NAME, DEFAULT_SERVICE_NAME))
     labels = sort_labels(prepared)
     if limits.ingestion_relabeling_rules:
-        return _check_number(labels, _BEFORE_RULES) or _check_each(labels, _BEFORE_RULES) or labels
-    return validate_labels(without_directives(labels), limits) or labels
+        rejection = _check_number(labels, _BEFORE_RULES) or _check_each(labels, _BEFORE_RULES)
+    else:
+        rejection = validate_labels(without_directives(labels), limits)
+    return rejection or (sort_labels((*labels, *session)) if session else labels)
+
+
+def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
+    """Separate an unfolded ``__session_id__`` from the other prepared labels, and return those first.
+
+    Only gauge profiles store it, since processes with equal labels must add up there. Rules and limits do not see it.
+    """
+    session = label_value(labels, LABEL_SESSION_ID) if limits.max_sessions_per_series <= 0 else ""
+    if not session:
+        return labels, ()
+    return tuple([pair for pair in labels if pair[0] != LABEL_SESSION_ID]), ((LABEL_SESSION_ID, session),)
 
 
 def without_directives(labels: Labels) -> Labels:
@@ -292,13 +310,19 @@ def about_series(why: Rejection, labels: Labels) -> Rejection:
     return Rejection(why.reason, f"{why.message.rstrip('.')}{SERIES_IS}{describe_labels(labels)}.")
 
 
+def _session_digest(value: str) -> str:
+    """Return a session id as it is if it has the usual 16 hexadecimal digits, and otherwise a hash of that length."""
+    is_usual = len(value) == 16 and set(value) <= set(string.hexdigits)
+    return value if is_usual else xxhash.xxh64_hexdigest(value.encode("utf-8", "surrogatepass"))
+
+
 def _fold_session_id(value: str, max_sessions: int) -> str | None:
     """Return the session id to store, or None to drop the label.
 
     A session id is 16 hexadecimal digits of a little-endian 64-bit number; with sessions allowed it is stored modulo
     their number, so that restarts reuse a bounded set of series.
     """
-    if max_sessions <= 0 or len(value) != 16:
+    if len(value) != 16:
         return None
     try:
         raw = bytes.fromhex(value)

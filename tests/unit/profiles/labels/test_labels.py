@@ -16,6 +16,7 @@ from ingest.profiles.labels.labels import (
     prepare_series_labels,
     row_labels,
     sort_labels,
+    split_session,
     validate_labels,
     validate_metric_labels,
     with_sample_labels,
@@ -49,8 +50,11 @@ def test_a_series_without_service_is_filed_under_unknown_service() -> None:
     assert prepared(NAME) == (NAME, ("service_name", "unknown_service"))
 
 
-def test_a_session_is_removed_so_that_a_restart_makes_no_new_series() -> None:
-    assert prepared(NAME, SERVICE, ("__session_id__", "0123456789abcdef")) == (NAME, SERVICE)
+@pytest.mark.parametrize("sent", ["0123456789abcdef", "worker 7", "x" * 5000])
+def test_a_session_has_sixteen_digits_and_does_not_count_against_limits(sent: str) -> None:
+    limits = Limits(max_label_names_per_series=2)
+    others, [(_, session)] = split_session(prepared(NAME, SERVICE, ("__session_id__", sent), limits=limits), limits)
+    assert (others, len(bytes.fromhex(session))) == ((NAME, SERVICE), 8)
 
 
 @pytest.mark.parametrize("name", ["__delta__", "__order__"])
