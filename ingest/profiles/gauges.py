@@ -40,7 +40,7 @@ _MAX_DURATION_NS: Final = 2 * _MINUTE_NS
 #: A profile that follows within this share of another's duration is from another process with the same labels.
 _OVERLAP: Final = 0.8
 #: Time allowed for a profile to be sent and stored.
-DELIVERY_NS: Final = 15 * _SECOND_NS
+_DELIVERY_NS: Final = 15 * _SECOND_NS
 
 #: Timestamps on each side of a profile that its hold depends on.
 NEIGHBOURS: Final = 2
@@ -67,22 +67,23 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
     has_duration = (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= _MAX_DURATION_NS)
     hold = np.where(has_duration & (hold < _OVERLAP * duration_ns), duration_ns, hold)
     hold[hold == 0] = DEFAULT_HOLD_NS
-    return _ends(time_ns, hold, _is_newest(distinct_process)[index], now_ns)
+    return _ends(time_ns, hold, _is_newest(distinct_process)[index], _DELIVERY_NS, now_ns)
 
 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
     """Return the same for profiles whose values are sums, such as CPU time: each lasts for its duration.
 
-    A profile without a duration lasts one nanosecond.
+    A profile without a duration lasts one nanosecond. Sums do not mark their sample labels, so ``process`` is the
+    series. The next profile may well lack that series, which is why it is overdue sooner than a gauge profile.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
-    is_newest = _is_newest(distinct_process)[index] & (duration_ns > DELIVERY_NS) & (duration_ns <= MAX_GAP_NS)
-    return _ends(time_ns, np.maximum(duration_ns, 1), is_newest, now_ns)
+    is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
+    return _ends(time_ns, np.maximum(duration_ns, 1), is_newest, duration_ns // 10, now_ns)
 
 
 def is_settled(time_ns: int, now_ns: int) -> bool:
     """Return whether the holds of profiles up to ``time_ns`` no longer depend on the current time."""
-    return now_ns >= time_ns + 2 * MAX_GAP_NS + DELIVERY_NS
+    return now_ns >= time_ns + 2 * MAX_GAP_NS + _DELIVERY_NS
 
 
 def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:
@@ -137,7 +138,7 @@ def _is_newest(process: U64) -> NDArray[np.bool_]:
     return np.append(process[1:] != process[:-1], True)[: len(process)]
 
 
-def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], now_ns: int) -> I64:
+def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], delivery_ns: I64 | int, now_ns: int) -> I64:
     """Return ``time_ns + length_ns``, extended until now for the newest profiles whose successor may still arrive.
 
     A profile is sent when its interval is over, so the successor is due one more length after the end.
@@ -145,5 +146,5 @@ def _ends(time_ns: I64, length_ns: I64, is_newest: NDArray[np.bool_], now_ns: in
     end_ns: I64 = np.minimum(time_ns, _MAX_NS - length_ns) + length_ns
     if not now_ns:
         return end_ns
-    is_pending = is_newest & (end_ns < now_ns) & (end_ns > now_ns - DELIVERY_NS - length_ns)
+    is_pending = is_newest & (end_ns < now_ns) & (end_ns > now_ns - delivery_ns - length_ns)
     return np.where(is_pending, now_ns, end_ns)

@@ -1,23 +1,27 @@
 """Profiles as time series for queries in PromQL: the cores of a service, the cost of a function by hour.
 
-``profile_value`` has what profiles of a type add up to each second, such as cores, with all labels of their series.
-``profile_function_self`` and ``profile_function_total`` have the same of one function with the labels that the history
-of functions keeps, and ``profile_function_share`` its part of the whole. Of what is in use, such as memory, they have
-how much that is.
+``profile_value`` is the total of a profile type per second, such as cores, with all labels of its series.
+``profile_function_self`` and ``profile_function_total`` are the same for one function, with the labels that roll-ups
+keep, and ``profile_function_share`` is its share of the whole. For gauges, such as memory in use, they are the amount.
+
+A profile counts over its own duration, not at its timestamp. A series gets a staleness marker at the first step without
+a value: otherwise PromQL would add its last value to that of its replacement for five minutes.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
 
+from ingest.profiles.gauges import LOOK_BACK_NS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
-from ingest.promql.series import F64, I64, Labels, QueryError, Series, with_label
+from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
 from ingest.querier.history import HOUR_MS, History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
@@ -41,8 +45,8 @@ TYPE: Final = "profile_type"
 FUNCTION: Final = "function"
 
 _MINUTE_MS: Final = 60_000
-#: A value stands for so long in PromQL, so longer steps are told several times.
-_STANDS_MS: Final = 5 * _MINUTE_MS
+#: PromQL's lookback. The value of a longer step is repeated at this interval.
+_LOOKBACK_MS: Final = 5 * _MINUTE_MS
 #: (longest range, step) of values.
 _STEPS_MS: Final = ((24 * HOUR_MS, _MINUTE_MS), (240 * HOUR_MS, 5 * _MINUTE_MS))
 #: Up to this range functions are read from profiles where there are no sums by hour yet.
@@ -97,7 +101,7 @@ class ProfileMetrics:
             return
         if not functions and VALUE not in names:
             raise QueryError(f'{names[0]} is of one function: name it, as in {names[0]}{{function="main"}}')
-        for one in whole(self._querier.profile_types(self._tenants, start_ms, end_ms)):
+        for one in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
             if not _matches(matchers, TYPE, one.id):
                 continue
             if VALUE in names and not functions:
@@ -109,16 +113,17 @@ class ProfileMetrics:
         self, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
         step_ms = next((step for longest, step in _STEPS_MS if end_ms - start_ms <= longest), HOUR_MS)
-        selection = Selection(
-            self._tenants, _stored(matchers), one, (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
-        )
-        if selection.start_ms > selection.end_ms:
+        first_ms, last_ms = (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
+        if first_ms > last_ms:
             return
-        names = [name for name in whole(self._querier.label_names(selection)) if not name.startswith("__")]
+        selection = Selection(self._tenants, _stored(matchers), one, first_ms, last_ms, over_duration=True)
+        named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
+        names = [name for name in whole(self._querier.label_names(named)) if not name.startswith("__")]
         lines = whole(self._querier.select_series(selection, step_ms, tuple(names), None, average=False))
         for line in lines:
             values = np.array(line.values) / _units(one, step_ms)
-            yield _public(line.labels, one.id), *_told(np.array(line.timestamps_ms, np.int64), values, step_ms)
+            samples = _samples(np.array(line.timestamps_ms, np.int64), values, step_ms)
+            yield _public(line.labels, one.id), *_with_stale_markers(*samples, min(step_ms, _LOOKBACK_MS))
 
     def _functions(
         self,
@@ -147,21 +152,33 @@ class ProfileMetrics:
                     yield with_label(public, METRIC_NAME_LABEL, name), *_of_function(name, one, parts)
 
 
+def _since_ms(start_ms: int, end_ms: int) -> int:
+    """Return where to look for types and labels: a short range may lie wholly between two profiles."""
+    return max(1, min(start_ms, end_ms - LOOK_BACK_NS // 10**6))
+
+
+def _with_stale_markers(times_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
+    """Return the samples with a staleness marker wherever the next step has no value."""
+    last = np.flatnonzero(np.diff(times_ms, append=2**62) > step_ms)
+    markers = np.insert(values.view(np.uint64), last + 1, STALE)
+    return np.insert(times_ms, last + 1, times_ms[last] + step_ms), markers.view(np.float64)
+
+
 def _lies_in(span: Span, point: HistoryPoint) -> bool:
     return span.from_ms <= point.timestamp_ms < span.until_ms
 
 
 def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequence[HistoryPoint]]]) -> tuple[I64, F64]:
     """Return the samples of a metric by time, given points with the length of their steps."""
-    value_at, told = _OF_FUNCTIONS[name], []
+    value_at, columns = _OF_FUNCTIONS[name], []
     for step_ms, points in parts:
         ends = np.array([point.timestamp_ms + step_ms for point in points], np.int64)
         units = _units(one, step_ms)
         values = np.array([value_at(point, units) for point in points], np.float64)
-        told.append(_told(ends, values, step_ms))
-    times_ms, samples = (np.concatenate(columns) for columns in zip(*told, strict=True))
+        columns.append(_samples(ends, values, step_ms))
+    times_ms, samples = (np.concatenate(one) for one in zip(*columns, strict=True))
     order = np.argsort(times_ms, kind="stable")
-    return times_ms[order], samples[order]
+    return _with_stale_markers(times_ms[order], samples[order], _LOOKBACK_MS)
 
 
 def _functions(matchers: Iterable[Matcher]) -> list[str]:
@@ -185,13 +202,13 @@ def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
 
 
 def _units(one: ProfileType, step_ms: int) -> float:
-    """Return the divisor of a step's value: seconds of CPU a second are cores, what is in use stays."""
+    """Return the divisor of a step's value: CPU seconds per second are cores, a gauge stays as it is."""
     return 1.0 if one.is_gauge else _UNITS_PER_SECOND.get(one.sample_unit, 1.0) * step_ms / 1000
 
 
-def _told(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
-    """Return the samples that say these values for whole steps, whose ends are given."""
-    if step_ms <= _STANDS_MS:
+def _samples(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
+    """Return samples that keep these values visible for whole steps, whose ends are given."""
+    if step_ms <= _LOOKBACK_MS:
         return ends_ms, values
-    within = np.arange(_STANDS_MS, step_ms + 1, _STANDS_MS) - step_ms
+    within = np.arange(_LOOKBACK_MS, step_ms + 1, _LOOKBACK_MS) - step_ms
     return (ends_ms[:, None] + within).ravel(), np.repeat(values, len(within))

@@ -1,4 +1,4 @@
-"""Values of a function in the last hours, read from the profiles: sums by hour are written hours later."""
+"""Values of a function in the last hours, read from the profiles because roll-ups are written hours later."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ingest.querier.history import HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 
-#: Some twenty profiles of each process: fewer say little of a function.
+#: About twenty profiles per process: fewer say little about a function.
 STEP_MS: Final = 5 * 60_000
 #: Each step of each line is a query of its own.
 _MOST_QUERIES: Final = 300
@@ -34,19 +34,24 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
     ]
     if not ends_ms:
         return []
-    every = Selection(query.tenants, query.matchers, query.profile_type, ends_ms[0] - STEP_MS + 1, ends_ms[-1])
-    series = whole(querier.series(every, query.group_by))
-    _check(len(series))
-    queries = {labels: _of_series(query, labels) for labels in series}
-    if len(ends_ms) > 1:  # most services lack the function, which one look at the whole range tells
+    # The timeline divides a gauge by the time that any line covers, so lines add up where releases replace each other.
+    # Merges only determine the function's share of each point.
+    every = Selection(query.tenants, query.matchers, query.profile_type, ends_ms[0], ends_ms[-1], over_duration=True)
+    timelines = whole(querier.select_series(every, STEP_MS, query.group_by, None, average=False))
+    _check(len(timelines))
+    if len(ends_ms) > 1:  # most services lack the function, which one query over the whole range shows
         whole_range = ends_ms[0] - STEP_MS, ends_ms[-1]
-        queries = {labels: one for labels, one in queries.items() if _sums(querier, one, *whole_range).total_value}
-        _check(len(queries) * len(ends_ms))
+        timelines = tuple(one for one in timelines if _sums(querier, query, one.labels, *whole_range).total_value)
+        _check(len(timelines) * len(ends_ms))
     lines = []
-    for labels, one in queries.items():
-        points = [_sums(querier, one, end_ms - STEP_MS, end_ms) for end_ms in ends_ms]
+    for line in timelines:
+        points = [
+            _scaled(_sums(querier, query, line.labels, end_ms - STEP_MS, end_ms), value)
+            for end_ms, value in zip(line.timestamps_ms, line.values, strict=True)
+            if end_ms in ends_ms
+        ]
         if any(point.total_value for point in points):
-            lines.append(HistoryLine(labels, [point for point in points if point.profiles]))
+            lines.append(HistoryLine(line.labels, points))
     return lines
 
 
@@ -57,19 +62,20 @@ def _check(queries: int) -> None:
         )
 
 
-def _of_series(query: HistoryQuery, labels: Labels) -> HistoryQuery:
-    """Return the same query of the profiles with these labels, and without the others that lines are told apart by."""
-    values = dict(labels)
-    own = (Matcher(name, "=", values.get(name, "")) for name in query.group_by)
-    return replace(query, matchers=(*query.matchers, *own))
-
-
-def _sums(querier: Querier, query: HistoryQuery, after_ms: int, end_ms: int) -> HistoryPoint:
-    """Return the sums of the function in ``after_ms < time <= end_ms``."""
-    function = query.function or ""
-    selection = Selection(
-        query.tenants, query.matchers, query.profile_type, after_ms + 1, end_ms, SampleChoice(function=function)
+def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, end_ms: int) -> HistoryPoint:
+    """Return the sums of the function in ``after_ms < time <= end_ms``, for the line with these labels."""
+    function, values = query.function or "", dict(labels)
+    matchers = (*query.matchers, *(Matcher(name, "=", values.get(name, "")) for name in query.group_by))
+    choice = SampleChoice(function=function)
+    answer = querier.merge_by_location(
+        Selection(query.tenants, matchers, query.profile_type, after_ms + 1, end_ms, choice, over_duration=True)
     )
-    answer = querier.merge_by_location(selection)
     found = lines_of_function(whole(answer), function, 0)
     return HistoryPoint(after_ms, found.self_value, found.total_value, found.whole, answer.profiles)
+
+
+def _scaled(point: HistoryPoint, whole_value: float) -> HistoryPoint:
+    """Return the point with the same shares of another whole."""
+    factor = whole_value / max(1, point.whole)
+    self_value, total_value = round(point.self_value * factor), round(point.total_value * factor)
+    return replace(point, self_value=self_value, total_value=total_value, whole=round(whole_value))
