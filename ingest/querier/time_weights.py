@@ -172,4 +172,5 @@ def _mean_intervals(digest: PartDigest) -> I64:
 def _integral(request: ReadRequest, points: PointsReply, weight: int) -> IntegralReply:
     start_ns = request.origin_ns + (i64_column(points.step) - 1) * request.step_ns
     coverage = Coverage.of(start_ns, start_ns + request.step_ns).to_bytes()
-    return IntegralReply(points.labels, points.step, f64_bytes(i64_column(points.total) * float(weight)), coverage)
+    value = i64_column(points.total).astype(np.float64) * weight
+    return IntegralReply(points.labels, points.step, f64_bytes(value), coverage)

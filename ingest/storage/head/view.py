@@ -93,7 +93,8 @@ class HeadView:
 
     def durations(self, row_index: I64) -> I64:
         """Return the duration of each of these rows."""
-        return self.table[DURATION, row_index]
+        found: I64 = self.table[DURATION, row_index]
+        return found
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""

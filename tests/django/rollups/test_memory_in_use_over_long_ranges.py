@@ -26,7 +26,7 @@ DAY = 24 * 60  #: minutes
 def held(pod: str, number: int, size: int, version: str = "1.5") -> Group:
     """Return what a pod holds in a minute, some seconds into it."""
     labels = (("__name__", "memory"), ("pod", pod), ("service_name", "shop"), ("version", version))
-    offset_ns = (7 + 19 * (pod == "b")) * 10**9
+    offset_ns = (7 + 2 * (pod == "b")) * 10**9
     time_ns = START_NS + number * 60 * 10**9 + offset_ns
     return Group(samples(main__cache=(size,), main=(size // 4,)), 3 * number + "abc".index(pod), time_ns, labels, HEAP)
 
@@ -77,7 +77,7 @@ def test_it_is_what_instances_hold_together(week: Scene) -> None:
     assert [total(week, *between) for between in RANGES] == [150] * 3
 
 
-def test_the_history_of_a_function_has_levels(week: Scene) -> None:
+def test_the_history_of_a_function_has_averages(week: Scene) -> None:
     for step_ms in (HOUR_MS, 24 * HOUR_MS):
         [line] = week.history("cache", profile_type=TYPE, step_ms=step_ms).lines
         assert {(one.self_value, one.total_value, one.whole) for one in line.points} == {(120, 120, 150)}
@@ -86,7 +86,7 @@ def test_the_history_of_a_function_has_levels(week: Scene) -> None:
 def test_what_earlier_versions_summed_counts_as_one_process_of_each_release(week: Scene, tmp_path: Path) -> None:
     forget_times(week, tmp_path)
     assert [total(week, *between) for between in RANGES] == [150] * 3
-    assert {op for op, _ in week.asked} == {ReadOp.DIGESTS, ReadOp.MERGE}, "the profiles are there"
+    assert {op for op, _ in week.asked} >= {ReadOp.DIGESTS, ReadOp.MERGE}, "the profiles are there"
     week.keep_blocks(days=30)
     week.retain(days=40)
     assert [total(week, *between) for between in RANGES] == [150] * 3

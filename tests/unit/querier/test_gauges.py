@@ -135,7 +135,9 @@ class EarlierSources(MemorySources):
     """Ingesters of a version that sums whatever it is asked for."""
 
     def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-        return super()._travelled(msgspec.structs.replace(request, legacy_coverage=None, weighting=None, timestamps=False), head)
+        return super()._travelled(
+            msgspec.structs.replace(request, legacy_coverage=None, weighting=None, timestamps=False), head
+        )
 
 
 def test_while_ingesters_are_upgraded_the_average_is_about_right() -> None:

@@ -22,7 +22,7 @@ from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
 from ingest.storage.rollups import functions
 from ingest.storage.rollups.occurrences import Sought, read_occurrences
 from ingest.storage.rollups.reader import Wanted, read_function
-from ingest.storage.rollups.schema import LEVELS, SCHEMA
+from ingest.storage.rollups.schema import GAUGES, SCHEMA
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
@@ -184,7 +184,7 @@ def test_a_reader_of_one_function_fetches_little_of_a_large_file(tmp_path: Path)
     names = [None, *(f"f{number:06d}" for number in range(1, rows))]
     random = np.random.default_rng(1).integers(1, 2**40, rows)
     columns = [["shop"] * rows, [CPU_TYPE] * rows, names, [[]] * rows, [0] * rows, random, random, random]
-    earlier = pa.schema([one for one in SCHEMA if one not in LEVELS])
+    earlier = pa.schema([one for one in SCHEMA if one not in GAUGES])
     table = pa.table([pa.array(column, one.type) for column, one in zip(columns, earlier, strict=True)], schema=earlier)
     pq.write_table(table, tmp_path / "functions", row_group_size=10_000)
     bucket = CountingBucket()
