@@ -1,56 +1,62 @@
-"""Profiles Python programs: `phlare run` without a change to them, or this.
+"""Profiles Python programs. ``phlare run`` needs no change to a program; this is the interface for code.
 
 >>> from phlareweb import agent
 >>> agent.start("checkout")
 >>> with agent.labelled(step="import"):  # or @agent.labelled(step="import")
 ...     ...
 
-Django projects have ``"phlareweb.agent"`` in INSTALLED_APPS in place of :func:`start`.
+Django projects list ``"phlareweb.agent"`` in INSTALLED_APPS instead of calling :func:`start`.
 """
 
+# `phlare run` imports this package, so whatever is slow to import is imported where it is used.
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager
-from functools import wraps
-from inspect import iscoroutinefunction
-from types import TracebackType
-from typing import Any, TypeVar
+import sys
 
-from phlareweb.agent import installed
-from phlareweb.agent.process import profile_program
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any, TypeVar
 
-Function = TypeVar("Function", bound=Callable[..., Any])
+    from phlareweb.agent.labels import ActiveLabels
+
+    Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 def start(application: str = "", url: str = "") -> bool:
-    """Profile this program and its forks from now on; returns whether it is.
+    """Profile this program and its forks from now on; return whether that works.
 
-    ``url`` is the address of the server, by default that of ``PHLARE_AGENT_URL`` or of the server of this machine.
+    ``url`` is the server's URL, by default ``PHLARE_AGENT_URL`` or that of the server on this machine.
     """
+    from phlareweb.agent.process import profile_program
+
     return profile_program(application, url)
 
 
 class labelled:
-    """Gives samples labels for as long as a block or each call of a function lasts. Does nothing without a profiler."""
+    """Labels the samples of a block, or of each call of a function. Does nothing without a profiler."""
 
     def __init__(self, **labels: str) -> None:
         self._labels = labels
-        self._entered: AbstractContextManager[None] | None = None
+        self._outer: list[ActiveLabels | None] = []
 
     def __enter__(self) -> None:
-        if (profiler := installed.sampler()) is not None:
-            self._entered = profiler.labelled(self._labels)
-            self._entered.__enter__()
+        process = sys.modules.get("phlareweb.agent.process")
+        profiler = process.installed_profiler() if process else None
+        pairs = tuple([(name, str(value)) for name, value in self._labels.items() if not name.startswith("__")])
+        self._outer.append(profiler.enter_labels(pairs) if profiler else None)
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        if self._entered is not None:
-            self._entered.__exit__(kind, error, trace)
+    def __exit__(self, *_error: object) -> None:
+        if (outer := self._outer.pop()) is not None:
+            from phlareweb.agent.labels import current
+
+            current.set(outer)  # not by a token: a block may end in another context than it began in
 
     def __call__(self, function: Function) -> Function:
         """Label each call of ``function``."""
+        from functools import wraps
+        from inspect import iscoroutinefunction
+
         if iscoroutinefunction(function):
 
             @wraps(function)

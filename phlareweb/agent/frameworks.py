@@ -1,148 +1,123 @@
-"""Labels the samples of requests and tasks as soon as a program imports a framework that this knows.
+"""Labels the samples of requests and jobs, from the moment that the program imports a supported framework.
 
-What a framework lacks, because its version is another one, is left as it is.
+Requests get the pattern of their route, never their path, so the number of series stays bounded.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from functools import cache, partial, wraps
-from importlib import import_module
+from functools import partial, wraps
 from typing import Any
 
-from phlareweb.agent.labels import NO_LABELS, LabelSet, current, named
-from phlareweb.agent.profiler import Profiler
+from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.profiler import ProcessProfiler
 
 MIDDLEWARE = "phlareweb.agent.middleware.AgentMiddleware"
 
 
-def label_routes(profiler: Profiler) -> None:
-    """Have requests labelled with the pattern of their address, never with the address, and tasks with their names."""
-
-    def flask(module: Any) -> None:
-        def dispatch(original: Callable[..., Any], app: Any, /, *arguments: Any, **keywords: Any) -> Any:
-            rule = module.request.url_rule
-            with profiler.labelled({"route": rule.rule} if rule is not None else {}):
-                return original(app, *arguments, **keywords)
-
-        _wrap(module.Flask, "dispatch_request", dispatch)
-
-    # What follows is a part of each request, where every call costs a small application a third of a per cent.
-    def labelling(original: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
-        """Return ``handle`` of a route, which runs below a frame that is named after the labels."""
-
-        @cache
-        def of_pattern(pattern: str) -> Callable[..., Awaitable[None]]:
-            labels = profiler.sets.of({"route": pattern})
-
-            async def handle(route: Any, scope: Any, receive: Any, send: Any) -> None:
-                if current.get() is not NO_LABELS:  # which the task is named after, and names count before frames
-                    with profiler.labelled(labels.labels):
-                        return await original(route, scope, receive, send)
-                before = current.set(labels)
-                try:
-                    await original(route, scope, receive, send)
-                finally:
-                    current.reset(before)
-
-            return named(handle, labels.text) if labels.text else handle
-
-        @wraps(original)
-        def handle(route: Any, scope: Any, receive: Any, send: Any, pattern: str = "") -> Awaitable[None]:
-            return of_pattern(pattern or route.path)(route, scope, receive, send)
-
-        return handle
-
-    def starlette(module: Any) -> None:
-        module.Route.handle = labelling(module.Route.handle)
-
-    def fastapi(module: Any) -> None:
-        original = vars(module.APIRoute).get("handle")
-        if original is None:  # it has that of Starlette
-            return
-        labelled = labelling(original)
-
-        @wraps(original)
-        def handle(route: Any, scope: Any, receive: Any, send: Any) -> Awaitable[None]:
-            # A route of an included router has its whole pattern here. Others go on to the method of Starlette.
-            whole = scope["fastapi"].get("effective_route_context") if "fastapi" in scope else None
-            if whole is None:
-                handling: Awaitable[None] = original(route, scope, receive, send)
-                return handling
-            return labelled(route, scope, receive, send, getattr(whole, "path_format", ""))
-
-        module.APIRoute.handle = handle
-
-    def threads_of_starlette(module: Any) -> None:
-        original = module.run_in_threadpool
-
-        @wraps(original)
-        async def run_in_threadpool(function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
-            return await original(current.get().call, function, arguments, keywords)
-
-        module.run_in_threadpool = run_in_threadpool
-
-    def threads_of_django(module: Any) -> None:
-        def in_thread(child: Callable[[], Any]) -> Any:
-            """Run in the context of the request. The thread may be one that waits for it, with labels of its own."""
-            unmark = profiler.mark(current.get())
-            try:
-                return child()
-            finally:
-                unmark()
-
-        def thread_handler(original: Callable[..., Any], call: Any, /, *arguments: Any, **keywords: Any) -> Any:
-            *others, child = arguments
-            return original(call, *others, partial(in_thread, child), **keywords)
-
-        async def in_task(work: Awaitable[None], labels: LabelSet) -> None:
-            """Run an async view that a thread calls, in a task that ends with it."""
-            profiler.mark(labels)
-            await work
-
-        def main_wrap(original: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
-            return in_task(original(*arguments, **keywords), current.get())
-
-        _wrap(module.SyncToAsync, "thread_handler", thread_handler)
-        _wrap(module.AsyncToSync, "main_wrap", main_wrap)
-
-    def django(module: Any) -> None:
-        def load_middleware(original: Callable[..., Any], handler: Any, /, *arguments: Any, **keywords: Any) -> Any:
-            from django.conf import settings
-
-            if MIDDLEWARE not in settings.MIDDLEWARE:
-                settings.MIDDLEWARE = [MIDDLEWARE, *settings.MIDDLEWARE]
-            return original(handler, *arguments, **keywords)
-
-        _wrap(module.BaseHandler, "load_middleware", load_middleware)
-
-    def celery(_module: Any) -> None:
-        import_module("phlareweb.agent.celery_tasks")  # connects its signals
-
-    for name, hook in {
-        "flask.app": flask,
-        "starlette.concurrency": threads_of_starlette,
-        "starlette.routing": starlette,
-        "fastapi.routing": fastapi,
-        "asgiref.sync": threads_of_django,
-        "django.core.handlers.base": django,
-        "celery": celery,
+def label_frameworks(profiler: ProcessProfiler) -> None:
+    """Register the hooks of all frameworks."""
+    for module, hook in {
+        "flask.app": _hook_flask,
+        "starlette.routing": _hook_starlette,
+        "fastapi.routing": _hook_fastapi,
+        "django.core.handlers.base": _hook_django,
+        "celery.signals": _hook_celery,
+        "rq.job": _hook_rq,
     }.items():
-        profiler.when_imported(name, partial(_attempt, hook))
+        profiler.import_hooks.register(module, partial(hook, profiler))
 
 
-def _attempt(hook: Callable[[Any], None], module: Any) -> None:
-    with suppress(AttributeError):
-        hook(module)
+def add_middleware(settings: Any) -> None:
+    """Put the middleware first in Django's settings."""
+    if MIDDLEWARE not in settings.MIDDLEWARE:
+        settings.MIDDLEWARE = [MIDDLEWARE, *settings.MIDDLEWARE]
 
 
-def _wrap(owner: type, name: str, around: Callable[..., Any]) -> None:
-    """Have ``around`` called in place of a method, with the method before its arguments."""
-    original = getattr(owner, name)
+def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
+    original, request = module.Flask.dispatch_request, module.request
 
     @wraps(original)
-    def method(*arguments: Any, **keywords: Any) -> Any:
-        return around(original, *arguments, **keywords)
+    def dispatch_request(*arguments: Any, **keywords: Any) -> Any:
+        route = getattr(getattr(request, "url_rule", None), "rule", None)
+        outer = profiler.enter_labels((("route", str(route)),) if route is not None else ())
+        try:
+            return original(*arguments, **keywords)
+        finally:
+            current.set(outer)
 
-    setattr(owner, name, method)
+    module.Flask.dispatch_request = dispatch_request
+
+
+def _labelling_handle(profiler: ProcessProfiler, original: Callable[..., Awaitable[None]]) -> Callable[..., Any]:
+    @wraps(original)
+    async def handle(route: Any, scope: Any, *arguments: Any, **keywords: Any) -> None:
+        # FastAPI has the full pattern of a route in an included router here.
+        included = scope["fastapi"].get("effective_route_context") if type(scope.get("fastapi")) is dict else None
+        pattern = getattr(included, "path_format", None) or getattr(route, "path", "")
+        outer = profiler.enter_labels((("route", str(pattern)),))
+        profiler.tasks.note_running_loop()
+        try:
+            await original(route, scope, *arguments, **keywords)
+        finally:
+            current.set(outer)
+
+    return handle
+
+
+def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
+    module.Route.handle = _labelling_handle(profiler, module.Route.handle)
+
+
+def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
+    if "handle" in vars(module.APIRoute):  # older versions inherit Starlette's
+        module.APIRoute.handle = _labelling_handle(profiler, module.APIRoute.handle)
+
+
+def _hook_django(_profiler: ProcessProfiler, module: Any) -> None:
+    original, settings = module.BaseHandler.load_middleware, module.settings
+
+    @wraps(original)
+    def load_middleware(*arguments: Any, **keywords: Any) -> Any:
+        add_middleware(settings)
+        return original(*arguments, **keywords)
+
+    module.BaseHandler.load_middleware = load_middleware
+
+
+def _hook_celery(profiler: ProcessProfiler, signals: Any) -> None:
+    outer_labels: dict[str, ActiveLabels] = {}  # by task id
+
+    def on_worker_start(**_keywords: Any) -> None:
+        profiler.ensure_started()
+
+    def on_task_start(task_id: str = "", task: Any = None, **_keywords: Any) -> None:
+        delivery = getattr(getattr(task, "request", None), "delivery_info", None) or {}
+        labels = (("task", str(getattr(task, "name", ""))), ("queue", str(delivery.get("routing_key") or "")))
+        outer_labels.setdefault(task_id, profiler.enter_labels(labels))
+
+    def on_task_end(task_id: str = "", **_keywords: Any) -> None:
+        if (outer := outer_labels.pop(task_id, None)) is not None:
+            current.set(outer)
+
+    signals.worker_process_init.connect(on_worker_start, weak=False)
+    signals.task_prerun.connect(on_task_start, weak=False)
+    signals.task_postrun.connect(on_task_end, weak=False)
+
+
+def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
+    original = module.Job.perform
+
+    @wraps(original)
+    def perform(job: Any, *arguments: Any, **keywords: Any) -> Any:
+        try:
+            labels = (("task", str(job.func_name)), ("queue", str(job.origin)))
+        except Exception:  # the job cannot be deserialized, which RQ reports itself
+            labels = (("task", ""), ("queue", ""))
+        outer = profiler.enter_labels(labels)
+        try:
+            return original(job, *arguments, **keywords)
+        finally:
+            current.set(outer)
+
+    module.Job.perform = perform

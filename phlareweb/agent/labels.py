@@ -1,76 +1,71 @@
-"""The labels that work has at the moment, and the short names by which the profiler notes them with each sample."""
+"""The labels of the running request, task or block.
+
+They are the value of one context variable, so asyncio tasks, greenlets and ``to_thread`` calls have the right labels
+without further help. The compiled part looks the variable up when it takes a sample, and records the value's address.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager
+import re
 from contextvars import ContextVar
-from dataclasses import dataclass, field
-from functools import partial
-from itertools import count
-from types import FunctionType
-from typing import Any, TypeVar, cast
 
-Labels = Mapping[str, str]
-Function = TypeVar("Function", bound=Callable[..., Any])
+from phlareweb.agent.delivery.profiles import LabelPairs
 
+#: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
+MAX_LABEL_SETS = 1000
 
-def named(function: Function, text: str) -> Function:
-    """Return a copy of a function whose frames are called ``text``, the text of a :class:`LabelSet`.
-
-    The server takes such a frame out of each stack, and gives the sample those labels. To tell the sampler of them
-    would cost each request some calls, and a thread the interpreter's lock twice.
-    """
-    code = function.__code__.replace(co_name=text, co_qualname=text)
-    return cast(Function, FunctionType(code, function.__globals__, text, function.__defaults__, function.__closure__))
+_NUMBER = re.compile(r"[0-9]+")
 
 
-def _call(function: Callable[..., Any], arguments: Any, keywords: Any) -> Any:
-    return function(*arguments, **keywords)
+def without_numbers(name: str) -> str:
+    """Return the name of a thread or task as a label value: ``Thread-12`` becomes ``Thread-_``."""
+    return _NUMBER.sub("_", name)
 
 
-@dataclass(frozen=True, slots=True)
-class LabelSet:
-    """Labels with the names that the sampler can note. Those without names are not noted."""
-
-    labels: Labels
-    text: str = ""  #: for frames, tasks and greenlets; people meet it as the name of an asyncio task
-    number: int = 0  #: for threads
-    #: Calls a function with arguments and keywords, below a frame of this name.
-    call: Callable[[Callable[..., Any], Any, Any], Any] = field(default=_call, compare=False)
+def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:
+    """Return ``pairs`` and those of ``defaults`` whose names it lacks."""
+    return tuple(dict(defaults + pairs).items()) if pairs else defaults
 
 
-NO_LABELS = LabelSet({})
+class ActiveLabels:
+    """An immutable set of labels. Each is created once and never freed, so its address identifies it."""
 
-#: Of the running request, task or region. What runs for it, in threads too, starts with a copy.
-current: ContextVar[LabelSet] = ContextVar("phlare_labels", default=NO_LABELS)
+    __slots__ = ("_by_address", "_children", "is_task_name", "pairs")
 
+    def __init__(self, pairs: LabelPairs = (), parent: ActiveLabels | None = None, is_task_name: bool = False) -> None:
+        self.pairs = pairs
+        #: Whether this is only the name of an asyncio task or greenlet, which any other labels replace.
+        self.is_task_name = is_task_name
+        self._children: dict[LabelPairs | str, ActiveLabels] = {}
+        self._by_address: dict[int, ActiveLabels] = parent._by_address if parent else {}
+        self._by_address[id(self)] = self
 
-def entered(block: AbstractContextManager[None]) -> Callable[[], object]:
-    """Enter a block with labels; returns the function that leaves it."""
-    block.__enter__()
-    return partial(block.__exit__, None, None, None)
-
-
-class LabelSets:
-    """The sets that a process has used; the server gets the list with each profile. Safe from any thread."""
-
-    #: Values from a user's data could be without end: beyond this many sets, work has no labels.
-    MAX = 1000
-
-    def __init__(self) -> None:
-        self._known: dict[str, LabelSet] = {}
-        self._numbers = count(1)
-
-    def of(self, labels: Labels) -> LabelSet:
-        """Return the set of ``labels``."""
-        text = " ".join([f"{name}={value}" for name, value in labels.items()])
-        if (known := self._known.get(text)) is not None:
+    def extended(self, pairs: LabelPairs) -> ActiveLabels:
+        """Return these labels with ``pairs`` added or replaced."""
+        if (known := self._children.get(pairs)) is not None:
             return known
-        if not text or len(self._known) >= self.MAX:
-            return LabelSet(labels)
-        return self._known.setdefault(text, LabelSet(dict(labels), text, next(self._numbers), named(_call, text)))
+        merged = tuple(dict(pairs if self.is_task_name else self.pairs + pairs).items())
+        return self._add_child(pairs, merged, is_task_name=False)
 
-    def all(self) -> list[LabelSet]:
-        """Return those that have names."""
-        return list(self._known.values())
+    def for_task(self, name: str) -> ActiveLabels:
+        """Return the labels of a new task with this name: those that it inherits, or else its name."""
+        if self.pairs and not self.is_task_name:
+            return self
+        name = without_numbers(name)
+        return self._children.get(name) or self._add_child(name, (("task", name),), is_task_name=True)
+
+    def at_address(self, address: int) -> ActiveLabels:
+        """Return the related set whose ``id`` is ``address``, or this set if there is none."""
+        return self._by_address.get(address, self)
+
+    def _add_child(self, key: LabelPairs | str, pairs: LabelPairs, is_task_name: bool) -> ActiveLabels:
+        if (pairs, is_task_name) == (self.pairs, self.is_task_name):  # recursion must not use up the limit
+            return self._children.setdefault(key, self)
+        if len(self._by_address) > MAX_LABEL_SETS:
+            return self
+        return self._children.setdefault(key, ActiveLabels(pairs, self, is_task_name))
+
+
+NO_LABELS = ActiveLabels()
+
+current: ContextVar[ActiveLabels] = ContextVar("phlare_labels", default=NO_LABELS)

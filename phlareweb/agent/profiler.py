@@ -1,336 +1,260 @@
-"""Profiles this process and its forks with the sampler of the package ddtrace, from which only the samples are taken.
+"""The life cycle of profiling in one process: start, periodic flush, fork and exit.
 
-It reads stacks from a thread of its own, outside the interpreter's lock, and the processor time of each thread from the
-kernel. Forks go on being profiled by themselves. Everything else of the package is off: it neither traces nor sends.
+No error leaves this module for the program. The first one is reported, and the program runs on unprofiled.
 """
 
 from __future__ import annotations
 
-import logging
+import _signal  # type: ignore[import-not-found]
+import atexit
 import os
-import signal
 import sys
 import threading
 import time
-from asyncio import AbstractEventLoop, current_task, events
-from asyncio import _get_running_loop as _running_loop
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
-from functools import partial, wraps
-from importlib import import_module
-from importlib.machinery import SourceFileLoader
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from collections.abc import Callable
+from contextlib import suppress
+from functools import wraps
 from typing import Any, NoReturn
 
-from phlareweb.agent.config import DEFAULT_SAMPLE_RATE_HZ, AgentConfig
-from phlareweb.agent.labels import NO_LABELS, Labels, LabelSet, LabelSets, current, entered
-from phlareweb.agent.sender import TIMEOUT_SECONDS, Profile, Sender
-from phlareweb.agent.short_threads import ShortThreads
+from phlareweb.agent import schemas
+from phlareweb.agent.config import AgentConfig, Clock
+from phlareweb.agent.delivery.channel import Channel, report_once
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
+from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
+from phlareweb.agent.heap import read_resident_memory
+from phlareweb.agent.import_hooks import ImportHooks
+from phlareweb.agent.labels import ActiveLabels, current
+from phlareweb.agent.sampler import StackSampler, unpatched
+from phlareweb.agent.schemas import SamplesBySchema, add_sample
+from phlareweb.agent.tasks import SuspendedTasks
 
-_SETTINGS = {
-    # Its tracer asks an agent for its state, even when it is off. A socket that cannot exist is asked here.
-    "DD_TRACE_AGENT_URL": "unix:///dev/null/none",
-    "DD_INSTRUMENTATION_TELEMETRY_ENABLED": "false",
-    "DD_REMOTE_CONFIGURATION_ENABLED": "false",
-    "DD_CRASHTRACKING_ENABLED": "false",
-    "DD_PROFILING_ENABLE_CODE_PROVENANCE": "false",
-    # A time for each sample, which nobody reads here, would leave no two samples equal.
-    "DD_PROFILING_TIMELINE_ENABLED": "false",
-    # By default 25 threads and 64 frames, beyond which work is missing or has no callers.
-    "DD_PROFILING_STACK_MAX_THREADS": "0",
-    "DD_PROFILING_MAX_FRAMES": "256",
-}
-#: Modules that take locks of their own several times for each request: watching those would cost more than all else.
-_BUSY_LOCKS = frozenset({"asgiref", "django", "queue"})
-#: The sampler writes files, which here are in memory where that is possible.
-_MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+#: Samples are handed to the uploader this often, which bounds what SIGKILL or exec loses.
+_FLUSH_SECONDS = 1.0
+_TASK_SAMPLE_SECONDS = 0.2
+#: An exit waits at most this long for a flush that is in progress.
+_LOCK_SECONDS = 1.0
 
 
-class Profiler:
-    """The profiler of this process. Safe from any thread, and over forks."""
-
-    knows_tasks = True
+class ProcessProfiler:
+    """Profiles this process and its forks. Thread-safe."""
 
     def __init__(self, config: AgentConfig) -> None:
-        """Load the sampler, which takes half a second of a processor. Raises ImportError."""
-        self._sender = Sender(config)
-        self._rate_hz = config.sample_rate_hz
-        self.sets = LabelSets()
-        self._short_threads = ShortThreads()
-        self._thread = _Thread()
-        self._lock = threading.Lock()
-        self._is_running = False
-        self._since = 0.0
-        with _settings({**_SETTINGS, "DD_PROFILING_UPLOAD_INTERVAL": str(config.upload_seconds)}):
-            logging.getLogger("ddtrace").setLevel(logging.CRITICAL)
-            self._stack: Any = import_module("ddtrace.internal.datadog.profiling.stack")
-            self._exporter: Any = import_module("ddtrace.internal.datadog.profiling.ddup")
-            self._modules: Any = import_module("ddtrace.internal.module").ModuleWatchdog
-            settings: Any = import_module("ddtrace.internal.settings.profiling").config
-            settings.lock.exclude_modules |= _BUSY_LOCKS
-            self._locks: Any = import_module("ddtrace.profiling.collector.threading")
-            self._sampler: Any = import_module("ddtrace.profiling.profiler").Profiler(
-                service=config.application, _memory_collector_enabled=config.memory, _lock_collector_enabled=False
-            )
-        scheduler = self._sampler._scheduler
-        self._before_flush = scheduler.before_flush
-        scheduler.flush = self._flush
-        self._follow_event_loops()
-        os.register_at_fork(after_in_child=self._is_child)
+        """Sample nothing yet."""
+        self._config = config
+        self._channel = Channel(config)
+        self.import_hooks = ImportHooks()
+        self.tasks = SuspendedTasks()
+        self._sampler: StackSampler | None = None
+        self._locks: dict[int, Any] = {}
+        self._thread_ended: Any = None  #: a lock that the flush thread releases when it ends
+        self._attempted_pid = 0  #: the process in which a start was last attempted
+        self._run: object | None = None  #: identifies the flush thread; None when not profiling
+        self._started_ns = self._flushed_ns = self._gauges_ns = 0
+        atexit.register(self.stop)  # early, so that it runs last
+        self.import_hooks.register("asyncio", self.tasks.hook_asyncio)
+        self.import_hooks.register("gevent", self.tasks.hook_gevent)
 
     @property
     def is_running(self) -> bool:
-        """Whether this process is profiled."""
-        return self._is_running
+        """Whether this process is being profiled."""
+        return self._run is not None and self._attempted_pid == os.getpid()
+
+    @property
+    def _lock(self) -> Any:
+        """Held to start, flush and stop. A fork gets a new one, since the parent's may be held forever there."""
+        pid = os.getpid()
+        return self._locks.get(pid) or self._locks.setdefault(pid, _new_lock())
 
     def ensure_started(self) -> None:
-        """Profile this process and its forks from now on."""
-        if self._is_running:
+        """Profile this process from now on, and its forks. Each process makes one attempt."""
+        if (pid := os.getpid()) == self._attempted_pid:
             return
         with self._lock:
-            if self.is_running:  # by another thread since
+            if pid == self._attempted_pid:
                 return
-            self._since = time.time()
-            keep_code_of_modules()
-            self._sampler.start()
-            # In a fork Python has the kernel's id of the parent's thread, whose time the sampler would take.
-            main = threading.main_thread()
-            self._stack.register_thread(main.ident, os.getpid(), main.name)
-            if self._rate_hz != DEFAULT_SAMPLE_RATE_HZ:
-                self._stack.set_adaptive_sampling(False)
-                self._stack.set_interval(1 / self._rate_hz)
-            self._watch_locks()
-            self._short_threads.watch()
-            self._is_running = True
-            _stop_before_hard_exits(self.stop)
+            self._attempted_pid, self._run = pid, None
+            try:
+                self._start()
+            except Exception as error:
+                self._give_up(error)
+
+    def enter_labels(self, pairs: LabelPairs) -> ActiveLabels:
+        """Add labels to the current context, starting the profiler if necessary. Return the labels to restore."""
+        if os.getpid() != self._attempted_pid:
+            self.ensure_started()
+        if self._sampler is not None:
+            self._sampler.ensure_thread()
+        outer = current.get()
+        current.set(outer.extended(pairs))
+        return outer
 
     def stop(self) -> None:
-        """Send what was sampled and end."""
-        self._is_running = False
-        self._sampler.stop()
-
-    def labelled(self, labels: Labels) -> AbstractContextManager[None]:
-        """Give samples of this thread, or of the running asyncio task or greenlet, these labels beside those it has."""
-        if not self._is_running:
-            self.ensure_started()
-        return _Labelled(self, labels)
-
-    def prepared(self, labels: Labels) -> Callable[[], Callable[[], object]]:
-        """Return a function that does what entering :meth:`labelled` does, and returns the function that ends it.
-
-        For the labels of requests: on a thread that has no others, all is worked out beforehand.
-        """
-        own = self.sets.of(labels)
-        number, link, clear, modules = own.number, self._stack.link_span, self._stack.clear_span, sys.modules
-        thread = self._thread
-
-        def end() -> None:
-            clear()
-            thread.number = 0
-            current.set(NO_LABELS)
-
-        def begin() -> Callable[[], object]:
-            if current.get() is not NO_LABELS or not number or _running_loop() is not None or "gevent" in modules:
-                return entered(self.labelled(labels))
-            current.set(own)
-            thread.number = number
-            link(number, number, None)
-            return end
-
-        return begin
-
-    def when_imported(self, module: str, hook: Callable[[Any], None]) -> None:
-        """Call ``hook`` with a module as soon as the program has imported it."""
-        self._modules.register_module_hook(module, hook)
-
-    def mark(self, labels: LabelSet) -> Callable[[], None]:
-        """Have the sampler note ``labels`` with all samples of what runs here; returns what puts the former ones back.
-
-        It knows the names of tasks and greenlets, and one number for each thread.
-        """
-        text = labels.text
-        if (loop := _running_loop()) is not None:
-            if (task := current_task(loop)) is None:  # a callback
-                return _nothing
-            name = task.get_name()
-            task.set_name(text or name)
-            return partial(task.set_name, name)
-        if (gevent := sys.modules.get("gevent")) is not None and hasattr(greenlet := gevent.getcurrent(), "name"):
-            track = partial(self._stack.track_greenlet, gevent.thread.get_ident(greenlet))
-            track(text or greenlet.name, None)  # None for a frame: it runs
-            return partial(track, greenlet.name, None)
-        former = self._thread.number
-        self._link(labels.number)
-        return partial(self._link, former)
-
-    def _watch_locks(self) -> None:
-        """Watch those of ``threading.Lock`` and ``RLock``.
-
-        What the sampler puts in place of them is no class. So its semaphores and conditions are left out, of which
-        programs have subclasses, and Lock, which is a class since Python 3.13, becomes one again.
-        """
-        lock, rlock = threading.Lock, threading.RLock
-        self._locks.ThreadingLockCollector().start()
-        self._locks.ThreadingRLockCollector().start()
-        spare_conditions(rlock)
-        if isinstance(lock, type):
-            kinds = (lock, self._locks._ProfiledThreadingLock)
-            setattr(threading, "Lock", class_of_locks(threading.Lock, kinds))  # noqa: B010  a type for mypy
-
-    def _follow_event_loops(self) -> None:
-        """Tell the sampler of all loops that run: it misses those of a ``loop_factory``."""
-        set_running_loop = events._set_running_loop
-
-        def follow(loop: AbstractEventLoop | None) -> None:
-            self._stack.track_asyncio_loop(threading.get_ident(), loop)
-            set_running_loop(loop)
-
-        events._set_running_loop = follow
-
-    def _link(self, number: int) -> None:
-        self._thread.number = number
-        if number:
-            self._stack.link_span(number, number, None)
-        else:
-            self._stack.clear_span()
-
-    def _flush(self) -> None:
-        """Send what was sampled since the last time. The sampler calls this on a thread of its own, and at the end."""
-        self._before_flush()
-        start, self._since = self._since, time.time()
-        threads = self._short_threads.take()
-        with TemporaryDirectory(prefix="phlare-", dir=_MEMORY) as folder:
-            self._exporter.config(output_filename=f"{folder}/profile")
-            self._exporter.upload(_Numbers(self.sets.all()), False)
-            for file in Path(folder).glob("*.pprof"):
-                texts = {one.text: one.labels for one in self.sets.all()}
-                self._sender.send(Profile(start, self._since, file.read_bytes(), texts, threads))
-
-    def _is_child(self) -> None:
-        """In a fork: what the parent has not sent yet is the parent's."""
-        self._lock = threading.Lock()
-        self._since = time.time()
-        self._sender.forget()
-        self._short_threads.take()
-
-
-def keep_code_of_modules() -> None:
-    """Have the code of each module that is imported from now on stay in memory once it has run.
-
-    The sampler remembers frames by the address of their code. A function that came to lie where a module's code had
-    been would be called ``<module>`` for as long as the process lives.
-    """
-    get_code = SourceFileLoader.get_code
-    kept: dict[str, object] = {}
-
-    def get_and_keep(loader: SourceFileLoader, fullname: str) -> Any:
-        kept[loader.path] = code = get_code(loader, fullname)
-        return code
-
-    setattr(SourceFileLoader, "get_code", get_and_keep)  # noqa: B010  a method for mypy
-
-
-def spare_conditions(plain: Callable[[], Any]) -> None:
-    """Have conditions get their own locks from ``plain``, for as long as ``threading.RLock`` is what it is now.
-
-    The sampler does not watch those either, but takes a per cent of a small request to find that out, for each future.
-    Libraries of green threads put their own in its place, which conditions have to use.
-    """
-    watching, set_up = threading.RLock, threading.Condition.__init__
-
-    @wraps(set_up)
-    def __init__(condition: threading.Condition, lock: Any = None) -> None:
-        set_up(condition, plain() if lock is None and threading.RLock is watching else lock)
-
-    setattr(threading.Condition, "__init__", __init__)  # noqa: B010  a method for mypy
-
-
-def class_of_locks(make: Callable[[], Any], kinds: tuple[type, ...]) -> type:
-    """Return a class whose objects ``make`` makes, and of which all of ``kinds`` are instances.
-
-    ``make`` is an object that is called, not a function, which would be a method here.
-    """
-
-    def is_one(_cls: type, one: object) -> bool:
-        return isinstance(one, kinds)
-
-    # Python calls `make` itself, not a function here, so that the sampler sees who makes a lock.
-    return type("type", (type,), {"__call__": make, "__instancecheck__": is_one})("lock", (), {"__module__": "_thread"})
-
-
-class _Thread(threading.local):
-    """What the sampler was told of each thread."""
-
-    number = 0  #: of its labels
-
-
-class _Numbers:
-    """What the exporter asks a tracer for: which texts the numbers of threads stand for."""
-
-    agent_trace_url = "http://127.0.0.1"  # asked for, and not used where a file is written
-
-    def __init__(self, sets: Sequence[LabelSet]) -> None:
-        self._endpoint_call_counter_span_processor = self
-        self._sets = sets
-
-    def reset(self) -> tuple[dict[str, int], dict[str, list[int]]]:
-        """Return how often each was called, which is not counted, and its numbers."""
-        return {}, {one.text: [one.number] for one in self._sets}
-
-
-class _Labelled:
-    """A block whose work has labels. Requests pass through it, so it is written for speed."""
-
-    __slots__ = ("_labels", "_outer", "_profiler", "_unmark")
-
-    def __init__(self, profiler: Profiler, labels: Labels) -> None:
-        self._profiler = profiler
-        self._labels = labels
-
-    def __enter__(self) -> None:
-        self._outer = outer = current.get()
-        labels = self._profiler.sets.of({**outer.labels, **self._labels})
-        current.set(labels)
-        self._unmark = self._profiler.mark(labels)
-
-    def __exit__(self, *_error: object) -> None:
-        self._unmark()
-        current.set(self._outer)  # not by a token: a request may end in another context than it began in
-
-
-def _nothing() -> None:
-    pass
-
-
-def _stop_before_hard_exits(stop: Callable[[], None]) -> None:
-    """Children of a pool, and others, end by ``os._exit``, which runs nothing that was registered for the end."""
-    end_at_once = os._exit
-
-    def end(status: int) -> NoReturn:
-        # A pool that ends asks its children first and terminates them at once.
-        with suppress(ValueError):
-            signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        # On a thread, since whoever ends a program like this may do it because something hangs.
-        with suppress(RuntimeError):
-            last = threading.Thread(target=stop, daemon=True)
-            last.start()
-            last.join(TIMEOUT_SECONDS)
-        end_at_once(status)
-
-    os._exit = end
-
-
-@contextmanager
-def _settings(variables: Mapping[str, str]) -> Iterator[None]:
-    """Have these environment variables while the sampler reads them; the program and what it starts do not see them."""
-    former = {name: os.environ.get(name) for name in variables}
-    os.environ.update(variables)
-    try:
-        yield
-    finally:
-        for name, value in former.items():
-            if value is None:
-                del os.environ[name]
+        """Hand over the last samples. A master that was never sampled waits for those of its workers."""
+        with suppress(KeyboardInterrupt):
+            if self.is_running:
+                self._flush(self._channel.close, is_last=True)
             else:
-                os.environ[name] = value
+                self._channel.close()
+
+    def pause(self) -> None:
+        """Stop, with no thread left, until the next :meth:`ensure_started`."""
+        if self.is_running:
+            self._flush(self._channel.submit, is_last=True)
+            self._thread_ended.acquire(timeout=_LOCK_SECONDS)
+        self._attempted_pid = 0
+
+    def _start(self) -> None:
+        if self._sampler is None:
+            self._channel.open()
+            self._sampler = _best_sampler(self._config, self.import_hooks)
+            self._install_hooks(self._sampler)
+        self._started_ns = self._flushed_ns = time.time_ns()
+        self._gauges_ns = 0
+        self._run = object()
+        self.tasks.reset()
+        self._sampler.start()
+        self._thread_ended = _new_lock()
+        self._thread_ended.acquire()
+        _start_hidden_thread(self._flush_periodically, self._sampler, self._run)
+
+    def _give_up(self, error: Exception) -> None:
+        report_once(f"not profiled: {type(error).__name__}: {error}")
+        self._run = None
+        if self._sampler is not None:
+            with suppress(Exception):
+                self._sampler.collect(is_last=True)
+
+    def _flush_periodically(self, sampler: StackSampler, run: object) -> None:
+        def finish() -> None:
+            self._flush(self._channel.submit, is_last=True)
+
+        thread_ended = self._thread_ended
+        try:
+            due = time.monotonic() + _FLUSH_SECONDS
+            while self._run is run:
+                pause = max(
+                    0, min(due - time.monotonic(), _TASK_SAMPLE_SECONDS if self.tasks.exist else _FLUSH_SECONDS)
+                )
+                wakes_at = time.monotonic() + pause
+                sampler.wait(pause, finish)
+                now = time.monotonic()
+                if self._run is not run:
+                    break
+                with self._lock:
+                    self.tasks.sample()
+                if now >= due or now < wakes_at:  # woken early: the event log is filling up
+                    due = now + _FLUSH_SECONDS
+                    self._flush(self._channel.submit, is_last=False)
+        except Exception as error:
+            self._give_up(error)
+        finally:
+            thread_ended.release()
+
+    def _flush(self, deliver: Callable[[list[ProcessProfile]], None], is_last: bool) -> None:
+        if not self._lock.acquire(timeout=_LOCK_SECONDS):
+            return
+        try:
+            if self._run is None or self._sampler is None:
+                return
+            if is_last:
+                self._run = None
+            deliver(self._profiles(self._sampler, is_last))
+        except Exception as error:
+            self._give_up(error)
+        finally:
+            self._lock.release()
+
+    def _profiles(self, sampler: StackSampler, is_last: bool) -> list[ProcessProfile]:
+        collected = sampler.collect(is_last)
+        start_ns, end_ns = self._flushed_ns, max(time.time_ns(), self._flushed_ns)
+        self._flushed_ns = end_ns
+        wall = collected.setdefault(schemas.WALL, {})
+        if self._config.clock is Clock.WALL:
+            collected[schemas.CPU] = {key: values.copy() for key, values in wall.items()}
+        for key, values in self.tasks.take().items():
+            add_sample(wall, key, *values)
+        # A snapshot can be large, and the uploader keeps only the last one of each interval.
+        if self._config.memory and (is_last or end_ns - self._gauges_ns >= self._config.upload_seconds * 10**9 // 4):
+            self._gauges_ns = end_ns
+            is_short = is_last and end_ns - self._started_ns < self._config.upload_seconds * 10**9
+            collected.update(_memory_gauges(sampler, is_short))
+        period_ns = 10**9 // self._config.sample_rate_hz
+        return [
+            ProcessProfile(
+                schema._replace(period=period_ns) if schema is schemas.CPU else schema, start_ns, end_ns, found
+            )
+            for schema, found in collected.items()
+            if found
+        ]
+
+    def _install_hooks(self, sampler: StackSampler) -> None:
+        os.register_at_fork(after_in_child=self._after_fork)
+        if sys.version_info >= (3, 12):
+            os.register_at_fork(before=lambda: add_fork_filter(1 + sampler.own_threads if self.is_running else 0))
+        exit_now, set_ident = os._exit, threading.Thread._set_ident  # type: ignore[attr-defined]
+
+        # The children of multiprocessing, Celery and RQ end this way, without running `atexit`.
+        @wraps(exit_now)
+        def _exit(status: int) -> NoReturn:
+            try:
+                if self.is_running and isinstance(status, int):
+                    sampler.prepare_hard_exit()
+                    self.stop()
+            finally:
+                exit_now(status)
+
+        # Every new thread calls this first. Unlike a wrapper around `run`, it leaves no frame in the thread's stack.
+        @wraps(set_ident)
+        def _set_ident(thread: threading.Thread) -> None:
+            set_ident(thread)
+            if self._run is not None:
+                with suppress(Exception):
+                    sampler.add_thread(thread.name)
+
+        os._exit = _exit
+        threading.Thread._set_ident = _set_ident  # type: ignore[attr-defined]
+
+    def _after_fork(self) -> None:
+        remove_fork_filter()
+        # `subprocess` runs these hooks for a `preexec_fn`, just before exec.
+        caller = sys._getframe().f_back
+        if self._run is not None and (caller is None or caller.f_globals.get("__name__") != "subprocess"):
+            self.ensure_started()
+
+
+def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSampler:
+    try:
+        from phlareweb.agent.native_sampler import NativeSampler
+
+        return NativeSampler(config, import_hooks)
+    except ImportError:
+        cause = "the profiler's compiled part is missing (reinstall phlareweb with a C compiler and Python's headers)"
+    except OSError as error:
+        cause = f"the profiler's compiled part cannot be used ({error})"
+    from phlareweb.agent.python_sampler import LIMITS, PythonSampler
+
+    report_once(f"{cause}: {LIMITS}")
+    return PythonSampler(config)
+
+
+def _memory_gauges(sampler: StackSampler, is_short_program: bool) -> SamplesBySchema:
+    """Return memory in use and its peak. A short program has freed its data at exit, so its peak counts as in use."""
+    resident = read_resident_memory()
+    peak = sampler.heap.peak(resident.peak)
+    return {
+        schemas.IN_USE: peak if is_short_program else sampler.heap.in_use(resident.current),
+        schemas.PEAK: {key: values[:1] for key, values in peak.items()},
+    }
+
+
+def _new_lock() -> Any:
+    return unpatched("_thread", "allocate_lock")()
+
+
+def _start_hidden_thread(function: Callable[..., None], *arguments: Any) -> None:
+    """Start a thread that ``threading`` does not list and that receives none of the program's signals."""
+    mask = _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())
+    try:
+        unpatched("_thread", "start_new_thread")(function, arguments)
+    finally:
+        _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)

@@ -1,134 +1,82 @@
-"""One sampler a process, started where work is done and again in every child.
-
-pyroscope-io samples from a thread of its own. A fork copies the memory of that thread and not the thread, so a child
-that inherits a running sampler is profiled by nobody. Here a process is profiled from its first request or task: what
-only forks (gunicorn's master, uWSGI's, Celery's prefork parent) never starts one, and a child of a process that did
-starts its own.
-"""
+"""What the two samplers have in common."""
 
 from __future__ import annotations
 
-import atexit
-import os
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any, Protocol
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from types import FrameType
+from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
-from phlareweb.agent.labels import entered
-
-#: Label of profiles whose samples count threads that wait: the sampler names all it sends after the processor.
-CLOCK_LABEL = "__clock__"
-
-
-class Backend(Protocol):
-    """What is used of the pyroscope module."""
-
-    def configure(self, **options: Any) -> bool:
-        """Start sampling; returns whether that was possible."""
-        ...
-
-    def shutdown(self) -> bool:
-        """Send what was sampled and stop."""
-        ...
-
-    def add_thread_tag(self, key: str, value: str) -> Any:
-        """Label the samples of the calling thread from now on."""
-        ...
-
-    def remove_thread_tag(self, key: str, value: str) -> Any:
-        """Undo :meth:`add_thread_tag`."""
-        ...
+from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.heap import SampledHeap
+from phlareweb.agent.labels import without_numbers
+from phlareweb.agent.schemas import MAX_FRAMES, SamplesBySchema
 
 
-class Sampler:
-    """Profiles the process it is used in. Safe from any thread, and over forks."""
+class StackSampler(ABC):
+    """Samples the threads of one process. After a fork, :meth:`start` begins again with nothing."""
 
-    knows_tasks = False
+    #: Threads that it runs besides the one that calls :meth:`wait`.
+    own_threads = 0
 
-    def __init__(self, config: AgentConfig, backend: Backend) -> None:
-        self._config = config
-        self._backend = backend
-        self._lock = threading.Lock()
-        #: The process that was last tried, and whether it is profiled.
-        self._pid = 0
-        self._is_running = False
-        os.register_at_fork(after_in_child=self._forget)
+    def __init__(self, config: AgentConfig) -> None:
+        self._cpu_period_ns = 10**9 // config.sample_rate_hz
+        # Unless it is the main profile, wall time gets half the rate.
+        self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 2)
+        self._thread_names: dict[int, str] = {}
+        self.heap = SampledHeap()
 
-    @property
-    def is_running(self) -> bool:
-        """Whether this process is profiled."""
-        return self._is_running and self._pid == os.getpid()
+    def start(self) -> None:
+        """Start sampling. Raises OSError."""
+        self.heap = SampledHeap()
+        self._thread_names = {one.native_id or 0: without_numbers(one.name) for one in threading.enumerate()}
+        self._thread_names.pop(0, None)
+        # In a fork, `threading` may still have the id of the parent's thread.
+        self._thread_names.setdefault(threading.get_native_id(), "MainThread")
 
-    def ensure_started(self) -> None:
-        """Profile this process from now on. One comparison when it is profiled already; a failure is tried once."""
-        if self._pid == os.getpid():
-            return
-        with self._lock:
-            if self._pid == os.getpid():
-                return
-            self._is_running = self._start()
-            self._pid = os.getpid()
+    def add_thread(self, name: str) -> None:
+        """Include the calling thread, which has just started. A greenlet that poses as a thread changes nothing."""
+        self._thread_names.setdefault(threading.get_native_id(), without_numbers(name))
+        self.ensure_thread()
 
-    def stop(self) -> None:
-        """Send what was sampled and end; safe to call twice and in a process that was never profiled."""
-        with self._lock:
-            if self.is_running:
-                self._is_running = False
-                self._backend.shutdown()
+    @abstractmethod
+    def ensure_thread(self) -> None:
+        """Include the calling thread, whoever started it. Cheap enough for every request."""
 
-    @contextmanager
-    def labelled(self, labels: Mapping[str, str]) -> Iterator[None]:
-        """Give the samples of the calling thread these labels for as long as the block lasts."""
-        self.ensure_started()
-        if not self.is_running:
-            yield
-            return
-        for name, value in labels.items():
-            self._backend.add_thread_tag(name, value)
-        try:
-            yield
-        finally:
-            for name, value in labels.items():
-                self._backend.remove_thread_tag(name, value)
+    @abstractmethod
+    def wait(self, seconds: float, finish: Callable[[], None]) -> None:
+        """Let the flush thread wait. If a signal is about to end the process, call ``finish`` first."""
 
-    def prepared(self, labels: Mapping[str, str]) -> Callable[[], Callable[[], object]]:
-        """Return a function that enters :meth:`labelled`, and returns the function that leaves it."""
-        return lambda: entered(self.labelled(labels))
+    @abstractmethod
+    def collect(self, is_last: bool) -> SamplesBySchema:
+        """Return what was sampled since the last call, and update :attr:`heap`. With ``is_last``, also stop."""
 
-    def _start(self) -> bool:
-        config = self._config
-        on_cpu = config.clock is Clock.CPU
-        labels = dict(config.labels)
-        if not on_cpu:
-            labels[CLOCK_LABEL] = config.clock.value
-        try:
-            started = self._backend.configure(
-                application_name=config.application,
-                server_address=config.url,
-                tenant_id=config.tenant,
-                http_headers={"Authorization": f"Bearer {config.token}"} if config.token else {},
-                sample_rate=config.sample_rate_hz,
-                oncpu=on_cpu,
-                # Code that lets go of the interpreter's lock, kernels for instance, works as well.
-                gil_only=False,
-                upload_interval=config.upload_seconds,
-                mem_enabled=config.memory,
-                tags=labels,
-            )
-        except Exception as error:  # a profiler that cannot start must not take the program with it
-            print(f"phlareweb.agent: not profiled: {type(error).__name__}: {error}", file=sys.stderr)
-            return False
-        if not started:
-            print("phlareweb.agent: not profiled: the sampler did not start", file=sys.stderr)
-            return False
-        atexit.register(self.stop)
-        return True
+    @abstractmethod
+    def prepare_hard_exit(self) -> None:
+        """Keep signals from ending the process before the last flush, since the program has called ``os._exit``."""
 
-    def _forget(self) -> None:
-        """In a child: it is another process, and the lock may have been held by a thread that is not here."""
-        self._lock = threading.Lock()
-        self._pid = 0
-        self._is_running = False
+
+def frame_of(frame: FrameType) -> Frame:
+    """Return the function, file and line of a frame."""
+    return frame.f_code.co_qualname, frame.f_code.co_filename, frame.f_lineno or frame.f_code.co_firstlineno
+
+
+def stack_of(frame: FrameType | None) -> Stack:
+    """Return the stack from ``frame`` outwards."""
+    frames: list[Frame] = []
+    while frame is not None and len(frames) < MAX_FRAMES:
+        frames.append(frame_of(frame))
+        frame = frame.f_back
+    return tuple(frames)
+
+
+def unpatched(module: str, name: str) -> Any:
+    """Return a function of a loaded module as it was before gevent or eventlet replaced it."""
+    if (monkey := sys.modules.get("gevent.monkey")) is not None:
+        return monkey.get_original(module, name)
+    if (patcher := sys.modules.get("eventlet.patcher")) is not None:
+        return getattr(patcher.original(module), name)
+    return getattr(sys.modules[module], name)

@@ -14,10 +14,10 @@ from phlareweb.up import site
 
 def now():
     from django.conf import settings
-    from phlareweb.agent import installed
+    from phlareweb.agent.process import installed_profiler
     return {
         "role": settings.ROLE, "instance": settings.INGEST.instance_id, "tasks": "CELERY_IMPORTS" in dir(settings),
-        "profiler": bool(installed.sampler() and installed.sampler().is_running),
+        "profiler": bool(installed_profiler() and installed_profiler().is_running),
         "metrics": any(Path(os.environ["PROMETHEUS_MULTIPROC_DIR"]).glob(f"*_{os.getpid()}.db")),
     }
 

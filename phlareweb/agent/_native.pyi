@@ -1,0 +1,54 @@
+"""The compiled part of the profiler. Its sources are in the folder ``native``."""
+
+from contextvars import ContextVar
+from typing import Any
+
+from phlareweb.agent.layout import Layout
+
+def open(layout: Layout, labels: ContextVar[Any], /) -> None:
+    """Allocate the log and the tables. Raises OSError if the process may not read its own memory."""
+
+def probe() -> bytes:
+    """Return a log with the caller's stack as a wall sample. Its detail is 1 if the thread state is plausible."""
+
+def start(cpu_period_ns: int, wall_period_ns: int, /) -> None:
+    """Start recording in this process. Raises OSError. A fork does not record until it calls this itself."""
+
+def stop() -> None:
+    """Delete the timers, end the wall-clock thread and wake :func:`wait`."""
+
+def drain() -> bytes:
+    """Return the events since the last call, followed by each thread's CPU time. One thread at a time may call it."""
+
+def register_thread() -> None:
+    """Start the calling thread's timer, unblock its signal, and record the thread's CPU time when it ends."""
+
+def wait(seconds: float, /) -> bool:
+    """Wait until the next flush is due; return whether SIGTERM is waiting for it. The caller is never sampled."""
+
+def terminate() -> None:
+    """End the process by SIGTERM."""
+
+def set_exiting() -> None:
+    """Ignore a SIGTERM that has the default action, because the process is about to exit."""
+
+def yield_signal(number: int, /) -> None:
+    """Move the timers to another signal if they use this one."""
+
+def hook_sigterm() -> None:
+    """Flush before SIGTERM ends the process, if the signal has its default action."""
+
+def hook_locks(lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], ...], /) -> bool:
+    """Time these lock types, except for calls from the given module namespaces; return whether that works."""
+
+def hook_allocators() -> bool:
+    """Sample Python's allocators; return whether that works."""
+
+def hook_numpy(api_capsule: object, /) -> bool:
+    """Sample NumPy's default allocator; return whether that works."""
+
+def on_collection(phase: str, details: dict[str, int], /) -> None:
+    """The callback for ``gc.callbacks``."""
+
+def on_raise(code: object, offset: int, exception: BaseException, /) -> None:
+    """The callback for the event ``RAISE`` of ``sys.monitoring``."""

@@ -1,0 +1,145 @@
+"""Divides the CPU time that the kernel counted for each thread among the stacks that were sampled in it.
+
+The totals are therefore exact, however few samples there are. Samples only decide the shares.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+from phlareweb.agent.delivery.profiles import Frame, Samples
+from phlareweb.agent.schemas import NATIVE_THREADS, NOT_SAMPLED, SampleKey, add_sample
+
+#: Stands for the threads that ended before the sampler found them.
+UNKNOWN_THREADS = 0
+#: The weight of one timer tick; divisible among up to six callers.
+TICK_WEIGHT = 60
+#: A thread that uses less CPU time may end between two ticks. Such threads are pooled by name.
+SHORT_THREAD_NS = 20_000_000
+#: A thread that uses this much without a sample is not being sampled: it may have blocked the timer's signal.
+MAX_UNSAMPLED_NS = 200_000_000
+#: A thread that has waited this long is less likely to be the caller than one that ran recently.
+_LONG_IDLE_NS = 1_000_000_000
+_UNATTRIBUTED_NATIVE: SampleKey = ((NATIVE_THREADS,), ())
+#: Modules of the standard library in which a thread waits for other Python threads.
+_WAITING_FILES = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py")
+
+
+class CallerState(IntEnum):
+    """What a Python thread was doing while a library's thread worked."""
+
+    RUNS = 0  #: running or runnable, without the GIL
+    WAITS = 1  #: waiting on a futex that is neither the GIL nor a Python lock
+    SLEEPS = 2  #: in another system call: a sleep, a poll, I/O
+
+
+class PossibleCaller(NamedTuple):
+    """A Python thread at the time of a native thread's sample."""
+
+    key: SampleKey
+    state: int
+    idle_ns: int
+
+
+class CallerFinder:
+    """Decides which Python calls a native thread is working for."""
+
+    def __init__(self) -> None:
+        #: How much more often each line was seen sleeping than not. A thread that has just woken up is runnable.
+        self._sleeps: Counter[Frame] = Counter()
+
+    def stacks(self, candidates: Sequence[PossibleCaller]) -> list[SampleKey]:
+        """Return the stacks that share a sample: one per caller, or ``[native threads]`` alone."""
+        callers = [one for one in candidates if self._is_caller(one)]
+        if not callers:
+            return [_UNATTRIBUTED_NATIVE]
+        recent = [one for one in callers if one.idle_ns < _LONG_IDLE_NS] or [min(callers, key=lambda one: one.idle_ns)]
+        return [((NATIVE_THREADS, *one.key[0]), one.key[1]) for one in recent]
+
+    def _is_caller(self, candidate: PossibleCaller) -> bool:
+        line = candidate.key[0][0]
+        if not line[1] or line[1].endswith(_WAITING_FILES):
+            return False
+        self._sleeps[line] += 1 if candidate.state == CallerState.SLEEPS else -1
+        return candidate.state == CallerState.WAITS or (candidate.state == CallerState.RUNS and self._sleeps[line] < 0)
+
+
+class _Account:
+    """The samples and the CPU time of a thread, or of a pool of short threads, that are not yet reported."""
+
+    def __init__(self) -> None:
+        self.weights: Counter[SampleKey] = Counter()
+        self.counts: Counter[SampleKey] = Counter()
+        self.previous_weights: Counter[SampleKey] = Counter()
+        self.unreported_ns = 0
+        self.total_ns = 0
+        self.has_ended = False
+
+    def settle(self, samples: Samples, name: str | None, is_last: bool) -> None:
+        """Move the CPU time to ``samples``. Without a new sample it waits for one, unless none can be expected."""
+        weights = self.weights
+        if not weights and self.unreported_ns < MAX_UNSAMPLED_NS:
+            if not is_last:
+                return
+            weights = self.previous_weights
+        if not self.unreported_ns:
+            return
+        if not weights:
+            weights = Counter([((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE])
+        remaining_ns, remaining_weight = self.unreported_ns, weights.total()
+        for key, weight in weights.items():
+            share_ns = remaining_ns * weight // remaining_weight
+            add_sample(samples, key, share_ns, self.counts[key])
+            remaining_ns -= share_ns
+            remaining_weight -= weight
+        self.previous_weights, self.weights, self.counts, self.unreported_ns = weights, Counter(), Counter(), 0
+
+
+class CpuAttribution:
+    """Collects samples and CPU times by thread id."""
+
+    def __init__(self) -> None:
+        self._threads: defaultdict[int, _Account] = defaultdict(_Account)
+        self._short_threads: defaultdict[str | None, _Account] = defaultdict(_Account)
+
+    def add_sample(self, thread: int, key: SampleKey, weight: int) -> None:
+        """Add a sample. ``weight`` is positive, in a unit that is the same for all samples of a thread."""
+        account = self._threads[thread]
+        account.weights[key] += weight
+        account.counts[key] += 1
+
+    def add_native_sample(self, thread: int, keys: Sequence[SampleKey], ticks: int) -> None:
+        """Add a sample of a library's thread, shared equally by ``keys``. It also represents the unknown threads."""
+        for key in keys:
+            weight = ticks * TICK_WEIGHT // len(keys)
+            self.add_sample(thread, key, weight)
+            self._threads[UNKNOWN_THREADS].weights[key] += weight
+
+    def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False) -> None:
+        """Add CPU time that the kernel counted."""
+        account = self._threads[thread]
+        account.unreported_ns += cpu_ns
+        account.total_ns += cpu_ns
+        account.has_ended = has_ended
+
+    def take(self, names: Mapping[int, str], is_last: bool) -> Samples:
+        """Return the CPU time since the last call. ``names`` has the label value of each Python thread."""
+        samples: Samples = {}
+        if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:
+            unknown.settle(samples, None, is_last=True)
+        for thread, account in list(self._threads.items()):
+            if account.has_ended and account.total_ns < SHORT_THREAD_NS:
+                pool = self._short_threads[names.get(thread)]
+                pool.weights.update(account.weights)
+                pool.counts.update(account.counts)
+                pool.unreported_ns += account.unreported_ns
+            else:
+                account.settle(samples, names.get(thread), is_last or account.has_ended)
+            if account.has_ended:
+                del self._threads[thread]
+        for name, pool in self._short_threads.items():
+            pool.settle(samples, name, is_last)
+        return samples

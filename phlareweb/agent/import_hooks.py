@@ -1,0 +1,71 @@
+"""Calls a function when the program has imported a module. The profiler never imports such a module itself."""
+
+from __future__ import annotations
+
+import sys
+from _thread import get_ident
+from collections.abc import Callable, Sequence
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any
+
+from phlareweb.agent.delivery.channel import report_once
+
+Hook = Callable[[Any], None]
+
+
+class ImportHooks:
+    """A finder for ``sys.meta_path`` that leaves the finding to the others."""
+
+    def __init__(self) -> None:
+        self._hooks: dict[str, Hook] = {}
+        self._searching: set[tuple[int, str]] = set()
+
+    def register(self, name: str, hook: Hook) -> None:
+        """Call ``hook`` with the module after its import, or now if it is loaded. An error of the hook is reported."""
+        if (module := sys.modules.get(name)) is not None:
+            _call(hook, module)
+            return
+        self._hooks[name] = hook
+        if self not in sys.meta_path:
+            sys.meta_path.insert(0, self)
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        # The import hooks of tracing libraries search again in the same way, and so come back here.
+        if name not in self._hooks or (search := (get_ident(), name)) in self._searching:
+            return None
+        self._searching.add(search)
+        try:
+            finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
+            spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+        finally:
+            self._searching.discard(search)
+        if spec is not None and hasattr(spec.loader, "exec_module"):
+            spec.loader = _NotifyingLoader(spec.loader, self._hooks[name])  # type: ignore[assignment]
+        return spec
+
+
+class _NotifyingLoader:
+    """Stands in for a loader until the module is executed."""
+
+    def __init__(self, loader: Any, hook: Hook) -> None:
+        self._loader, self._hook = loader, hook
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_loader"), name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        spec: Any = module.__spec__
+        if spec is not None and spec.loader is self:
+            module.__loader__ = spec.loader = self._loader
+        self._loader.exec_module(module)
+        _call(self._hook, module)
+
+
+def _call(hook: Hook, module: ModuleType) -> None:
+    try:
+        hook(module)
+    except Exception as error:
+        report_once(f"this version of {module.__name__} is not fully supported: {type(error).__name__}: {error}")

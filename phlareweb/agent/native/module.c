@@ -1,0 +1,192 @@
+/* The module `phlareweb.agent._native`. `_native.pyi` documents its functions. */
+#include "native.h"
+
+#include <pthread.h>
+
+#define FUNCTION(name) static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)), \
+                                                  PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
+
+/* Runs for every fork, also where a C program forks without telling Python. The child records after `start`. */
+static void reset_after_fork(void) {
+    is_recording = false;
+    log_reset_after_fork();
+    threads_reset_after_fork();
+    memory_reset();
+    termination_reset();
+}
+
+static PyObject *none_or_os_error(bool succeeded) {
+    return succeeded ? Py_NewRef(Py_None) : PyErr_SetFromErrno(PyExc_OSError);
+}
+
+/* Returns the log and starts a new one. Releases the lock, which the caller has taken. */
+static PyObject *take_log(void) {
+    size_t size;
+    const char *log = log_swap(&size);
+    log_unlock();
+    return PyBytes_FromStringAndSize(log, (Py_ssize_t)size);
+}
+
+FUNCTION(open) {
+    static bool has_fork_handler;
+    struct layout l;
+    PyObject *variable;
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)O", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+                          &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
+                          &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
+                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &variable))
+        return NULL;
+    if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
+    return none_or_os_error(has_fork_handler && log_open() && threads_open() && stacks_open(&l, variable));
+}
+
+FUNCTION(probe) {
+    PyThreadState *state = PyThreadState_Get();
+    log_lock();
+    stacks_reset();
+    struct event *event = log_stack(EVENT_WALL, current_tid(), state, MAX_FRAMES);
+    if (event) event->detail = holds_gil(state) && native_id_of(state) != 0;
+    return take_log();
+}
+
+static void stop_recording(void) {
+    log_lock();
+    is_recording = false;
+    threads_stop();
+    log_unlock();
+    wall_stop();
+    request_flush();
+}
+
+FUNCTION(start) {
+    long long cpu_period_ns, wall_period_ns;
+    if (!PyArg_ParseTuple(arguments, "LL", &cpu_period_ns, &wall_period_ns)) return NULL;
+    seed_random();
+    reset_event_budgets();
+    log_lock();
+    stacks_reset();
+    threads_start();
+    is_recording = cpu_start(cpu_period_ns);
+    log_unlock();
+    if (!is_recording) return none_or_os_error(false);
+    register_this_thread(false);
+    if (!this_thread || !this_thread->has_timer || !wall_start(wall_period_ns)) {
+        none_or_os_error(false);
+        stop_recording();
+        return NULL;
+    }
+    register_python_threads();
+    hook_sigterm();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(stop) {
+    stop_recording();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(drain) {
+    register_python_threads();
+    reset_event_budgets();
+    log_lock();
+    if (is_recording) log_cpu_times();
+    stacks_expire();
+    return take_log();
+}
+
+FUNCTION(register_thread) {
+    if (is_recording && !this_thread) {
+        register_this_thread(false);
+        unblock_timer_signal();
+    }
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(wait) {
+    double seconds = PyFloat_AsDouble(arguments);
+    if (PyErr_Occurred()) return NULL;
+    if (!is_in_profiler) register_this_thread(true);
+    PyThreadState *state = PyEval_SaveThread();
+    bool is_terminating = wait_for_flush((int64_t)(seconds * SECOND));
+    PyEval_RestoreThread(state);
+    return PyBool_FromLong(is_terminating);
+}
+
+FUNCTION(terminate) {
+    terminate_now();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(set_exiting) {
+    set_exiting();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(yield_signal) {
+    long number = PyLong_AsLong(arguments);
+    if (PyErr_Occurred()) return NULL;
+    log_lock();
+    if (is_recording) keep_timer_signal((int)number);
+    log_unlock();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(hook_sigterm) {
+    hook_sigterm();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(hook_locks) {
+    PyObject *lock, *rlock, *ignored;
+    if (!PyArg_ParseTuple(arguments, "O!O!O!", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored))
+        return NULL;
+    return PyBool_FromLong(hook_locks(lock, rlock, ignored));
+}
+
+FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
+
+FUNCTION(hook_numpy) {
+    bool is_hooked = hook_numpy_allocator(arguments);
+    PyErr_Clear();
+    return PyBool_FromLong(is_hooked);
+}
+
+FUNCTION(on_collection) {
+    PyObject *phase, *details;
+    if (!PyArg_ParseTuple(arguments, "UO", &phase, &details)) return NULL;
+    collecting_state = PyUnicode_CompareWithASCIIString(phase, "start") == 0 ? PyThreadState_Get() : NULL;
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(on_raise) {
+    PyObject *exception = PyTuple_GetItem(arguments, 2);
+    if (exception && PyExceptionInstance_Check(exception)) record_exception(exception);
+    PyErr_Clear(); /* an error here would replace the program's exception */
+    return Py_NewRef(Py_None);
+}
+
+#define METHOD(name, flags) {#name, py_##name, flags, NULL}
+static PyMethodDef methods[] = {
+    METHOD(open, METH_VARARGS),
+    METHOD(probe, METH_NOARGS),
+    METHOD(start, METH_VARARGS),
+    METHOD(stop, METH_NOARGS),
+    METHOD(drain, METH_NOARGS),
+    METHOD(register_thread, METH_NOARGS),
+    METHOD(wait, METH_O),
+    METHOD(terminate, METH_NOARGS),
+    METHOD(set_exiting, METH_NOARGS),
+    METHOD(yield_signal, METH_O),
+    METHOD(hook_sigterm, METH_NOARGS),
+    METHOD(hook_locks, METH_VARARGS),
+    METHOD(hook_allocators, METH_NOARGS),
+    METHOD(hook_numpy, METH_O),
+    METHOD(on_collection, METH_VARARGS),
+    METHOD(on_raise, METH_VARARGS),
+    {NULL, NULL, 0, NULL},
+};
+
+static struct PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "phlareweb.agent._native", .m_size = -1,
+                                        .m_methods = methods};
+
+__attribute__((visibility("default"))) PyObject *PyInit__native(void) { return PyModule_Create(&definition); }

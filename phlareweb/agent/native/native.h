@@ -1,0 +1,167 @@
+/* The compiled part of the profiler: it records events in a log, which `phlareweb.agent.events` decodes.
+ *
+ * One binary serves all supported versions of CPython. It uses the stable ABI, and reads the interpreter's structures
+ * at the offsets that `phlareweb.agent.layout` passes in. Every such read goes through process_vm_readv(2), so a stale
+ * pointer or a wrong offset loses a sample and cannot crash the program.
+ */
+#pragma once
+
+#define Py_LIMITED_API 0x030B0000
+#include <Python.h>
+
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define MICROSECOND ((int64_t)1000)
+#define MILLISECOND (1000 * MICROSECOND)
+#define SECOND (1000 * MILLISECOND)
+#define MAX_FRAMES 256
+
+#ifdef __GLIBC__ /* which otherwise calls malloc at a thread's first access */
+#define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
+#else
+#define THREAD_LOCAL __thread
+#endif
+
+/* ---------------------------------------------------------------------------------------------------------- system.c */
+
+int64_t read_clock(clockid_t clock); /* nanoseconds, or -1 */
+pid_t current_tid(void);
+void seed_random(void);
+double random_fraction(void); /* in [0, 1) */
+int64_t round_randomly(double value);
+void futex_wait(atomic_int *word, int expected, int64_t timeout_ns);
+void futex_wake(atomic_int *word);
+void *map_zeroed(size_t size); /* NULL on failure */
+void reset_to_zero(void *mapping, size_t size);
+
+/* ------------------------------------------------------------------------------------------------------------- log.c */
+
+/* `events.py` documents the fields of each kind. */
+enum event_kind {
+    EVENT_RESET, EVENT_TEXT, EVENT_FUNCTION, EVENT_CPU_TIME, EVENT_CPU, EVENT_CALLER, EVENT_NATIVE, EVENT_WALL,
+    EVENT_ALLOCATION, EVENT_FREE, EVENT_LOCK_WAIT, EVENT_LOCK_HOLD, EVENT_EXCEPTION_TYPE, EVENT_EXCEPTION,
+};
+
+struct event {
+    uint32_t kind, payload_size;
+    uint64_t thread, labels;
+    int64_t value, count;
+    uint64_t detail;
+    char payload[]; /* padded to a multiple of 8 bytes */
+};
+
+extern atomic_bool is_recording;
+extern uint64_t log_generation; /* changes when pointers to events become invalid */
+
+bool log_open(void);
+/* One lock protects the log and all tables. Signal handlers use `log_try_lock`. */
+void log_lock(void);
+bool log_try_lock(void);
+void log_unlock(void);
+/* Appends a zeroed event; NULL if the log is full. Needs the lock. */
+struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size);
+/* Starts a new log and returns the previous one, which is valid until the next call. Needs the lock. */
+const char *log_swap(size_t *size);
+void log_reset_after_fork(void);
+
+/* ---------------------------------------------------------------------------------------------------------- stacks.c */
+
+/* Byte offsets in CPython's structures, in the order of `layout.Layout`. */
+struct layout {
+    int thread_frame, cframe_frame, thread_status, thread_context, thread_native_id;
+    int frame_code, frame_previous, frame_instruction, frame_owner;
+    int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
+};
+
+bool stacks_open(const struct layout *offsets, PyObject *labels_variable);
+void stacks_reset(void); /* forgets all functions; needs the lock */
+void stacks_expire(void);
+bool is_running_python(PyThreadState *state);
+bool holds_gil(PyThreadState *state);
+unsigned long native_id_of(PyThreadState *state);
+/* Appends an event with the labels and at most `depth` frames of `state`, which may be NULL or belong to another
+ * thread. Returns NULL if the stack is inconsistent or the log is full. Needs the lock. */
+struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, int depth);
+
+/* --------------------------------------------------------------------------------------------------------- threads.c */
+
+struct thread {
+    pid_t tid; /* 0: the slot is free */
+    bool is_profiler, has_timer, waits_for_lock;
+    timer_t timer;
+    PyThreadState *state;         /* may be stale; NULL for a library's own thread */
+    unsigned long state_owner;    /* `native_id_of(state)` while `state` is valid */
+    int64_t cpu_ns, unreported_ns;
+    int64_t active_at;            /* when its CPU clock was last seen to advance */
+    int ticks, stride;            /* timer signals since the last CPU sample, and between two samples */
+    int64_t samples;
+    int64_t wall_at, wall_cpu_ns; /* time and CPU clock of the last wall sample */
+    struct event *wall_event;
+    uint64_t wall_generation;
+};
+
+#define MAX_THREADS 8192
+extern struct thread *threads;
+extern int thread_slots; /* slots in use are below this index */
+extern THREAD_LOCAL struct thread *this_thread;
+
+bool threads_open(void);
+void threads_start(void);
+void threads_stop(void);
+void threads_reset_after_fork(void);
+void register_this_thread(bool is_profiler);
+void register_python_threads(void); /* needs the GIL */
+void register_unknown_threads(void);
+/* The following need the lock. */
+void set_thread_state(struct thread *thread, PyThreadState *state);
+bool has_thread_state(struct thread *thread);
+int64_t update_cpu_clocks(int64_t now); /* returns the CPU time so far that no registered thread explains */
+void log_cpu_times(void);
+void restart_cpu_timers(void);
+
+/* ------------------------------------------------------------------------------------------------------------- cpu.c */
+
+extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
+
+/* All but `unblock_timer_signal` need the lock. */
+bool cpu_start(int64_t period_ns);
+void set_cpu_utilization(double cores);
+void start_cpu_timer(struct thread *thread, clockid_t clock);
+void stop_cpu_timer(struct thread *thread);
+bool keep_timer_signal(int wanted_by_program);
+void unblock_timer_signal(void);
+
+/* ------------------------------------------------------------------------------------------------------------ wall.c */
+
+bool wall_start(int64_t period_ns);
+void wall_stop(void);
+
+/* --------------------------------------------------------------------------------------------------------- counted.c */
+
+bool hook_locks(PyObject *lock_type, PyObject *rlock_type, PyObject *ignored_globals);
+void record_exception(PyObject *exception);
+void reset_event_budgets(void);
+
+/* ---------------------------------------------------------------------------------------------------------- memory.c */
+
+extern THREAD_LOCAL bool is_in_profiler;
+
+bool hook_python_allocators(void);
+bool hook_numpy_allocator(PyObject *api_capsule);
+void memory_reset(void);
+
+/* ----------------------------------------------------------------------------------------------------- termination.c */
+
+void hook_sigterm(void);
+bool wait_for_flush(int64_t timeout_ns); /* returns whether SIGTERM is waiting for it */
+void request_flush(void);
+void set_exiting(void);
+void terminate_now(void);
+void termination_reset(void);

@@ -1,0 +1,250 @@
+/* Reads the Python stack and the labels of a thread, without the GIL and from signal handlers.
+ *
+ * A code object may be freed before Python decodes the log, so its names and line table are copied into the log when it
+ * is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction.
+ */
+#include "native.h"
+
+#include <dlfcn.h>
+#include <sys/uio.h>
+
+/* Offsets that are the same in all supported versions. */
+enum {
+    OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, UNICODE_STATE = 32,
+    CODE_FLAGS = 48, CODE_FILE = 112, CODE_QUALIFIED_NAME = 128, CODE_LINE_TABLE = 136,
+    CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16,
+};
+enum { STATUS_ACTIVE = 0x10, UNICODE_ASCII = 0x40, OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
+enum { FRAME_HEADER = 80, CODE_HEADER = 200, BLOCK = 4096, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20 };
+enum { FUNCTION_SLOTS = 1 << 15, DRAINS_PER_RESET = 60 };
+
+struct function {
+    uintptr_t code;
+    uint32_t fingerprint; /* tells a new code object from a freed one at the same address */
+    uint32_t id;
+};
+
+static struct layout layout;
+static pid_t pid;
+static uintptr_t code_type, bitmap_node_type, labels_key;
+static uint32_t labels_hash;
+static PyThreadState *(*gil_holder)(void); /* Python 3.11 only */
+
+static struct function *functions;
+static uint32_t function_count, drains;
+
+/* Scratch space, protected by the lock: a signal handler may run on a small stack. */
+static struct { uintptr_t instruction; bool is_generator; } frames[MAX_FRAMES];
+static struct iovec code_addresses[MAX_FRAMES];
+static char codes[MAX_FRAMES][CODE_HEADER];
+static uint64_t locations[MAX_FRAMES];
+static char block[BLOCK];
+static uintptr_t block_address;
+
+static bool read_memory(uintptr_t address, void *target, size_t size) {
+    struct iovec local = {target, size}, remote = {(void *)address, size};
+    return process_vm_readv(pid, &local, 1, &remote, 1, 0) == (ssize_t)size;
+}
+
+static uintptr_t read_word(uintptr_t address) {
+    uintptr_t word;
+    return read_memory(address, &word, sizeof word) ? word : 0;
+}
+
+static uintptr_t word_at(const char *copy, int offset) {
+    uintptr_t word;
+    memcpy(&word, copy + offset, sizeof word);
+    return word;
+}
+
+static int32_t int_at(const char *copy, int offset) {
+    int32_t value;
+    memcpy(&value, copy + offset, sizeof value);
+    return value;
+}
+
+/* Frames are mostly adjacent, so one system call reads many of them. */
+static bool read_frame(uintptr_t address, char *frame) {
+    uintptr_t start = address & ~(uintptr_t)(BLOCK - 1);
+    if (address + FRAME_HEADER > start + BLOCK) return read_memory(address, frame, FRAME_HEADER);
+    if (start != block_address) {
+        block_address = 0;
+        if (!read_memory(start, block, BLOCK)) return false;
+        block_address = start;
+    }
+    memcpy(frame, block + (address - start), FRAME_HEADER);
+    return start != 0;
+}
+
+static uintptr_t innermost_frame(PyThreadState *state) {
+    uintptr_t frame = state ? read_word((uintptr_t)state + layout.thread_frame) : 0;
+    return frame && layout.cframe_frame >= 0 ? read_word(frame + layout.cframe_frame) : frame;
+}
+
+/* Fills `frames` and `code_addresses`. Returns the number of frames, or -1. */
+static int walk_frames(PyThreadState *state, int depth) {
+    char frame[FRAME_HEADER];
+    int count = 0, steps = 0;
+    block_address = 0;
+    for (uintptr_t at = innermost_frame(state); at && count < depth; at = word_at(frame, layout.frame_previous)) {
+        if (++steps > 4 * MAX_FRAMES || !read_frame(at, frame)) return -1;
+        if (frame[layout.frame_owner] >= OWNED_BY_INTERPRETER) continue;
+        uintptr_t code = word_at(frame, layout.frame_code) & ~(uintptr_t)3; /* tagged since Python 3.14 */
+        code_addresses[count] = (struct iovec){(void *)code, CODE_HEADER};
+        frames[count].instruction = word_at(frame, layout.frame_instruction);
+        frames[count++].is_generator = frame[layout.frame_owner] == OWNED_BY_GENERATOR;
+    }
+    return count;
+}
+
+static bool log_text(uintptr_t data, size_t size, int character_size) {
+    struct event *event = log_append(EVENT_TEXT, 0, size);
+    if (!event) return false;
+    event->value = character_size;
+    return read_memory(data, event->payload, size);
+}
+
+static bool log_string(uintptr_t string) {
+    char header[UNICODE_STATE + 4];
+    if (!read_memory(string, header, sizeof header)) return false;
+    if (word_at(header, OBJECT_TYPE) != (uintptr_t)&PyUnicode_Type) return log_text(string, 0, 1); /* a subclass */
+    int state = int_at(header, UNICODE_STATE), character_size = state >> 2 & 7;
+    size_t length = Py_MIN(word_at(header, OBJECT_SIZE), (uintptr_t)MAX_NAME);
+    uintptr_t data = string + (state & UNICODE_ASCII ? layout.ascii_data : layout.unicode_data);
+    return log_text(data, length * character_size, character_size);
+}
+
+static bool log_line_table(uintptr_t bytes) {
+    char header[BYTES_DATA];
+    if (!read_memory(bytes, header, sizeof header) || word_at(header, OBJECT_TYPE) != (uintptr_t)&PyBytes_Type)
+        return false;
+    size_t size = word_at(header, OBJECT_SIZE);
+    return log_text(bytes + BYTES_DATA, size <= MAX_LINE_TABLE ? size : 0, 0);
+}
+
+/* Returns the id of a code object, given its address and a copy of its header, or 0. */
+static uint32_t function_id(uintptr_t address, const char *code) {
+    uintptr_t name = word_at(code, CODE_QUALIFIED_NAME), file = word_at(code, CODE_FILE);
+    uintptr_t lines = word_at(code, CODE_LINE_TABLE);
+    int first_line = int_at(code, layout.code_first_line);
+    uint64_t mixed = (((name * 31 + file) * 31 + lines) * 31 + first_line) * 31 + word_at(code, OBJECT_SIZE);
+    uint32_t fingerprint = (uint32_t)(mixed * 0x9E3779B97F4A7C15 >> 32);
+
+    size_t slot = (address >> 6) % FUNCTION_SLOTS;
+    while (functions[slot].code && functions[slot].code != address) slot = (slot + 1) % FUNCTION_SLOTS;
+    if (functions[slot].code && functions[slot].fingerprint == fingerprint) return functions[slot].id;
+
+    struct event *event;
+    if (!log_string(name) || !log_string(file) || !log_line_table(lines) || !(event = log_append(EVENT_FUNCTION, 0, 0)))
+        return 0;
+    functions[slot] = (struct function){address, fingerprint, ++function_count};
+    event->value = function_count;
+    event->count = first_line;
+    event->detail = (uint32_t)int_at(code, CODE_FLAGS);
+    return function_count;
+}
+
+/* Fills `locations` from the first `count` frames. Returns their number, or -1. */
+static int resolve_frames(int count) {
+    struct iovec local = {codes, (size_t)count * CODE_HEADER};
+    if (count && process_vm_readv(pid, &local, 1, code_addresses, count, 0) != (ssize_t)local.iov_len) return -1;
+    int resolved = 0;
+    for (int index = 0; index < count; index++) {
+        const char *code = codes[index];
+        uintptr_t address = (uintptr_t)code_addresses[index].iov_base;
+        intptr_t offset = (intptr_t)(frames[index].instruction - address - layout.code_instructions);
+        if (word_at(code, OBJECT_TYPE) != code_type || offset < -2 || offset > 2 * (intptr_t)word_at(code, OBJECT_SIZE))
+            return -1;
+        /* Like tracebacks, leave out a frame that has not started and the interpreter's own trampolines. */
+        if (!frames[index].is_generator && offset < 2 * int_at(code, layout.code_first_traceable)) continue;
+        uint64_t id = function_id(address, code);
+        if (!id) return -1;
+        locations[resolved++] = id << 32 | (uint32_t)Py_MAX(offset, 0);
+    }
+    return resolved;
+}
+
+static uintptr_t root_node(uintptr_t context) {
+    return context ? read_word(read_word(context + CONTEXT_VARIABLES) + HAMT_ROOT) : 0;
+}
+
+/* Looks up the labels variable in the thread's context, a hash array mapped trie. Returns the value's address, or 0. */
+static uintptr_t read_labels(PyThreadState *state) {
+    uintptr_t node = state ? root_node(read_word((uintptr_t)state + layout.thread_context)) : 0;
+    for (int shift = 0; node && shift < 32; shift += 5) {
+        char header[BITMAP_NODE_ITEMS];
+        uint32_t index = labels_hash >> shift & 31;
+        if (!read_memory(node, header, sizeof header)) return 0;
+        if (word_at(header, OBJECT_TYPE) != bitmap_node_type) {
+            node = read_word(node + ARRAY_NODE_ITEMS + index * sizeof node);
+            continue;
+        }
+        uint32_t bitmap = (uint32_t)int_at(header, BITMAP_NODE_BITMAP), bit = (uint32_t)1 << index;
+        uintptr_t item[2]; /* a key and its value, or NULL and a child node */
+        size_t position = (size_t)__builtin_popcount(bitmap & (bit - 1));
+        if (!(bitmap & bit) || !read_memory(node + BITMAP_NODE_ITEMS + position * sizeof item, item, sizeof item))
+            return 0;
+        if (item[0]) return item[0] == labels_key ? item[1] : 0;
+        node = item[1];
+    }
+    return 0;
+}
+
+struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, int depth) {
+    if (function_count > FUNCTION_SLOTS / 2) stacks_reset();
+    uintptr_t labels = read_labels(state);
+    int count = walk_frames(state, depth);
+    if (count < 0 || (count = resolve_frames(count)) < 0) return NULL;
+    struct event *event = log_append(kind, thread, count * sizeof *locations);
+    if (!event) return NULL;
+    memcpy(event->payload, locations, event->payload_size);
+    event->labels = labels;
+    return event;
+}
+
+bool is_running_python(PyThreadState *state) {
+    uintptr_t frame = innermost_frame(state);
+    char owner = 0;
+    /* Since Python 3.15 every thread state has a base frame. */
+    if (frame && read_memory(frame + layout.frame_owner, &owner, 1) && owner >= OWNED_BY_INTERPRETER)
+        return read_word(frame + layout.frame_previous) != 0;
+    return frame != 0;
+}
+
+bool holds_gil(PyThreadState *state) {
+    if (layout.thread_status < 0) return gil_holder() == state;
+    return read_word((uintptr_t)state + layout.thread_status) & STATUS_ACTIVE;
+}
+
+unsigned long native_id_of(PyThreadState *state) { return read_word((uintptr_t)state + layout.thread_native_id); }
+
+void stacks_reset(void) {
+    pid = getpid();
+    reset_to_zero(functions, FUNCTION_SLOTS * sizeof *functions);
+    function_count = drains = 0;
+    log_append(EVENT_RESET, 0, 0);
+}
+
+/* Called for each drain. Bounds how long generated code can be mistaken for earlier code with the same fingerprint. */
+void stacks_expire(void) {
+    if (++drains >= DRAINS_PER_RESET) stacks_reset();
+}
+
+bool stacks_open(const struct layout *offsets, PyObject *labels_variable) {
+    PyObject *(*new_context)(void) = dlsym(RTLD_DEFAULT, "PyContext_New");
+    layout = *offsets;
+    pid = getpid();
+    code_type = (uintptr_t)dlsym(RTLD_DEFAULT, "PyCode_Type");
+    gil_holder = dlsym(RTLD_DEFAULT, "_PyThreadState_UncheckedGet");
+    if (!new_context || !code_type || (layout.thread_status < 0 && !gil_holder)) return errno = ENOSYS, false;
+    if (!functions && !(functions = map_zeroed(FUNCTION_SLOTS * sizeof *functions))) return false;
+
+    Py_hash_t hash = PyObject_Hash(labels_variable);
+    labels_hash = (uint32_t)hash ^ (uint32_t)((uint64_t)hash >> 32);
+    labels_key = (uintptr_t)Py_NewRef(labels_variable);
+    PyObject *empty = new_context();
+    if (!empty) return errno = ENOMEM, false;
+    bitmap_node_type = read_word(root_node((uintptr_t)empty) + OBJECT_TYPE);
+    Py_DECREF(empty);
+    return read_word(labels_key + OBJECT_TYPE) != 0; /* a seccomp filter may deny process_vm_readv */
+}

@@ -1,0 +1,37 @@
+"""The profile types that the profiler produces, and the frames that it adds to stacks."""
+
+from __future__ import annotations
+
+from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProfileSchema, Samples, Stack
+
+SampleKey = tuple[Stack, LabelPairs]
+#: What a sampler has collected.
+SamplesBySchema = dict[ProfileSchema, Samples]
+
+MAX_FRAMES = 256
+
+_NS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
+_SPACE = ("space", _BYTES)
+
+# Every schema with two sample types has the amount first and the count second.
+CPU = ProfileSchema("process_cpu", (("cpu", _NS), ("samples", _COUNT)), ("cpu", _NS))
+WALL = ProfileSchema("wall", (("wall", _NS), ("samples", _COUNT)), ("wall", _NS))
+LOCK_WAITS = ProfileSchema("mutex", (("delay", _NS), ("contentions", _COUNT)), ("contentions", _COUNT))
+LOCK_HOLDS = ProfileSchema("lock_hold", (("hold", _NS), ("releases", _COUNT)))
+EXCEPTIONS = ProfileSchema("exceptions", (("exceptions", _COUNT),))
+ALLOCATIONS = ProfileSchema("memory", (("alloc_space", _BYTES), ("alloc_objects", _COUNT)), _SPACE)
+IN_USE = ProfileSchema("memory", (("inuse_space", _BYTES), ("inuse_objects", _COUNT)), _SPACE, is_gauge=True)
+PEAK = ProfileSchema("memory", (("inuse_peak_space", _BYTES),), _SPACE, is_gauge=True)
+
+GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
+NATIVE_THREADS: Frame = ("[native threads]", "", 0)
+NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)
+NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
+OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
+
+
+def add_sample(samples: Samples, key: SampleKey, amount: int, count: int) -> None:
+    """Add to the values of a stack with labels."""
+    values = samples.setdefault(key, [0, 0])
+    values[0] += amount
+    values[1] += count

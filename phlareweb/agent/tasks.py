@@ -1,0 +1,124 @@
+"""Asyncio tasks and greenlets: their names as labels, and the wall time that they spend suspended."""
+
+from __future__ import annotations
+
+import gc
+import time
+from collections.abc import Callable, Iterator
+from contextvars import Context
+from functools import wraps
+from types import FrameType
+from typing import Any
+from weakref import WeakSet
+
+from phlareweb.agent.delivery.profiles import Frame, Samples, Stack
+from phlareweb.agent.labels import NO_LABELS, current, without_numbers
+from phlareweb.agent.sampler import frame_of, stack_of
+from phlareweb.agent.schemas import MAX_FRAMES, add_sample
+
+#: One sample walks at most about this many tasks, and these represent the others.
+_MAX_TASKS = 50
+
+
+class SuspendedTasks:
+    """Samples the stacks of tasks that wait. No thread's stack shows them."""
+
+    def __init__(self) -> None:
+        self._asyncio: Any = None
+        self._loops: WeakSet[Any] = WeakSet()
+        self._greenlets: WeakSet[Any] = WeakSet()
+        self._samples: Samples = {}
+        self._sampled_at_ns = time.monotonic_ns()
+        self._rounds = 0
+
+    @property
+    def exist(self) -> bool:
+        """Whether the program has an event loop or greenlets."""
+        return bool(self._loops or self._greenlets)
+
+    def hook_asyncio(self, asyncio: Any) -> None:
+        """Wrap the functions that create a named task: a sample cannot read the name, but can read the context."""
+        self._asyncio = asyncio
+        asyncio.create_task = asyncio.tasks.create_task = self._naming(asyncio.tasks.create_task)
+        for owner in (asyncio.BaseEventLoop, asyncio.TaskGroup):
+            owner.create_task = self._naming(owner.create_task)
+
+    def hook_gevent(self, gevent: Any) -> None:
+        """Label each new greenlet with its name, through gevent's own callback."""
+
+        def on_spawn(greenlet: Any) -> None:
+            self._greenlets.add(greenlet)
+            if greenlet.gr_context is None:
+                context = greenlet.gr_context = Context()
+                context.run(current.set, NO_LABELS.for_task(str(vars(greenlet).get("name", "Greenlet-_"))))
+
+        gevent.Greenlet.add_spawn_callback(on_spawn)
+
+    def note_running_loop(self) -> None:
+        """Include the tasks of the calling thread's event loop, if it has one."""
+        if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and loop not in self._loops:
+            self._loops.add(loop)
+
+    def sample(self) -> None:
+        """Add the time since the last call to the stack of each suspended task."""
+        now_ns = time.monotonic_ns()
+        elapsed_ns, self._sampled_at_ns = now_ns - self._sampled_at_ns, now_ns
+        try:
+            loops = [loop for loop in self._loops if loop.is_running()]
+            tasks = [*self._greenlets, *(task for loop in loops for task in self._asyncio.all_tasks(loop))]
+        except RuntimeError:  # another thread changed a set
+            return
+        step = len(tasks) // _MAX_TASKS + 1
+        self._rounds += 1
+        for task in tasks[self._rounds % step :: step]:
+            stack, context, name = _inspect(task)
+            if stack:
+                labels = context.get(current, NO_LABELS) if context else NO_LABELS
+                pairs = labels.pairs if labels.pairs and not labels.is_task_name else (("task", without_numbers(name)),)
+                add_sample(self._samples, (stack, pairs), elapsed_ns * step, step)
+
+    def take(self) -> Samples:
+        """Return the wall time since the last call."""
+        samples, self._samples = self._samples, {}
+        return samples
+
+    def reset(self) -> None:
+        """Start again, in a new process. The parent's event loops do not run here."""
+        self._loops.clear()
+        self._samples, self._sampled_at_ns = {}, time.monotonic_ns()
+
+    def _naming(self, create_task: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(create_task)
+        def create_named_task(*arguments: Any, **keywords: Any) -> Any:
+            self.note_running_loop()
+            if type(name := keywords.get("name")) is not str:
+                return create_task(*arguments, **keywords)
+            token = current.set(current.get().for_task(name))
+            try:
+                return create_task(*arguments, **keywords)
+            finally:
+                current.reset(token)
+
+        return create_named_task
+
+
+def _inspect(task: Any) -> tuple[Stack, Context | None, str]:
+    """Return the stack, context and name of a task or greenlet. The stack is empty unless it is suspended."""
+    if hasattr(task, "gr_frame"):
+        try:
+            return stack_of(task.gr_frame), task.gr_context, str(vars(task).get("name", "Greenlet-_"))
+        except ValueError:  # it is running
+            return (), None, ""
+    frames: list[Frame] = [frame_of(frame) for frame in _awaiting_frames(task.get_coro())]
+    # Python 3.11 has no Task.get_context.
+    context = next((one for one in gc.get_referents(task) if type(one) is Context), None)
+    return tuple(reversed(frames)), context, task.get_name()
+
+
+def _awaiting_frames(coroutine: Any) -> Iterator[FrameType]:
+    """Yield the frames of a suspended chain of coroutines, the outermost first."""
+    for _ in range(MAX_FRAMES):
+        if not getattr(coroutine, "cr_suspended", False) or (frame := coroutine.cr_frame) is None:
+            return
+        yield frame
+        coroutine = coroutine.cr_await

@@ -1,0 +1,128 @@
+"""An in-process stand-in for the server that decodes what a profiler pushes, and runs programs against it."""
+
+from __future__ import annotations
+
+import gzip
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from ingest.api.proto import profile_pb2, push_pb2
+from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
+
+PROGRAMS = Path(__file__).parent / "programs"
+
+
+@dataclass(frozen=True)
+class ReceivedSample:
+    """One value of one sample."""
+
+    sample_type: str
+    functions: tuple[str, ...]  #: innermost first
+    line: int  #: of the innermost function
+    labels: Mapping[str, str]  #: of the series and of the sample
+    time_ns: int
+    value: int
+
+
+class ProfileReceiver(ThreadingHTTPServer):
+    """Accepts every push."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), _PushHandler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.samples: list[ReceivedSample] = []
+
+    def phlare_run(self, *options: str) -> list[str]:
+        """Return the words that precede a command to profile it."""
+        return [sys.executable, "-m", "ingest.cli", "run", "--url", self.url, *options, "--"]
+
+    def profile(self, command: Sequence[str], *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        """Run a command under ``phlare run``, and wait until it has succeeded and a profile has arrived."""
+        done = run([*self.phlare_run(*options), *command], **variables)
+        assert done.returncode == 0, done.stderr
+        wait_for(lambda: bool(self.samples), 30, f"a profile arrives; stderr: {done.stderr}")
+        return done
+
+    def select(self, sample_type: str, function: str = "", **labels: str) -> list[ReceivedSample]:
+        """Return the samples with these labels whose stack contains ``function``, without its qualifiers."""
+        return [
+            one
+            for one in self.samples
+            if one.sample_type == sample_type
+            and labels.items() <= one.labels.items()
+            and (not function or function in [name.rpartition(".")[2] for name in one.functions])
+        ]
+
+    def total(self, sample_type: str, function: str = "", **labels: str) -> int:
+        """Return the sum of :meth:`select`."""
+        return sum(one.value for one in self.select(sample_type, function, **labels))
+
+    def cpu_seconds(self, function: str = "", **labels: str) -> float:
+        """Return the CPU time of a function and its callees."""
+        return self.total("cpu", function, **labels) / 1e9
+
+
+class _PushHandler(BaseHTTPRequestHandler):
+    server: ProfileReceiver
+
+    def do_POST(self) -> None:
+        request = push_pb2.PushRequest.FromString(_plain(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.server.samples += [
+            sample
+            for series in request.series
+            for raw in series.samples
+            for sample in _decode(_plain(raw.raw_profile), {label.name: label.value for label in series.labels})
+        ]
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_arguments: object) -> None:
+        pass
+
+
+def _plain(data: bytes) -> bytes:
+    return gzip.decompress(data) if data.startswith(b"\x1f\x8b") else data
+
+
+def _decode(data: bytes, series_labels: Mapping[str, str]) -> Iterator[ReceivedSample]:
+    profile = profile_pb2.Profile.FromString(data)
+    strings = profile.string_table
+    names = {function.id: strings[function.name] for function in profile.function}
+    lines = {location.id: location.line[0] for location in profile.location}
+    for sample in profile.sample:
+        stack = [lines[location] for location in sample.location_id]
+        functions = tuple(names[line.function_id] for line in stack)
+        labels = {**series_labels, **{strings[label.key]: strings[label.str] for label in sample.label}}
+        for kind, value in zip(profile.sample_type, sample.value, strict=True):
+            line = stack[0].line if stack else 0
+            yield ReceivedSample(strings[kind.type], functions, line, labels, profile.time_nanos, value)
+
+
+@contextmanager
+def receiving() -> Iterator[ProfileReceiver]:
+    """Serve while the block lasts."""
+    with ProfileReceiver() as receiver:
+        threading.Thread(target=receiver.serve_forever, args=[0.02], daemon=True).start()
+        try:
+            yield receiver
+        finally:
+            receiver.shutdown()
+
+
+def environment(**variables: str) -> dict[str, str]:
+    """Return the variables of a test program."""
+    return {**clean_environment(), "PYTHONPATH": str(ROOT), **variables}
+
+
+def run(command: Sequence[str], **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run a command in the folder of the programs, to its end."""
+    return subprocess.run(
+        command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True, timeout=240
+    )

@@ -1,0 +1,124 @@
+"""Profiles name the function that used the CPU, the lock or the memory, and are true to scale."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.integration.agent.accuracy import KINDS, score, true_costs
+from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
+from tests.support.cluster.cluster import ROOT, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+MIB = 1 << 20
+#: One CPU second gives about 250 samples, so shares have a standard deviation of about 3 points.
+MIN_SCORE = 0.8
+
+
+def scenario(receiver: ProfileReceiver, name: str, *options: str, **variables: str) -> str:
+    return receiver.profile([sys.executable, "resources.py", name], *options, **variables).stdout
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_cpu_time_is_on_the_function_that_used_it(receiver: ProfileReceiver, kind: str) -> None:
+    idle = "0.1" if kind == "bursts" else "0.4"
+    true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, "1", idle]).stdout)
+    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
+
+    assert score(true, receiver.cpu_seconds) >= MIN_SCORE, {name: receiver.cpu_seconds(name) for name in true}
+
+
+def test_without_the_compiled_part_the_main_thread_is_right_and_the_limits_are_stated(
+    receiver: ProfileReceiver, tmp_path: Path
+) -> None:
+    shutil.copytree(ROOT / "phlareweb", tmp_path / "phlareweb", ignore=shutil.ignore_patterns("*.so"))
+    start = f"import runpy; from phlareweb import agent; agent.start('plain', {receiver.url!r})"
+    program = f"{start}; runpy.run_path('known_costs.py', run_name='__main__')"
+
+    # -S keeps an editable installation from finding the checkout's binary.
+    done = run([sys.executable, "-S", "-c", program, "bursts", "1", "0.1"], PYTHONPATH=str(tmp_path))
+    true = true_costs(done.stdout)
+    wait_for(lambda: receiver.cpu_seconds() >= 0.9 * sum(true.values()), 30, f"CPU time arrives; {done.stderr}")
+
+    assert score(true, receiver.cpu_seconds) >= MIN_SCORE
+    assert receiver.total("wall", "wait") > 0
+    assert "compiled part is missing" in done.stderr
+    assert "locks, exceptions, allocations" in done.stderr
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_coroutine_has_its_callers_and_an_idle_task_only_wall_time(receiver: ProfileReceiver, loop: str) -> None:
+    scenario(receiver, f"{loop}_tasks")
+    wait_for(lambda: receiver.total("wall", "idle", task="idle-_") > 0, 30, "the idle task has wall time")
+
+    stacks = {one.functions[one.functions.index("compute") :][:3] for one in receiver.select("cpu", "compute")}
+    assert stacks == {("compute", "inner", "outer")}
+    assert receiver.cpu_seconds("compute", task="busy") == pytest.approx(0.5, rel=0.15)
+    assert receiver.cpu_seconds("idle") < 0.02
+
+
+def test_garbage_collection_has_its_own_frame(receiver: ProfileReceiver) -> None:
+    seconds = float(scenario(receiver, "collect_garbage"))
+    wait_for(lambda: receiver.cpu_seconds() >= seconds, 30, "all CPU time arrives")
+
+    assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.2)
+
+
+def test_names_beyond_ascii_and_lines_are_kept(receiver: ProfileReceiver) -> None:
+    scenario(receiver, "generated_code")
+    wait_for(lambda: receiver.cpu_seconds() >= 0.3, 30, "all CPU time arrives")
+
+    for name in ("größe", "计算", "𠮷"):
+        assert max(receiver.select("cpu", name), key=lambda one: one.value).line == 3
+
+
+def test_lock_waits_and_holds_are_true_to_scale(receiver: ProfileReceiver) -> None:
+    true = json.loads(scenario(receiver, "contend"))
+    wait_for(lambda: receiver.total("delay", "update") > 0.7e9 * true["waited"], 30, "the waits arrive")
+
+    assert receiver.total("delay", "update") / 1e9 == pytest.approx(true["waited"], rel=0.25)
+    assert receiver.total("hold", "update") / 1e9 == pytest.approx(true["held"], rel=0.35)
+    assert not receiver.select("delay", "join")
+    source = (PROGRAMS / "resources.py").read_text("utf-8").splitlines()
+    locks = {one.labels["lock"] for one in receiver.select("delay", "update")}
+    assert locks == {f"resources.py:{source.index('        with lock:') + 1}"}
+
+
+def test_each_kind_of_leak_is_named_and_other_resident_memory_is_shown(receiver: ProfileReceiver) -> None:
+    scenario(receiver, "leak", "--memory")
+
+    def latest(function: str) -> float:
+        samples = receiver.select("inuse_peak_space")
+        last = [one for one in samples if one.time_ns == max(one.time_ns for one in samples)]
+        return sum(one.value for one in last if function in one.functions) / MIB
+
+    wait_for(lambda: latest("[resident memory without a stack]") >= 40, 30, "the mapping is shown")
+    for function in ("leak_bytes", "leak_arrays", "leak_lists", "leak_small_objects"):
+        assert latest(function) == pytest.approx(40, rel=0.1), function
+    assert latest("churn") < 5
+    assert receiver.total("alloc_space", "churn") / MIB == pytest.approx(40, rel=0.1)
+
+
+def test_a_short_program_shows_its_peak_as_memory_in_use(receiver: ProfileReceiver) -> None:
+    scenario(receiver, "peak", "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
+
+    def largest() -> float:
+        return max([one.value for one in receiver.select("inuse_space", "load")], default=0) / MIB
+
+    wait_for(lambda: largest() > 55, 30, "the peak is shown")
+    assert largest() == pytest.approx(60, rel=0.05)
+
+
+def test_each_process_reports_its_own_memory(receiver: ProfileReceiver) -> None:
+    scenario(receiver, "hold_in_forks", "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
+
+    def by_series() -> dict[frozenset[tuple[str, str]], int]:
+        return {frozenset(one.labels.items()): one.value for one in receiver.select("inuse_space", "hold")}
+
+    wait_for(lambda: len(by_series()) == 3, 30, "three series arrive")
+    assert sum(by_series().values()) / MIB == pytest.approx(90, rel=0.02)

@@ -1,0 +1,119 @@
+"""The kernel's CPU time of each thread is divided among its samples, and none of it is lost."""
+
+from __future__ import annotations
+
+import random
+
+from phlareweb.agent.attribution import (
+    MAX_UNSAMPLED_NS,
+    UNKNOWN_THREADS,
+    CallerFinder,
+    CallerState,
+    CpuAttribution,
+    PossibleCaller,
+)
+from phlareweb.agent.delivery.profiles import Samples
+from phlareweb.agent.schemas import SampleKey
+
+MS = 1_000_000
+NAMES = dict.fromkeys(range(1, 100), "worker")
+
+
+def key(function: str, file: str = "app.py") -> SampleKey:
+    return ((function, file, 1),), ()
+
+
+def milliseconds(samples: Samples) -> dict[str, float]:
+    return {";".join(frame[0] for frame in stack): values[0] / MS for (stack, _), values in samples.items()}
+
+
+def test_each_thread_has_its_own_total_however_often_it_was_sampled() -> None:
+    cpu = CpuAttribution()
+    cpu.add_sample(1, key("render"), 3)
+    cpu.add_sample(1, key("parse"), 1)
+    cpu.add_sample(2, key("hash"), 1)
+    cpu.add_time(1, 40 * MS)
+    cpu.add_time(2, 90 * MS)
+
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"render": 30, "parse": 10, "hash": 90}
+
+
+def test_time_without_a_sample_waits_for_the_next_one() -> None:
+    cpu = CpuAttribution()
+    cpu.add_time(1, 3 * MS)
+    assert cpu.take(NAMES, is_last=False) == {}
+
+    cpu.add_sample(1, key("render"), 1)
+    cpu.add_time(1, 2 * MS)
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"render": 5}
+
+
+def test_a_thread_that_is_no_longer_sampled_says_so() -> None:
+    cpu = CpuAttribution()
+    cpu.add_sample(1, key("render"), 1)
+    cpu.add_time(1, MS)
+    cpu.take(NAMES, is_last=False)
+    cpu.add_time(1, MAX_UNSAMPLED_NS)
+
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"[not sampled]": MAX_UNSAMPLED_NS / MS}
+
+
+def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() -> None:
+    cpu = CpuAttribution()
+    cpu.add_sample(1, key("handle"), 1)
+    for thread in range(1, 11):
+        cpu.add_time(thread, MS, has_ended=True)
+    cpu.add_sample(11, key("export"), 1)
+    cpu.add_time(11, 100 * MS, has_ended=True)
+
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"handle": 10, "export": 100}
+
+
+def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> None:
+    cpu = CpuAttribution()
+    cpu.add_native_sample(200, [key("left"), key("right")], 1)
+    cpu.add_time(200, 10 * MS)
+    cpu.add_time(UNKNOWN_THREADS, 30 * MS)
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"left": 20, "right": 20}
+
+    cpu.add_time(UNKNOWN_THREADS, 7 * MS)
+    assert milliseconds(cpu.take(NAMES, is_last=False)) == {"[native threads]": 7}
+
+
+def test_the_total_is_exact_for_any_order_of_events() -> None:
+    rng, cpu = random.Random(5), CpuAttribution()
+    counted = reported = 0
+    for step in range(5000):
+        thread = rng.randrange(12)
+        if rng.random() < 0.3:
+            cpu.add_sample(thread, key(rng.choice("abcde")), rng.randint(1, 4))
+        counted += (cpu_ns := rng.randrange(15 * MS))
+        cpu.add_time(thread, cpu_ns, has_ended=rng.random() < 0.2)
+        if rng.random() < 0.05 or step == 4999:
+            reported += sum(values[0] for values in cpu.take(NAMES, is_last=step == 4999).values())
+
+    assert reported == counted
+
+
+def callers(finder: CallerFinder, *candidates: PossibleCaller) -> list[str]:
+    return [stack[-1][0] for stack, _ in finder.stacks(candidates)]
+
+
+def test_native_work_goes_to_the_call_that_waits_for_it() -> None:
+    found = callers(
+        CallerFinder(),
+        PossibleCaller(key("poll"), CallerState.SLEEPS, 0),
+        PossibleCaller(key("join", "/usr/lib/python3.13/threading.py"), CallerState.WAITS, 0),
+        PossibleCaller(key("listen"), CallerState.WAITS, 60_000 * MS),
+        PossibleCaller(key("query"), CallerState.WAITS, 5000 * MS),
+    )
+
+    assert found == ["query"]
+
+
+def test_a_thread_that_has_just_woken_from_a_sleep_is_not_a_caller() -> None:
+    finder = CallerFinder()
+    for state in (CallerState.SLEEPS, CallerState.SLEEPS, CallerState.RUNS):
+        assert callers(finder, PossibleCaller(key("pause"), state, 0)) == ["[native threads]"]
+
+    assert callers(finder, PossibleCaller(key("multiply"), CallerState.RUNS, 0)) == ["multiply"]
