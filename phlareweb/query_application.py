@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from django.conf import settings
 from django.core.handlers.exception import convert_exception_to_response
 from django.core.handlers.wsgi import WSGIRequest
 from django.http import HttpRequest, HttpResponse
@@ -54,4 +55,5 @@ class QueryApplication:
 def _needs_site(environ: dict[str, Any]) -> bool:
     """Return whether a request may be of a user, whose session or password only the site knows, or is no query."""
     has_password = environ.get("HTTP_AUTHORIZATION", "")[:5].lower() == "basic"
-    return has_password or bool(environ.get("HTTP_COOKIE")) or environ["REQUEST_METHOD"] not in ("GET", "POST")
+    has_session = bool(environ.get("HTTP_COOKIE") or environ.get(settings.SSO.user_key))
+    return has_password or has_session or environ["REQUEST_METHOD"] not in ("GET", "POST")

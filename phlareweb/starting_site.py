@@ -16,6 +16,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from ingest.api.http.refusals import refusal
+from ingest.profiles.budget import allow_body
 from ingest.profiles.compiling import Progress
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.ui.page_headers import PageHeadersMiddleware
@@ -64,6 +65,7 @@ class StartingSite:
             page = render(request, "ingest/starting.html", {"progress": self._progress()}, status=503)
             page["Refresh"] = str(_RELOAD_SECONDS)
             return page
+        allow_body(_MOST_PIECES * _PIECE_BYTES)
         for _ in range(_MOST_PIECES):
             if not request.read(_PIECE_BYTES):
                 break

@@ -1,7 +1,7 @@
 """The web server with the product's settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
 
-``granian phlareweb.wsgi:application`` serves the same, but holds 1 024 connections in all, idle ones included, and lets
-nobody keep an idle one for longer than a minute.
+``granian phlareweb.wsgi:application`` serves the same site, but without the request budget of :mod:`phlareweb.gateway`.
+It also holds only 1 024 connections, idle ones included, and closes an idle one after a minute.
 """
 
 from __future__ import annotations
@@ -22,12 +22,14 @@ from granian.http import HTTP1Settings
 from granian.server import Server
 
 from phlareweb.env import Environment
+from phlareweb.gateway.application import load_gateway
 from phlareweb.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, connections_within, web_server
 
 #: How long requests under way may take once the server is told to end.
 KILL_SECONDS = 12
 #: Signals that end a server.
 ENDING = (signal.SIGTERM, signal.SIGINT)
+_WSGI_MODULE = "phlareweb.wsgi"
 
 
 def main() -> None:
@@ -36,15 +38,13 @@ def main() -> None:
     chosen = web_server(Environment(os.environ))
     connections = connections_within(_raise_open_files(MAX_CONNECTIONS + OTHER_FILES))
     server = Server(
-        "phlareweb.wsgi:application",
+        f"{_WSGI_MODULE}:application",  # for the process title
         address=arguments.host,
         port=arguments.port,
-        interface=Interfaces.WSGI,
+        interface=Interfaces.RSGI,
         websockets=False,
-        loop=Loops.asyncio,
+        loop=Loops.auto,  # see phlareweb.gateway.event_loop
         workers=arguments.workers,
-        # The server's own default of hundreds fights over the interpreter's lock.
-        blocking_threads=chosen.threads,
         backlog=BACKLOG,
         backpressure=connections,
         # Counts from the last answer on as well, which makes it the time an idle connection is kept.
@@ -68,7 +68,7 @@ def main() -> None:
         after_in_child=partial(_end_when_told, os.getpid()),
     )
     try:
-        server.serve()
+        server.serve(target_loader=partial(load_gateway, _WSGI_MODULE, chosen), wrap_loader=False)
     except FatalError:
         sys.exit(1)
 

@@ -22,6 +22,7 @@ class WebServer:
 
     threads: int
     idle_seconds: float
+    read_timeout_seconds: float
 
 
 def web_server(env: Environment) -> WebServer:
@@ -31,6 +32,7 @@ def web_server(env: Environment) -> WebServer:
         threads=env.env_int("PHLARE_WEB_THREADS", 48, unit="threads", minimum=1, maximum=512),
         # Whoever closes first loses a request that is on its way: the balancer has to, and Envoy's default is an hour.
         idle_seconds=env.env_duration("PHLARE_IDLE_CONNECTION_SECONDS", 3_900, minimum=1, maximum=86_400),
+        read_timeout_seconds=env.env_duration("PHLARE_READ_TIMEOUT_SECONDS", 30, minimum=1, maximum=3_600),
     )
 
 

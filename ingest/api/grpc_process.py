@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 from django.conf import settings
 
-from ingest.api.grpc.server import WhyClosed, start_server, stop_with_process
+from ingest.api.grpc.server import GrpcServer, WhyClosed
 from ingest.api.services import RPCS
 
 log = structlog.get_logger(__name__)
@@ -16,18 +16,14 @@ _GRACE_MARGIN_SECONDS = 1.0
 
 def serve(why_closed: WhyClosed | None) -> None:
     """Serve gRPC on the port of the settings. When it cannot be had this process serves HTTP alone; its log says so."""
+    web = settings.WEB_SERVER
+    server = GrpcServer(RPCS, web.threads, web.read_timeout_seconds, why_closed)
     try:
-        server = start_server(
-            RPCS,
-            settings.GRPC_BIND,
-            settings.GRPC_PORT,
-            settings.WEB_SERVER.threads,
-            settings.LIMITS.ingestion_body_limit_bytes,
-            settings.WEB_SERVER.idle_seconds,
-            why_closed,
+        server.start(
+            settings.GRPC_BIND, settings.GRPC_PORT, settings.LIMITS.ingestion_body_limit_bytes, web.idle_seconds
         )
     except OSError as error:
         log.error("grpc_not_served", error=str(error))
         return
-    stop_with_process(server, settings.INGEST.push_deadline_seconds + _GRACE_MARGIN_SECONDS)
+    server.stop_with_process(settings.INGEST.push_deadline_seconds + _GRACE_MARGIN_SECONDS)
     log.info("grpc_served", bind=settings.GRPC_BIND, port=settings.GRPC_PORT)

@@ -4,8 +4,9 @@ For every raw profile: decode, validate, normalise and split it (:mod:`ingest.pr
 :mod:`ingest.profiles.prepare`), place each resulting series on the ring, encode one push record a replica set, hand all
 records over together, wait for the quorum. One bad profile costs the others nothing.
 
-Whoever finds nobody preparing prepares the pushes of all who wait, and sends them together; the others sleep until
-theirs is stored. So threads do not pass the interpreter's lock around for each step of each push.
+Small pushes are prepared in batches. The first request thread that gets the lock prepares the queued pushes and submits
+them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. A push that is
+large in any respect is prepared by its own thread, so that it delays no other.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from operator import attrgetter
 from typing import Any
 
@@ -27,6 +29,7 @@ from ingest.distributor.replicas import Elections
 from ingest.distributor.samples import SampleDistributor
 from ingest.distributor.series import GroupSeries, SeriesLimiter, series_of
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.profiles.budget import CURRENT_BUDGET, MAX_ITEMS, RequestBudget, too_many_items
 from ingest.profiles.direct import Direct, DirectReader, Group
 from ingest.profiles.labels.labels import (
     about_series,
@@ -44,9 +47,10 @@ from ring.core.quorum import Verdict
 
 #: What a sender is told to wait before it tries again: long enough for a restarted process to have joined.
 RETRY_AFTER_SECONDS = 2
-#: Requests of at most so many bytes are prepared by one thread for all. A larger one spends its time in kernels without
-#: the interpreter's lock and would only make the others wait.
+#: Limits of a push that is prepared in a batch: its size as sent and decompressed, and its series and profiles.
 TAKES_TURNS_BYTES = 256 << 10
+MAX_BATCHED_INFLATED_BYTES = 2 << 20
+MAX_BATCHED_ITEMS = 64
 #: Pushes that one thread prepares for others before it sends them.
 MAX_JOBS_A_TURN = 16
 
@@ -82,13 +86,18 @@ class _Item:
 
 
 class _Job:
-    """One push under way. Whoever prepares it sets the rest."""
+    """One push in progress. The thread that prepares it sets the rest."""
 
-    __slots__ = ("is_sent", "items", "known", "new_items", "read_ns", "refusal", "series", "tenant", "wait", "writes")
+    __slots__ = (
+        "budget", "is_deferred", "is_sent", "items", "known", "new_items", "read_ns", "refusal", "series", "tenant",
+        "wait", "writes",
+    )  # fmt: skip
 
-    def __init__(self, tenant: str, series: Sequence[RawSeries]) -> None:
+    def __init__(self, tenant: str, series: Sequence[RawSeries], budget: RequestBudget) -> None:
         self.tenant = tenant
         self.series = series
+        self.budget = budget  #: of its request, which need not be the request of the thread that prepares it
+        self.is_deferred = False  #: it decompressed to more than it claimed, and is left to its own thread
         self.known: list[KnownSeries] = []  #: what is known of each of them
         self.read_ns = 0  #: when it was prepared
         self.wait = PushWait(1)  # for being prepared
@@ -102,6 +111,11 @@ class _Job:
     def refuse(self, why: Rejection | Exception) -> None:
         """Store nothing of the push, not even what is prepared already."""
         self.refusal = why
+        self.writes, self.new_items = [], []
+
+    def defer(self) -> None:
+        """Discard what is prepared, and leave the push to its own thread."""
+        self.is_deferred = True
         self.writes, self.new_items = [], []
 
 
@@ -160,29 +174,37 @@ class Distributor:
         if closed is not None:
             return PushResult(push_id, (), closed, RETRY_AFTER_SECONDS)
         limits = self._limits_of(tenant)
-        job = _Job(tenant, series)
-        sent_bytes = claimed_bytes = label_bytes = 0
+        profiles = list(chain.from_iterable(map(_PROFILES, series)))
+        if not profiles:
+            return PushResult(push_id, (), Rejection(Reason.NO_PROFILES, "The request contains no profile."))
+        items = max(len(series), len(profiles))
+        if items > MAX_ITEMS:
+            return PushResult(push_id, (), too_many_items("profiles", MAX_ITEMS))
+        sent_bytes = sum(map(len, profiles))
+        job = _Job(tenant, series, CURRENT_BUDGET.get() or RequestBudget(sent_bytes, limits.ingestion_body_limit_bytes))
+        claimed_bytes = label_bytes = 0
         for one in series:
             known = self._memory.series(tenant, one.labels, limits)
             job.known.append(known)
             label_bytes += known.label_bytes
-            for raw in one.profiles:
-                sent_bytes += len(raw)
-                # More than the largest allowed one is not read.
-                claimed_bytes += min(told_bytes(raw), limits.max_profile_size_bytes)
-        if not sent_bytes and not any(map(_PROFILES, series)):
-            return PushResult(push_id, (), Rejection(Reason.NO_PROFILES, "The request contains no profile."))
+        for raw in profiles:
+            # More than the largest allowed one is not read.
+            claimed_bytes += min(told_bytes(raw), limits.max_profile_size_bytes)
         if self._rates is not None:
             over = self._rates.take(tenant, claimed_bytes + label_bytes, limits)
             if over is not None:
                 return PushResult(push_id, (), over.rejection, over.retry_after_seconds)
         until_seconds = time.monotonic() + self._deadline_seconds
-        if sent_bytes <= TAKES_TURNS_BYTES:
+        is_small = sent_bytes <= TAKES_TURNS_BYTES and claimed_bytes <= MAX_BATCHED_INFLATED_BYTES
+        is_batched = is_small and items <= MAX_BATCHED_ITEMS
+        if is_batched:
             self._jobs.append(job)
-        else:
-            self._prepare(job)
+            self._wait(job, until_seconds)
+        if not is_batched or (job.is_deferred and not job.wait.open):
+            job.is_deferred = False
+            self._prepare(job, is_batched=False)
             self._submit([job])
-        self._wait(job, until_seconds)
+            self._wait(job, until_seconds)
         if job.new_items and not job.wait.open:
             self._admit_series(job)
             self._submit([job])
@@ -212,7 +234,7 @@ class Distributor:
                 try:
                     while jobs and len(prepared) < MAX_JOBS_A_TURN:
                         prepared.append(jobs.popleft())
-                        self._prepare(prepared[-1])
+                        self._prepare(prepared[-1], is_batched=True)
                 finally:
                     self._prepares.release()
                 self._submit(prepared)
@@ -230,7 +252,7 @@ class Distributor:
         for job in jobs:
             # From the moment when nothing is open its own thread goes on with it.
             own = [] if job.new_items else job.writes
-            job.is_sent = not job.new_items
+            job.is_sent = not (job.new_items or job.is_deferred)
             job.wait.open = len(own)
             if own:
                 writes += own
@@ -251,32 +273,43 @@ class Distributor:
         sent[0].wait.open = 0
         sent[0].wait.ring()
 
-    def _prepare(self, job: _Job) -> None:
-        """Read and place every profile, but for those with series that have to be asked about."""
-        limits = job.known[0].limits
+    def _prepare(self, job: _Job, is_batched: bool) -> None:
+        """Read and place every profile, except those with new series, which have to be admitted first."""
+        token = CURRENT_BUDGET.set(job.budget)
+        try:
+            self._read_all(job, is_batched)
+        except Exception as error:  # belongs to this push, not to the thread that prepares it
+            job.refuse(error)
+        finally:
+            CURRENT_BUDGET.reset(token)
+
+    def _read_all(self, job: _Job, is_batched: bool) -> None:
+        limits, budget = job.known[0].limits, job.budget
         room_bytes = limits.ingestion_body_limit_bytes
         job.read_ns = now_ns = self._now_ns()
         items = []
-        try:
-            for index, known in enumerate(job.known):
-                for number, raw in enumerate(job.series[index].profiles):
-                    item = _read(ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), raw, known, now_ns)
-                    room_bytes -= item.result.raw_bytes
-                    if room_bytes < 0:
-                        job.refuse(_too_many_bytes(limits))
-                        return
-                    items.append(item)
-                    if item.prepared is None:
-                        continue
-                    if self._series is not None and self._has_new_series(
-                        item, item.prepared.groups, known, self._series
-                    ):
-                        job.new_items.append(item)
-                    else:
-                        self._place(job, item, item.prepared)
-            job.items = items
-        except Exception as error:  # of one push, which whoever prepares it need not have sent
-            job.refuse(error)
+        for index, known in enumerate(job.known):
+            for number, raw in enumerate(job.series[index].profiles):
+                data = known.labels if isinstance(known.labels, Rejection) else inflate_profile(raw, limits)
+                if is_batched and budget.inflated_bytes > MAX_BATCHED_INFLATED_BYTES:
+                    job.defer()
+                    return
+                if isinstance(data, Rejection) and budget.remaining_bytes(limits.max_decompression_ratio) < 0:
+                    job.refuse(_over_budget(budget, limits))
+                    return
+                item = _read(ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), data, known, now_ns)
+                room_bytes -= item.result.raw_bytes
+                if room_bytes < 0:
+                    job.refuse(_too_many_bytes(limits))
+                    return
+                items.append(item)
+                if item.prepared is None:
+                    continue
+                if self._series is not None and self._has_new_series(item, item.prepared.groups, known, self._series):
+                    job.new_items.append(item)
+                else:
+                    self._place(job, item, item.prepared)
+        job.items = items
 
     @staticmethod
     def _has_new_series(
@@ -331,12 +364,11 @@ def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[Rep
     return by_set.items()
 
 
-def _read(blank: ItemResult, raw: bytes, known: KnownSeries, now_ns: int) -> _Item:
-    """Read one profile: in one go when it is ordinary, else step by step."""
+def _read(blank: ItemResult, data: bytes | Rejection, known: KnownSeries, now_ns: int) -> _Item:
+    """Read one decompressed profile: in one go when it is ordinary, else step by step."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
         return _Item(_rejected(blank, labels))
-    data = inflate_profile(raw, limits)
     if isinstance(data, Rejection):
         return _Item(_rejected(blank, about_series(data, labels)))
     direct = known.reader and known.reader.read(data, now_ns)
@@ -385,6 +417,12 @@ def _leave_out(item: _Item, refused: Mapping[int, Rejection]) -> None:
     prepared = replace(prepared, groups=groups, rejected_groups=(*prepared.rejected_groups, *rejected))
     left = _placeable(item.result, prepared)
     item.result, item.prepared, item.placements = left.result, left.prepared, left.placements
+
+
+def _over_budget(budget: RequestBudget, limits: Limits) -> Rejection:
+    if budget.inflated_bytes > limits.ingestion_body_limit_bytes:
+        return _too_many_bytes(limits)
+    return budget.exceeded(limits.max_decompression_ratio)
 
 
 def _too_many_bytes(limits: Limits) -> Rejection:

@@ -22,6 +22,7 @@ from ingest.distributor.replicas import Elections, without_replica
 from ingest.distributor.sample_writes import SampleWriter
 from ingest.distributor.series import SeriesLimiter, series_of_metric
 from ingest.distributor.types import ItemResult, Outcome, PushResult
+from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.formats.message_fields import Damaged
 from ingest.profiles.formats.remote_write import read_version_1
 from ingest.profiles.formats.sent_samples import STALE, Metadata, SentHistograms, SentSamples
@@ -121,6 +122,8 @@ class SampleDistributor:
         request = read(message)
         if isinstance(request, Rejection):
             return PushResult(push_id, request_rejection=request)
+        if len(request.keys) > MAX_SERIES:
+            return PushResult(push_id, request_rejection=too_many_items("series", MAX_SERIES))
         return self._take(tenant, request, limits, push_id, self._elections)
 
     def store(self, tenant: str, samples: SentSamples, push_id: str) -> PushResult:

@@ -11,9 +11,11 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.proto import push_pb2, types_pb2
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.api.rpc.codec import Codec, decode
-from ingest.api.rpc.errors import ConnectError, refused
+from ingest.api.rpc.errors import ConnectError, invalid, refused
 from ingest.api.rpc.method import Call, Reply, Rpc
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.profiles.budget import MAX_ITEMS, too_many_items
+from ingest.profiles.formats.message_fields import Damaged, Fields, TooManyFieldsError
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.profiles.stacks.columns import Labels
 
@@ -25,6 +27,12 @@ _MAX_SERIES, _MAX_LABEL_BYTES = 4096, 4096
 
 #: Items named in an error message; the count in front covers the rest.
 _MAX_NAMED = 20
+
+#: A request up to this size is parsed without counting its fields first: it cannot have many.
+_UNCOUNTED_BYTES = 256 << 10
+_SERIES_FIELD = 1
+#: Labels and profiles of all series together: the most series, each with the default limit of 30 labels.
+_MAX_SERIES_FIELDS = 32 * MAX_ITEMS
 
 _RAW_PROFILE = attrgetter("raw_profile")
 
@@ -58,9 +66,14 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
     """Return the series of a request; raises ``invalid_argument`` for anything that is not one."""
     if codec is not Codec.PROTO:
         body = decode(codec, body, push_pb2.PushRequest).SerializeToString()
+    if len(body) > _UNCOUNTED_BYTES:
+        _count_fields(body)
     series = []
     try:
-        for one in push_pb2.PushedRequest.FromString(body).series:
+        sent = push_pb2.PushedRequest.FromString(body).series
+        if len(sent) > MAX_ITEMS:
+            raise refused(too_many_items("series", MAX_ITEMS))
+        for one in sent:
             written = tuple(one.labels)
             labels_of = _known_labels if sum(map(len, written)) <= _MAX_LABEL_BYTES else _read_labels
             series.append(RawSeries(labels_of(written), tuple(map(_RAW_PROFILE, one.samples))))
@@ -68,6 +81,19 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
         decode(Codec.PROTO, body, push_pb2.PushRequest)  # says what is wrong
         raise
     return series
+
+
+def _count_fields(body: bytes) -> None:
+    """Reject a request with too many fields before it is parsed: a field of two bytes becomes an object of fifty."""
+    what = "series"
+    try:
+        series = Fields.of_message(body, MAX_ITEMS).of(_SERIES_FIELD)
+        what = "labels and profiles"
+        series.inner(_MAX_SERIES_FIELDS)
+    except TooManyFieldsError as error:
+        raise refused(too_many_items(what, error.limit)) from None
+    except Damaged:
+        raise invalid(f"The body is not a {push_pb2.PushRequest.DESCRIPTOR.full_name} message.") from None
 
 
 def _read_labels(written: tuple[bytes, ...]) -> Labels:

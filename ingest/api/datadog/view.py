@@ -22,6 +22,7 @@ from ingest.api.ingest import answers
 from ingest.api.metrics import observe_request
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.distributor.types import RawSeries
+from ingest.profiles.budget import MAX_BATCH_BYTES
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.datadog.convert import convert_upload
 from ingest.profiles.formats.parameters import BodyFormat
@@ -92,7 +93,7 @@ def _push(request: HttpRequest) -> HttpResponse:
     with room_for(origin.body_bytes) as refusal:
         if refusal is not None:
             return _unread(origin, refusal, answers.status_before_the_body(refusal))
-        body = read_body(environ, limits.ingestion_body_limit_bytes)
+        body = read_body(environ, _max_body_bytes(limits))
         if isinstance(body, Rejection):
             return _unread(origin, body, answers.status_of_body(body))
         converted = _converted(body, environ.get("CONTENT_TYPE", ""), limits)
@@ -100,6 +101,11 @@ def _push(request: HttpRequest) -> HttpResponse:
             return _unread(origin, converted, answers.status_of_conversion(converted, BodyFormat.FORM))
         result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
     return answers.answer_push(result, BodyFormat.FORM)
+
+
+def _max_body_bytes(limits: Limits) -> int:
+    """Return the limit of a form, which also applies to its decompressed files together."""
+    return min(limits.ingestion_body_limit_bytes, max(MAX_BATCH_BYTES, 2 * limits.max_profile_size_bytes))
 
 
 def _converted(body: bytes, content_type: str, limits: Limits) -> list[Converted] | Rejection:

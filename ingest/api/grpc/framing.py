@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import struct
 
+from ingest.profiles.budget import allow_body
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection
 
@@ -55,6 +56,7 @@ def unpacked(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejectio
     The flag is gone by then. The first byte of gzip, 0x1f, would be a protobuf tag of wire type 7, which does not
     exist, so nothing that is a message is taken for gzip.
     """
+    allow_body(max_bytes)
     if len(message) > max_bytes:
         return Rejection(Reason.BODY_TOO_LARGE, f"The message is larger than {max_bytes} bytes.")
     if not message.startswith(_GZIP_MAGIC):

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import grpc
 from google.protobuf.message import DecodeError
 
 from ingest.api.proto import health_pb2
+from ingest.api.rpc.errors import invalid
 from ingest.wiring.verdict import get_health_watch
 
 HEALTH_PATH = "grpc.health.v1.Health/Check"
 
 
-def answer_health(message: bytes, context: grpc.ServicerContext) -> bytes:
-    """Answer a check; of every service alike, since all of them need the same."""
+def answer_health(message: bytes) -> bytes:
+    """Return the response to a check, which is the same for every service. Raises ConnectError."""
     try:
         health_pb2.HealthCheckRequest.FromString(message)
     except DecodeError:
-        context.abort(grpc.StatusCode.INVALID_ARGUMENT, "The message is not a HealthCheckRequest.")
+        raise invalid("The message is not a HealthCheckRequest.") from None
     answer = health_pb2.HealthCheckResponse
     state = answer.SERVING if get_health_watch().verdict.is_ready else answer.NOT_SERVING
     encoded: bytes = answer(status=state).SerializeToString()

@@ -1,22 +1,24 @@
-"""gRPC itself: the handlers of Connect behind a server of its own port, inside each web process.
+"""The gRPC server: the handlers of Connect on a port of their own, inside each web process.
 
-WSGI cannot send the trailers that end a gRPC answer, so the web server's port is out of the question. A process of its
-own would cost the kernels, the client of the ring and the settings of the tenants once more, 170 MB and a connection
-pool; inside the web process the server costs 23 MB and shares them. All web processes of a host listen on one port, and
-the kernel deals new connections out among them.
+WSGI cannot send the trailers that end a gRPC response, so the web server's port cannot be used. A separate process
+would load the kernels, the ring client and the tenant settings again, 170 MB and a connection pool; inside the web
+process the server costs 23 MB and shares them. All web processes of a host listen on one port, and the kernel
+distributes new connections among them.
 
-Messages are taken as they come and decompressed here: the library would decompress without any bound.
+Messages are received on an event loop, within the read timeout, so a stalled client holds no thread. They are
+decompressed here, because the library would decompress them without any bound.
 """
 
 from __future__ import annotations
 
+import asyncio
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import unquote
 
 import grpc
@@ -27,15 +29,15 @@ from ingest.api.grpc.framing import unpacked
 from ingest.api.grpc.health import HEALTH_PATH, answer_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
-from ingest.api.rpc.errors import ConnectError, refused
+from ingest.api.rpc.errors import ConnectError, invalid, refused
 from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
-from ingest.profiles.reasons import HTTP_STATUS, Rejection
+from ingest.profiles.budget import RequestBudget, check_response
+from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 
 #: Calls that one connection may have open; a client that wants more waits by itself.
 _MAX_STREAMS = 128
-#: Connections end after this long, so that clients spread over processes that were started later, and streams that
-#: never send what they announced end with them.
+#: Connections end after this long, so that clients spread over processes that were started later.
 _CONNECTION_SECONDS, _CONNECTION_GRACE_SECONDS = 1800, 60
 #: A silent peer is probed after the first, given up after the second; a client that probes more often than the third is
 #: told to go away.
@@ -45,8 +47,13 @@ _MAX_METADATA_BYTES = 16 << 10
 #: Compression algorithms, a bit each: identity and gzip. Deflate, the bit between, is not understood here.
 _IDENTITY_AND_GZIP = 1 << 0 | 1 << 2
 
-#: Returns why calls are refused at the moment, or None.
+#: Messages that wait for a thread or are being processed; further calls are rejected.
+_MAX_PENDING_BYTES = 256 << 20
+
+#: Returns why calls are rejected at the moment, or None.
 WhyClosed = Callable[[], Rejection | None]
+_Context: TypeAlias = grpc.aio.ServicerContext
+_Metadata = list[tuple[str, str]]
 
 
 @dataclass(slots=True)
@@ -56,57 +63,149 @@ class _Request:
     META: dict[str, Any]
 
 
+class GrpcServer:
+    """Serves ``rpcs`` on ``threads`` threads, from :meth:`start` until :meth:`stop`."""
+
+    def __init__(
+        self, rpcs: Sequence[Rpc[Any]], threads: int, read_timeout_seconds: float, why_closed: WhyClosed | None = None
+    ) -> None:
+        self._rpcs = rpcs
+        self._read_timeout_seconds = read_timeout_seconds
+        self._why_closed = why_closed
+        self._pool = ThreadPoolExecutor(threads, thread_name_prefix="grpc")
+        self._pending_bytes = 0
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="grpc-loop", daemon=True)
+        self._server: grpc.aio.Server | None = None
+
+    def start(self, bind: str, port: int, max_message_bytes: int, idle_seconds: float) -> None:
+        """Start to listen. Raises OSError if the port is not available."""
+        address = f"[{bind}]:{port}" if ":" in bind else f"{bind}:{port}"
+        self._thread.start()
+        listening = self._listen(address, _options(max_message_bytes, idle_seconds))
+        try:
+            self._server = asyncio.run_coroutine_threadsafe(listening, self._loop).result()
+        except RuntimeError as error:
+            self.stop(0)
+            raise OSError(f"Cannot listen on {address} for gRPC: {error}") from None
+
+    def stop(self, grace_seconds: float) -> None:
+        """Reject new calls, and wait up to ``grace_seconds`` for those in progress."""
+        if self._server is not None:
+            asyncio.run_coroutine_threadsafe(self._server.stop(grace_seconds), self._loop).result()
+            self._server = None
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+        self._pool.shutdown(wait=False)
+
+    def stop_with_process(self, grace_seconds: float) -> None:
+        """Call :meth:`stop` once the main thread has ended."""
+
+        def stop() -> None:
+            threading.main_thread().join()
+            self.stop(grace_seconds)
+
+        # Not a daemon: the interpreter waits for it.
+        threading.Thread(target=stop, name="grpc-stop").start()
+
+    async def _listen(self, address: str, options: list[tuple[str, int]]) -> grpc.aio.Server:
+        methods = {rpc.path: partial(self._call, rpc) for rpc in self._rpcs}
+        server = grpc.aio.server(handlers=[_Handlers({**methods, HEALTH_PATH: self._check_health})], options=options)
+        server.add_insecure_port(address)
+        await server.start()
+        return server
+
+    async def _receive(self, context: _Context) -> bytes:
+        """Return the message of a call. Raises ConnectError."""
+        try:
+            async with asyncio.timeout(self._read_timeout_seconds):
+                message = await context.read()
+        except TimeoutError:
+            text = f"The message did not arrive within {self._read_timeout_seconds:g} s (PHLARE_READ_TIMEOUT_SECONDS)."
+            raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, text, {"Phlare-Reason": Reason.DEADLINE.value}) from None
+        if not isinstance(message, bytes):
+            raise invalid("The call has no message.")
+        return message
+
+    async def _check_health(self, context: _Context) -> bytes:
+        return answer_health(await self._receive(context))
+
+    async def _call(self, rpc: Rpc[RequestT], context: _Context) -> bytes:
+        """Return the response to a call. Raises ConnectError."""
+        started = time.perf_counter()
+        http_status = HTTP_STATUS[ConnectCode.CANCELED]
+        try:
+            response, trailers = await self._dispatch(rpc, await self._receive(context), context)
+            context.set_trailing_metadata(trailers)
+            http_status = 200
+            return response
+        except Exception as error:
+            failure = as_connect_error(error, rpc.path)
+            http_status = HTTP_STATUS[failure.code]
+            raise failure from None
+        finally:
+            observe_request("POST", "/" + rpc.path, http_status, time.perf_counter() - started)
+
+    async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
+        if self._pending_bytes > _MAX_PENDING_BYTES:
+            raise refused(Rejection(Reason.DEADLINE, "Too many messages are in progress. Try again later."))
+        remaining = context.time_remaining()
+        ended = threading.Event()
+        incoming = Incoming(
+            _Request(_headers(context)),
+            len(message),
+            partial(unpacked, message),
+            Codec.PROTO,
+            float("inf") if remaining is None else time.perf_counter() + remaining,
+            lambda: not ended.is_set(),
+        )
+        self._pending_bytes += len(message)
+        try:
+            return await self._loop.run_in_executor(self._pool, self._perform, rpc, incoming)
+        finally:
+            ended.set()  # also when the client is gone: the library cancels this task then
+            self._pending_bytes -= len(message)
+
+    def _perform(self, rpc: Rpc[RequestT], incoming: Incoming) -> tuple[bytes, _Metadata]:
+        if self._why_closed is not None and (why := self._why_closed()) is not None:
+            raise refused(why)
+        # Before and after, as Django does around a request.
+        close_old_connections()
+        try:
+            with RequestBudget(incoming.body_bytes):
+                reply = perform(rpc, incoming)
+                response = reply.body.proto()
+        finally:
+            close_old_connections()
+        if (rejection := check_response(len(response))) is not None:
+            raise refused(rejection)
+        headers = [*reply.headers, *(source_headers(reply.sources) if reply.sources is not None else ())]
+        return response, status.metadata_of(headers)
+
+
 class _Handlers(grpc.GenericRpcHandler):
     """Finds the handler of a method."""
 
-    def __init__(self, rpcs: Sequence[Rpc[Any]], why_closed: WhyClosed | None) -> None:
-        self._handlers = {
-            "/" + rpc.path: grpc.unary_unary_rpc_method_handler(_behaviour(rpc, why_closed)) for rpc in rpcs
-        }
-        self._handlers["/" + HEALTH_PATH] = grpc.unary_unary_rpc_method_handler(answer_health)
+    def __init__(self, methods: dict[str, Callable[[_Context], Awaitable[bytes]]]) -> None:
+        self._handlers = {"/" + path: _handler(method) for path, method in methods.items()}
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
-        """Return the handler, or None: the library answers ``unimplemented`` then."""
+        """Return the handler, or None: the library responds with ``unimplemented`` then."""
         return self._handlers.get(details.method)
 
 
-def start_server(
-    rpcs: Sequence[Rpc[Any]],
-    bind: str,
-    port: int,
-    threads: int,
-    max_message_bytes: int,
-    idle_seconds: float,
-    why_closed: WhyClosed | None = None,
-) -> grpc.Server:
-    """Serve ``rpcs`` until the process ends; raises OSError when the port cannot be had.
+def _handler(method: Callable[[_Context], Awaitable[bytes]]) -> grpc.RpcMethodHandler:
+    """Return the handler of a unary method. It is declared as streaming, or the library would wait for the message."""
 
-    ``threads`` calls are worked on at once; the messages of others are left with their senders until it is their turn.
-    """
-    pool = ThreadPoolExecutor(threads, thread_name_prefix="grpc")
-    server = grpc.server(
-        pool, handlers=[_Handlers(rpcs, why_closed)], options=_options(max_message_bytes, idle_seconds)
-    )
-    address = f"[{bind}]:{port}" if ":" in bind else f"{bind}:{port}"
-    try:
-        bound = server.add_insecure_port(address)
-    except RuntimeError as error:
-        raise OSError(f"Cannot listen on {address} for gRPC: {error}") from None
-    if not bound:
-        raise OSError(f"Cannot listen on {address} for gRPC.")
-    server.start()
-    return server
+    async def handle(_messages: object, context: _Context) -> bytes:
+        try:
+            return await method(context)
+        except ConnectError as error:
+            _set_error(context, error)
+            return b""
 
-
-def stop_with_process(server: grpc.Server, grace_seconds: float) -> None:
-    """Have calls under way end before the process does, once its main thread has ended; new ones are refused then."""
-
-    def stop() -> None:
-        threading.main_thread().join()
-        server.stop(grace_seconds).wait()
-
-    # Not a daemon: the interpreter waits for it.
-    threading.Thread(target=stop, name="grpc-stop").start()
+    return grpc.stream_unary_rpc_method_handler(handle)
 
 
 def _options(max_message_bytes: int, idle_seconds: float) -> list[tuple[str, int]]:
@@ -128,50 +227,7 @@ def _options(max_message_bytes: int, idle_seconds: float) -> list[tuple[str, int
     ]
 
 
-def _behaviour(rpc: Rpc[RequestT], why_closed: WhyClosed | None) -> Callable[[bytes, grpc.ServicerContext], bytes]:
-    """Return the function that the library calls with the bytes of a message of ``rpc``."""
-    route = "/" + rpc.path
-
-    def behaviour(message: bytes, context: grpc.ServicerContext) -> bytes:
-        started = time.perf_counter()
-        failed: ConnectError | None = None
-        answer = b""
-        try:
-            if why_closed is not None and (why := why_closed()) is not None:
-                raise refused(why)
-            # Before and after: what Django does around a request, and nobody else does here.
-            close_old_connections()
-            answer = _answer(rpc, message, context)
-        except Exception as error:
-            failed = as_connect_error(error, rpc.path)
-        finally:
-            close_old_connections()
-        counted = 200 if failed is None else HTTP_STATUS[failed.code]
-        observe_request("POST", route, counted, time.perf_counter() - started)
-        if failed is not None:
-            _abort(context, failed)
-        return answer
-
-    return behaviour
-
-
-def _answer(rpc: Rpc[RequestT], message: bytes, context: grpc.ServicerContext) -> bytes:
-    remaining = context.time_remaining()
-    incoming = Incoming(
-        _Request(_headers(context)),
-        len(message),
-        partial(unpacked, message),
-        Codec.PROTO,
-        float("inf") if remaining is None else time.perf_counter() + remaining,
-        context.is_active,
-    )
-    reply = perform(rpc, incoming)
-    headers = [*reply.headers, *(source_headers(reply.sources) if reply.sources is not None else ())]
-    context.set_trailing_metadata(status.metadata_of(headers))
-    return reply.body.proto()
-
-
-def _headers(context: grpc.ServicerContext) -> dict[str, Any]:
+def _headers(context: _Context) -> dict[str, Any]:
     """Return the texts of the metadata; of a key that comes twice the values are joined, as HTTP has it."""
     headers: dict[str, Any] = {"REMOTE_ADDR": _address(context.peer())}
     for key, value in context.invocation_metadata():
@@ -187,14 +243,14 @@ def _address(peer: str) -> str:
     return host.strip("[]")
 
 
-def _abort(context: grpc.ServicerContext, error: ConnectError) -> None:
-    """End the call with an error; always raises, which is how the library has it."""
+def _set_error(context: _Context, error: ConnectError) -> None:
     trailers: list[tuple[str, str | bytes]] = [*status.metadata_of(list(error.headers.items()))]
     details = status.details_of(error)
     if details is not None:
         trailers.append(("grpc-status-details-bin", details))
     context.set_trailing_metadata(trailers)
-    context.abort(_CODES[status.GRPC_STATUS[error.code]], status.message_of(error))
+    context.set_code(_CODES[status.GRPC_STATUS[error.code]])
+    context.set_details(status.message_of(error))
 
 
 _CODES: dict[int, grpc.StatusCode] = {code.value[0]: code for code in grpc.StatusCode}

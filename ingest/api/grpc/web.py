@@ -22,6 +22,7 @@ from ingest.api.rpc.codec import Codec, encode
 from ingest.api.rpc.errors import ConnectError
 from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
+from ingest.profiles.budget import MAX_ITEMS, too_many_items
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 
 _GRPC = re.compile(r"application/grpc(?:\+[a-z]+)?", re.ASCII)
@@ -122,6 +123,8 @@ def _read_framed(request: HttpRequest, max_bytes: int, is_text: bool) -> bytes |
     body = read_body(request.environ, max_framed_bytes // 3 * 4 + 64 if is_text else max_framed_bytes)
     if isinstance(body, Rejection) or not is_text:
         return body
+    if body.count(b"=") > 2 * MAX_ITEMS:
+        return too_many_items("padded pieces of base64", MAX_ITEMS)
     try:
         parts = _BASE64.findall(body)
         if sum(map(len, parts)) != len(body):

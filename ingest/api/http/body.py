@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from io import BufferedIOBase
 from typing import IO, Any
 
+from ingest.profiles.budget import allow_body
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection
 
@@ -32,6 +34,7 @@ def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
     Returns ``body_too_large`` above ``max_bytes`` (before reading, when the length is announced) and ``bad_request``
     when the body ends before its announced length.
     """
+    allow_body(max_bytes)
     announced = environ.get("CONTENT_LENGTH") or ""
     if announced:
         if not _is_length(announced):
@@ -51,6 +54,7 @@ def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
 
 def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic: bytes) -> Rejection | None:
     """Write a body to ``sink`` that is too large for memory, unless it does not begin with ``magic``."""
+    allow_body(max_bytes)
     announced = content_length(environ)
     if announced > max_bytes:
         return _too_large(max_bytes)
@@ -96,7 +100,7 @@ def _read_up_to(stream: Any, length: int) -> bytes:
     """Read ``length`` bytes or to the end, whichever comes first; a read may return less than was asked for."""
     if length == 0:
         return b""
-    first: bytes = stream.read(min(length, _READ_BYTES))
+    first: bytes = stream.read(length if isinstance(stream, BufferedIOBase) else min(length, _READ_BYTES))
     if len(first) == length:
         return first
     parts, remaining = [first], length - len(first)

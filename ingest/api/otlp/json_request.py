@@ -16,7 +16,8 @@ from google.protobuf.message import Message
 
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.rpc.codec import Codec, decode
-from ingest.api.rpc.errors import ConnectError, invalid
+from ingest.api.rpc.errors import ConnectError, invalid, refused
+from ingest.profiles.budget import MAX_VALUES, check_json_values
 from ingest.profiles.reasons import Reason, Rejection
 
 #: Largest body as JSON: it is read number by number, a hundred times slower than protobuf.
@@ -56,6 +57,8 @@ def metrics_of(body: bytes) -> bytes | Rejection:
 def _document(body: bytes) -> dict[str, Any]:
     if len(body) > MAX_JSON_BYTES:
         raise invalid(f"A JSON request may have at most {MAX_JSON_BYTES} bytes; send protobuf.")
+    if (rejection := check_json_values(body)) is not None:
+        raise refused(rejection)
     try:
         document = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -66,7 +69,8 @@ def _document(body: bytes) -> dict[str, Any]:
 
 
 def _encoded(document: dict[str, Any], message_type: type[Message]) -> bytes:
-    encoded: bytes = decode(Codec.JSON, msgspec.json.encode(document), message_type).SerializeToString()
+    # The tables of a request may be long; the readers of the protobuf form limit them.
+    encoded: bytes = decode(Codec.JSON, msgspec.json.encode(document), message_type, MAX_VALUES).SerializeToString()
     return encoded
 
 

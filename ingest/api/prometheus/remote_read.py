@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.http import HttpResponse
@@ -11,13 +11,16 @@ from rest_framework.request import Request
 from ingest.api.http.body import read_body
 from ingest.api.http.refusals import Refused
 from ingest.api.prometheus.view import PrometheusView
-from ingest.profiles.formats.remote_read import packed_response, read_request, written_series
+from ingest.profiles.formats.remote_read import Wanted, packed_response, read_request, written_series
 from ingest.profiles.formats.remote_write import unpack_snappy
 from ingest.profiles.reasons import Rejection
-from ingest.promql.series import Series
+from ingest.promql.series import Series, TooManySamples
+from ingest.querier.samples import StoredSamples
 
 #: A request has some selectors.
 _MAX_BYTES = 1 << 20
+#: Of all queries of a request together; a single query has the same limit in the querier.
+MAX_SAMPLES = 3_000_000
 
 
 class ReadView(PrometheusView):
@@ -32,10 +35,27 @@ class ReadView(PrometheusView):
         wanted = message if isinstance(message, Rejection) else read_request(message)
         if isinstance(wanted, Rejection):
             raise Refused(wanted)
-        stored = self.source().stored
-        found = [stored.select([one.matchers], one.start_ms - 1, one.end_ms) for one in wanted]
+        found = _select(self.source().stored, wanted)
         written = packed_response(map(_written, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})
+
+
+def _select(stored: StoredSamples, queries: Sequence[Wanted]) -> list[Series]:
+    """Return the result of each query. Raises TooManySamples if together they exceed the limit of a single one."""
+    results: list[Series] = []
+    samples = 0
+    for query in queries:
+        results.append(stored.select([query.matchers], query.start_ms - 1, query.end_ms))
+        samples += _weight(results[-1])
+        if samples > MAX_SAMPLES and len(results) > 1:
+            raise TooManySamples(f"the queries match more than {MAX_SAMPLES} samples together; send them separately")
+    return results
+
+
+def _weight(found: Series) -> int:
+    """Return the size of a result in samples. A label and a bucket of a histogram count as one each."""
+    buckets = 0 if found.histograms is None else len(found.histograms.table.counts)
+    return len(found.times_ms) + sum(map(len, found.labels)) + buckets
 
 
 def _written(found: Series) -> Iterator[bytes]:

@@ -20,6 +20,7 @@ from ingest.api.metrics import observe_request
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS
 from ingest.distributor.types import Outcome, PushResult
+from ingest.profiles.budget import MAX_BATCH_BYTES
 from ingest.profiles.formats.remote_write import read_version_1, read_version_2, unpack_snappy
 from ingest.profiles.reasons import Reason, Rejection, http_status
 from ingest.wiring import processes
@@ -82,7 +83,8 @@ def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _Written]:
     if isinstance(tenant, Rejection):
         return _refused(tenant), _Written()
     origin = PushOrigin(tenant, Endpoint.WRITE, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
-    message = _message(request, version, processes.get_limits(tenant).ingestion_body_limit_bytes)
+    max_bytes = min(processes.get_limits(tenant).ingestion_body_limit_bytes, MAX_BATCH_BYTES)
+    message = _message(request, version, max_bytes)
     if isinstance(message, Rejection):
         refuse_unread(origin, message)
         return _refused(message), _Written()

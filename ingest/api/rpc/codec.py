@@ -12,7 +12,8 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError, Message
 
-from ingest.api.rpc.errors import invalid
+from ingest.api.rpc.errors import invalid, refused
+from ingest.profiles.budget import MAX_ITEMS, check_json_values, too_many_items
 
 MessageT = TypeVar("MessageT", bound=Message)
 
@@ -44,8 +45,8 @@ def codec_of(content_type: str) -> Codec | None:
     return None if charset.startswith("charset=") and charset not in ("charset=utf-8", "charset=utf8") else Codec.JSON
 
 
-def decode(codec: Codec, body: bytes, message_type: type[MessageT]) -> MessageT:
-    """Decode a request; raises ``invalid_argument`` for anything that is not one.
+def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: int = MAX_ITEMS) -> MessageT:
+    """Decode a request; raises ``invalid_argument`` for anything that is not one, or has a list above ``max_items``.
 
     No bytes at all are the empty message in binary and an error in JSON, where it is written ``{}``.
     """
@@ -55,15 +56,18 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT]) -> MessageT:
             message.ParseFromString(body)
         except DecodeError:
             raise invalid(f"The body is not a {message.DESCRIPTOR.full_name} message.") from None
+        _check_lists(message, max_items)
         return message
     if not body:
         raise invalid("The JSON body is empty; an empty message is written {}.")
+    if (rejection := check_json_values(body)) is not None:
+        raise refused(rejection)
     try:
         document = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise invalid(f"The body is not JSON: {error}") from None
     try:
-        misfit = _misfit(document, message.DESCRIPTOR)
+        misfit = _misfit(document, message.DESCRIPTOR, max_items)
     except RecursionError:
         raise invalid("The JSON is nested too deeply.") from None
     if misfit is not None:
@@ -107,8 +111,17 @@ def encode(codec: Codec, body: Body) -> bytes:
     return body.proto() if codec is Codec.PROTO else body.json()
 
 
-def _misfit(document: object, descriptor: Descriptor) -> str | None:
-    """Return the fault in the shape of a JSON object, if any.
+def _check_lists(message: Message, max_items: int) -> None:
+    for field, value in message.ListFields():
+        if field.is_repeated and len(value) > max_items:
+            raise refused(too_many_items(f"entries in {field.name}", max_items))
+        for inner in value if field.is_repeated else (value,):
+            if isinstance(inner, Message):
+                _check_lists(inner, max_items)
+
+
+def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | None:
+    """Return the fault in the shape of a JSON object, if any; raises ``invalid_argument`` for too long a list.
 
     The runtime takes any text or list for an object and reads nothing from it, so that a request would silently mean
     another one. Descends only along fields that exist.
@@ -125,10 +138,12 @@ def _misfit(document: object, descriptor: Descriptor) -> str | None:
         seen.add(field.name)
         if field.is_repeated and not isinstance(value, list):
             return f"{name} must be a list"
+        if field.is_repeated and len(value) > max_items:
+            raise refused(too_many_items(f"entries in {name}", max_items))
         if field.message_type is None:
             continue
         for one in value if field.is_repeated else (value,):
-            misfit = _misfit(one, field.message_type)
+            misfit = _misfit(one, field.message_type, max_items)
             if misfit is not None:
                 return misfit
     return None

@@ -38,6 +38,14 @@ class Damaged(Exception):
     """The bytes are no message, or one of more fields than are read."""
 
 
+class TooManyFieldsError(Damaged):
+    """Messages have more than ``limit`` fields or numbers at one depth."""
+
+    def __init__(self, limit: int) -> None:
+        super().__init__(f"it has more than {limit} fields or numbers")
+        self.limit = limit
+
+
 @dataclass(frozen=True, slots=True)
 class Fields:
     """Fields of messages, in the order in which they lie in ``raw``."""
@@ -46,16 +54,16 @@ class Fields:
     table: I64  #: int64[TABLE_ROWS, n], see :mod:`ingest.profiles.formats.field_kernels`
 
     @classmethod
-    def of_message(cls, data: bytes) -> Fields:
+    def of_message(cls, data: bytes, max_fields: int = MAX_FIELDS) -> Fields:
         """Return the fields of one message. Raises Damaged."""
-        return cls.inside(np.frombuffer(data, np.uint8), np.array([[0], [len(data)]]))
+        return cls.inside(np.frombuffer(data, np.uint8), np.array([[0], [len(data)]]), max_fields)
 
     @classmethod
-    def inside(cls, raw: U8, spans: I64) -> Fields:
+    def inside(cls, raw: U8, spans: I64, max_fields: int = MAX_FIELDS) -> Fields:
         """Return the fields of the messages that begin and end at ``spans``: int64[2, n]. Raises Damaged."""
         starts, ends = spans
         count = kernels.read_fields(raw, starts, ends, np.zeros((kernels.TABLE_ROWS, 0), np.int64))
-        _check(count)
+        _check(count, max_fields)
         table = np.empty((kernels.TABLE_ROWS, count), np.int64)
         kernels.read_fields(raw, starts, ends, table)
         return cls(raw, table)
@@ -108,9 +116,9 @@ class Fields:
         """Return at most so many of these, from all parts."""
         return self.at(np.arange(0, len(self), max(1, -(-len(self) // most))))
 
-    def inner(self) -> Fields:
+    def inner(self, max_fields: int = MAX_FIELDS) -> Fields:
         """Return the fields of the messages that these are. Raises Damaged."""
-        return self.inside(self.raw, self.spans)
+        return self.inside(self.raw, self.spans, max_fields)
 
     def offsets(self, messages: int) -> I64:
         """Return the position of each message's first field, and the end of the last message."""
@@ -177,12 +185,12 @@ class Fields:
         return numbers[:count], offsets[self.offsets(messages)]
 
 
-def _check(count: int) -> None:
+def _check(count: int, limit: int = MAX_FIELDS) -> None:
     """Raise Damaged when a kernel returned a status, or counted too much."""
     if count < 0:
         raise Damaged(_DAMAGES[-count])
-    if count > MAX_FIELDS:
-        raise Damaged(f"it has more than {MAX_FIELDS} fields or numbers")
+    if count > limit:
+        raise TooManyFieldsError(limit)
 
 
 def words(raw: U8, places: I64) -> U64:

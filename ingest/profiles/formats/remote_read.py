@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import Final
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from ingest.profiles.budget import too_many_items
 from ingest.profiles.formats.message_fields import Damaged, walk
 from ingest.profiles.formats.remote_histograms import written_histograms
 from ingest.profiles.histograms import Flags, Histograms, offsets_of
@@ -22,6 +23,10 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
+
+#: Prometheus and Thanos send one query per request, with a few matchers.
+MAX_QUERIES: Final = 100
+MAX_MATCHERS: Final = 100
 
 _SNAPPY: Final = pa.Codec("snappy")
 #: By their numbers in the protocol.
@@ -46,12 +51,23 @@ class Wanted:
 def read_request(message: bytes) -> Sequence[Wanted] | Rejection:
     """Return the queries of a ``prometheus.ReadRequest``."""
     try:
-        fields = walk(message, 0, len(message))
-        return [_wanted(message, start, end) for field, kind, start, end in fields if (field, kind) == (1, BYTES)]
+        queries = _spans(message, 0, len(message), 1)
+        if len(queries) > MAX_QUERIES:
+            return too_many_items("queries", MAX_QUERIES)
+        if any(len(_spans(message, start, end, 3)) > MAX_MATCHERS for start, end in queries):
+            return too_many_items("matchers in a query", MAX_MATCHERS)
+        return [_wanted(message, start, end) for start, end in queries]
     except (Damaged, IndexError):
         return _NO_REQUEST
     except ValueError as error:  # of a regular expression
         return Rejection(Reason.BAD_SELECTOR, str(error))
+
+
+def _spans(message: bytes, start: int, end: int, number: int) -> list[tuple[int, int]]:
+    """Return the start and end of each embedded message with this field number, up to one beyond either limit."""
+    fields = walk(message, start, end)
+    spans = ((first, last) for field, kind, first, last in fields if (field, kind) == (number, BYTES))
+    return list(islice(spans, max(MAX_QUERIES, MAX_MATCHERS) + 1))
 
 
 def _wanted(message: bytes, start: int, end: int) -> Wanted:
@@ -59,7 +75,7 @@ def _wanted(message: bytes, start: int, end: int) -> Wanted:
     matchers = []
     for field, kind, first, last in walk(message, start, end):
         if kind == VARINT and field in times:
-            times[field] = first
+            times[field] = first - (first >> 63 << 64)  # an int64: negative times are in two's complement
         elif (field, kind) == (3, BYTES):
             matchers.append(_matcher(message, first, last))
     return Wanted(times[1], times[2], tuple(matchers))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import lru_cache
 from itertools import pairwise
 from typing import Final
@@ -16,8 +17,10 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from ingest.profiles.budget import MAX_SERIES, too_many_items
+from ingest.profiles.decompression import decompress
 from ingest.profiles.formats.field_kernels import TABLE_ROWS
-from ingest.profiles.formats.message_fields import MAX_FIELDS, Damaged, Fields, walk
+from ingest.profiles.formats.message_fields import MAX_FIELDS, Damaged, Fields, TooManyFieldsError, walk
 from ingest.profiles.formats.remote_histograms import read_histograms
 from ingest.profiles.formats.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
 from ingest.profiles.formats.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
@@ -41,44 +44,47 @@ _MEMBER: Final = re.compile("_(bucket|sum|count)$")
 
 
 def unpack_snappy(body: bytes, max_bytes: int) -> bytes | Rejection:
-    """Return the content of a snappy block. What is larger than ``max_bytes`` is not even begun."""
+    """Return the content of a snappy block. A block that declares more than ``max_bytes`` is not decompressed."""
+    return decompress(body, _decode_snappy, max_bytes, max_ratio=max_bytes)  # the format itself bounds the ratio
+
+
+def _decode_snappy(body: bytes, bound: int) -> tuple[int, bytes | Rejection]:
     size_bytes = 0
-    for place, byte in enumerate(body[:_LENGTH_BYTES]):
-        size_bytes |= (byte & 0x7F) << (7 * place)
+    for index, byte in enumerate(body[:_LENGTH_BYTES]):
+        size_bytes |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
             break
     else:
-        return Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy.")
-    if size_bytes > max_bytes:
-        message = f"decompressed to {size_bytes} bytes, at most {max_bytes} are allowed (ingestion_body_limit_bytes)"
-        return Rejection(Reason.DECOMPRESSED_TOO_LARGE, message)
-    try:
+        return 0, Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy.")
+    if size_bytes > bound:
+        return size_bytes, b""
+    with suppress(OSError, ValueError):
         if size_bytes <= _MOST_GROWTH * len(body):
-            content: bytes = _SNAPPY.decompress(body, size_bytes, asbytes=True)
-            return content
-    except (OSError, ValueError):
-        pass
-    return Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy, or it is damaged.")
+            return size_bytes, _SNAPPY.decompress(body, size_bytes, asbytes=True)
+    return 0, Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy, or it is damaged.")
 
 
 def read_version_1(message: bytes) -> SentSamples | Rejection:
     """Return the series of a ``prometheus.WriteRequest``."""
-    try:
-        return _version_1(message)
-    except Damaged:
-        return Rejection(Reason.BAD_REQUEST, "The body is not a WriteRequest of Prometheus' remote write 1.0.")
+    return _read(_version_1, message, "a WriteRequest of Prometheus' remote write 1.0")
 
 
 def read_version_2(message: bytes) -> SentSamples | Rejection:
     """Return the series of an ``io.prometheus.write.v2.Request``."""
+    return _read(_version_2, message, "a Request of Prometheus' remote write 2.0")
+
+
+def _read(reader: Callable[[bytes], SentSamples], message: bytes, expected: str) -> SentSamples | Rejection:
     try:
-        return _version_2(message)
+        return reader(message)
+    except TooManyFieldsError as error:
+        return too_many_items("series, strings or samples", error.limit)
     except Damaged:
-        return Rejection(Reason.BAD_REQUEST, "The body is not a Request of Prometheus' remote write 2.0.")
+        return Rejection(Reason.BAD_REQUEST, f"The body is not {expected}.")
 
 
 def _version_1(message: bytes) -> SentSamples:
-    fields = Fields.of_message(message)
+    fields = Fields.of_message(message, MAX_SERIES)
     keys, offsets, times_ms, values, others = _series(fields.of(1))
     histograms, refused = read_histograms(others.of(4), len(keys))
     return SentSamples(
@@ -105,8 +111,10 @@ def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], 
         status = read_series(
             found.raw, found.first, found.end, counts, keys, offsets[0, 1:], offsets[1, 1:], times_ms, values, others
         )
-        if status < 0 or max(counts[SAMPLES], counts[OTHERS]) > MAX_FIELDS:
+        if status < 0:
             raise Damaged
+        if max(counts[SAMPLES], counts[OTHERS]) > MAX_FIELDS:
+            raise TooManyFieldsError(MAX_FIELDS)
         if (counts <= room).all():
             break
         room = counts
@@ -121,7 +129,7 @@ def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], 
 
 
 def _version_2(message: bytes) -> SentSamples:
-    fields = Fields.of_message(message)
+    fields = Fields.of_message(message, 2 * MAX_SERIES)  # and their strings
     texts, series = fields.of(4).texts(), fields.of(5)
     inner = series.inner()
     labels, samples = inner.of(1), inner.of(2)

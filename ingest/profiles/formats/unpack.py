@@ -1,12 +1,14 @@
-"""Unpacking what agents compress with gzip, zstd or LZ4, told by its first bytes."""
+"""Decompresses what agents compress with gzip, zstd or LZ4; the codec is detected by the first bytes."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 import pyarrow as pa
 
-from ingest.profiles.formats.refused import Refused, malformed, too_large
+from ingest.profiles.decompression import decompress
+from ingest.profiles.formats.refused import Refused, too_large
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection
@@ -17,21 +19,25 @@ _MAGIC_BYTES: Final = 4
 
 
 def unpack(data: bytes, limits: Limits) -> bytes:
-    """Return ``data`` decompressed, or as it is when nothing compressed it.
+    """Return ``data`` decompressed, or as it is if it is not compressed.
 
-    Raises Refused when it is damaged, or larger than a profile may be; of that no more than a byte is unpacked.
+    Raises Refused if it is damaged, or exceeds the size of a profile, the ratio or the budget of the request.
     """
+    max_bytes, max_ratio = limits.max_profile_size_bytes, limits.max_decompression_ratio
     codec = _CODECS.get(data[:_MAGIC_BYTES])
     if codec is None:
-        plain = gunzip_bounded(data, limits.max_profile_size_bytes, limits.max_decompression_ratio)
-        if not isinstance(plain, Rejection):
-            return plain
-        raise too_large(plain.message) if plain.reason is Reason.DECOMPRESSED_TOO_LARGE else Refused(plain)
+        content = gunzip_bounded(data, max_bytes, max_ratio)
+    else:
+        content = decompress(data, partial(_decode, codec), max_bytes, max_ratio)
+    if not isinstance(content, Rejection):
+        return content
+    raise too_large(content.message) if content.reason is Reason.DECOMPRESSED_TOO_LARGE else Refused(content)
+
+
+def _decode(codec: str, data: bytes, bound: int) -> tuple[int, bytes | Rejection]:
     try:
         with pa.CompressedInputStream(pa.BufferReader(data), codec) as stream:
-            content: bytes = stream.read(limits.max_profile_size_bytes + 1)
+            content: bytes = stream.read(bound + 1)
     except OSError as error:
-        raise malformed(f"the {codec} data is damaged: {error}") from None
-    if len(content) > limits.max_profile_size_bytes:
-        raise too_large(f"decompressed to more than {limits.max_profile_size_bytes} bytes (max_profile_size_bytes)")
-    return content
+        return bound, Rejection(Reason.MALFORMED_PROFILE, f"the {codec} data is damaged: {error}")
+    return len(content), content

@@ -15,7 +15,7 @@ from django.conf import settings
 from django.test import override_settings
 
 from ingest.api.grpc import server as grpc_server
-from ingest.api.grpc.server import start_server
+from ingest.api.grpc.server import GrpcServer
 from ingest.api.proto import health_pb2, push_pb2, querier_pb2, rpc_status_pb2
 from ingest.api.rpc.method import Call, Reply, Rpc
 from ingest.api.services import RPCS
@@ -53,13 +53,19 @@ class Served:
         return failed.value
 
 
+def start_server(rpcs: tuple[Rpc, ...], port: int, threads: int) -> GrpcServer:
+    server = GrpcServer(rpcs, threads, read_timeout_seconds=30)
+    server.start("127.0.0.1", port, MAX_MESSAGE_BYTES, 60.0)
+    return server
+
+
 @pytest.fixture
 def serve(site: Site) -> Iterator[Callable[..., Served]]:
     opened = []
 
     def start(rpcs: tuple[Rpc, ...] = RPCS, threads: int = 4) -> Served:
         port = free_port()
-        server = start_server(rpcs, "127.0.0.1", port, threads, MAX_MESSAGE_BYTES, 60.0)
+        server = start_server(rpcs, port, threads)
         channel = grpc.insecure_channel(f"127.0.0.1:{port}")
         opened.append((server, channel))
         return Served(channel, port, site)
@@ -67,7 +73,7 @@ def serve(site: Site) -> Iterator[Callable[..., Served]]:
     yield start
     for server, channel in opened:
         channel.close()
-        server.stop(0).wait()
+        server.stop(0)
 
 
 @pytest.fixture
@@ -235,14 +241,16 @@ def test_calls_under_way_are_answered_when_the_server_stops(site: Site) -> None:
         return Reply(_Bytes(b"\x0a\x00"))
 
     port = free_port()
-    server = start_server((Rpc("a.B/C", push_pb2.PushRequest, hold),), "127.0.0.1", port, 2, MAX_MESSAGE_BYTES, 60.0)
+    server = start_server((Rpc("a.B/C", push_pb2.PushRequest, hold),), port, 2)
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
         under_way = channel.unary_unary("/a.B/C").future(b"", timeout=30)
         assert reached.wait(20)
-        stopped = server.stop(20)
+        stopping = threading.Thread(target=server.stop, args=(20,))
+        stopping.start()
         release.set()
         assert under_way.result(timeout=20) == b"\x0a\x00"
-    assert stopped.wait(20)
+    stopping.join(20)
+    assert not stopping.is_alive()
 
 
 @dataclass
@@ -274,7 +282,7 @@ def test_a_port_that_is_taken_is_said_in_a_sentence() -> None:
         other.listen()
         port = other.getsockname()[1]
         with pytest.raises(OSError, match=f"Cannot listen on 127.0.0.1:{port} for gRPC"):
-            start_server(RPCS, "127.0.0.1", port, 1, MAX_MESSAGE_BYTES, 60.0)
+            start_server(RPCS, port, 1)
 
 
 def test_metadata_is_bounded(served: Served) -> None:

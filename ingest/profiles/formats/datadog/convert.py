@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from ingest.profiles.budget import check_json_values
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.datadog.profiles import convert_file
@@ -21,17 +22,21 @@ _RECORDING = b"FLR\0"
 
 def convert_upload(parts: Sequence[tuple[str, bytes]], now_ns: int, limits: Limits) -> list[Converted] | Rejection:
     """Return the profiles of a form, whose parts have names and contents, or why they cannot be read."""
+    for name, content in parts:
+        if name == "event" and (rejection := check_json_values(content)) is not None:
+            return rejection
     try:
         upload = read_upload(parts, now_ns)
         if not upload.files:
             return Rejection(Reason.NO_PROFILES, "The form has no profile: a pprof file or a recording of JFR.")
-        return [one for name, content in upload.files for one in _convert(name, content, upload, limits)]
+        # All files are decompressed first: a form that exceeds its budget costs no conversion.
+        files = [(name, unpack(content, limits)) for name, content in upload.files]
+        return [one for name, plain in files for one in _convert(name, plain, upload, limits)]
     except Refused as refused:
         return refused.rejection
 
 
-def _convert(name: str, content: bytes, upload: Upload, limits: Limits) -> list[Converted]:
-    plain = unpack(content, limits)
+def _convert(name: str, plain: bytes, upload: Upload, limits: Limits) -> list[Converted]:
     if plain.startswith(_RECORDING):
         parameters = IngestParameters(AppName("", {}), upload.start_ns, upload.end_ns, DEFAULT_SAMPLE_RATE, "")
         converted = convert_jfr(plain, b"", parameters, limits)

@@ -1,0 +1,109 @@
+"""The budget of one request: how much it may decompress, how many items it may have, and how large its response may be.
+
+The HTTP gateway and the gRPC server open a budget around every request, and the shared readers of bodies, compressed
+streams and messages charge it. An endpoint therefore has these limits without any code of its own. They are listed in
+``docs/limits.md``.
+"""
+
+from __future__ import annotations
+
+from contextvars import ContextVar, Token
+from typing import Final
+
+from ingest.profiles.reasons import Reason, Rejection
+
+#: Largest body of an endpoint that sets no limit, such as a form. It equals Django's limit.
+DEFAULT_BODY_BYTES: Final = 2_621_440
+#: A request may decompress this much in total, whatever its size.
+MIN_INFLATED_BYTES: Final = 32 << 20
+#: Profiles of a push, and entries of a list in a query. An eBPF agent sends some hundred profiles per push.
+MAX_ITEMS: Final = 10_000
+#: Series of a push of metrics. Prometheus sends 2 000 per request, the OpenTelemetry Collector 8 192.
+MAX_SERIES: Final = 200_000
+#: Values of a JSON document, at all depths.
+MAX_VALUES: Final = 1_000_000
+#: Body of a remote write or of a Datadog form, before and after decompression. Senders stay below a few megabytes.
+MAX_BATCH_BYTES: Final = 64 << 20
+#: Size of a response as it is sent.
+MAX_RESPONSE_BYTES: Final = 256 << 20
+
+#: The budget of the request that a thread works for; None outside a request.
+CURRENT_BUDGET: ContextVar[RequestBudget | None] = ContextVar("request_budget", default=None)
+
+
+class RequestBudget:
+    """Counts the decompressed bytes of one request. Inside ``with``, it is the ``CURRENT_BUDGET``."""
+
+    __slots__ = ("_last_stream", "_token", "inflated_bytes", "max_body_bytes", "received_bytes")
+
+    _token: Token[RequestBudget | None]
+
+    def __init__(self, received_bytes: int = 0, max_body_bytes: int = DEFAULT_BODY_BYTES) -> None:
+        self.received_bytes = received_bytes
+        self.max_body_bytes = max_body_bytes
+        self.inflated_bytes = 0
+        self._last_stream: tuple[bytes | None, int] = None, 0
+
+    def __enter__(self) -> RequestBudget:
+        self._token = CURRENT_BUDGET.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        CURRENT_BUDGET.reset(self._token)
+
+    def max_inflated_bytes(self, max_ratio: int) -> int:
+        """Return the limit for all compressed streams of the request together, nested ones included."""
+        return max(MIN_INFLATED_BYTES, min(self.max_body_bytes, max_ratio * self.received_bytes))
+
+    def remaining_bytes(self, max_ratio: int) -> int:
+        """Return how much more the request may decompress; negative once it has exceeded its limit."""
+        return self.max_inflated_bytes(max_ratio) - self.inflated_bytes
+
+    def charge(self, stream: bytes, size_bytes: int) -> None:
+        """Count the output of a compressed stream, valid or not."""
+        self.inflated_bytes += size_bytes
+        self._last_stream = stream, size_bytes
+
+    def refund(self, stream: bytes) -> None:
+        """Take back the last charge if it was for ``stream``, which is being read again (after format detection)."""
+        last, size_bytes = self._last_stream
+        if stream is last:
+            self.inflated_bytes -= size_bytes
+            self._last_stream = None, 0
+
+    def exceeded(self, max_ratio: int) -> Rejection:
+        """Return the rejection of a request that decompresses to more than its limit."""
+        message = (
+            f"The request of {self.received_bytes} bytes decompresses to more than {self.max_inflated_bytes(max_ratio)}"
+            " bytes in total (max_decompression_ratio, ingestion_body_limit_bytes). Split it into smaller requests."
+        )
+        return Rejection(Reason.DECOMPRESSED_TOO_LARGE, message)
+
+
+def allow_body(max_bytes: int) -> None:
+    """Set the body limit of the current request, before its body is read."""
+    if (budget := CURRENT_BUDGET.get()) is not None:
+        budget.max_body_bytes = max_bytes
+
+
+def too_many_items(what: str, limit: int) -> Rejection:
+    """Return the rejection of a request with more than ``limit`` items; ``what`` names them in the plural."""
+    return Rejection(Reason.BAD_REQUEST, f"The request has more than {limit} {what}. Split it into smaller requests.")
+
+
+def check_json_values(document: bytes) -> Rejection | None:
+    """Reject JSON with too many values before it is parsed: an object of two bytes takes 64 in memory.
+
+    Commas and brackets inside strings are counted too, which errs on the safe side.
+    """
+    if len(document) > MAX_VALUES and sum(map(document.count, (b",", b"[", b"{"))) > MAX_VALUES:
+        return too_many_items("JSON values", MAX_VALUES)
+    return None
+
+
+def check_response(size_bytes: int) -> Rejection | None:
+    """Reject a response that is too large to hold in memory until a slow client has read it."""
+    if size_bytes > MAX_RESPONSE_BYTES:
+        message = f"The response has {size_bytes} bytes, and the limit is {MAX_RESPONSE_BYTES}. Query less data."
+        return Rejection(Reason.QUERY_LIMIT, message)
+    return None

@@ -1,0 +1,45 @@
+"""The limits that apply to every compressed stream of a request, whatever its codec."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from ingest.profiles.budget import CURRENT_BUDGET
+from ingest.profiles.reasons import Reason, Rejection
+
+#: Output below this passes whatever its ratio: it costs little, and small repetitive profiles compress extremely well.
+_RATIO_FLOOR_BYTES: Final = 1 << 20
+
+#: Decompresses data within a bound. Returns the number of bytes that it produced, which may exceed the bound, and the
+#: content or why the data is invalid. The content is ignored if the bound was exceeded.
+Decoder = Callable[[bytes, int], tuple[int, bytes | Rejection]]
+
+
+def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) -> bytes | Rejection:
+    """Return the content of a compressed stream, and charge it to the budget of the current request.
+
+    Returns ``decompressed_too_large`` if the content exceeds ``max_bytes``, or 1 MiB and ``max_ratio`` times the input,
+    or the rest of the budget.
+    """
+    bound = stream_bound = min(max_bytes, max(_RATIO_FLOOR_BYTES, max_ratio * len(data)))
+    budget = CURRENT_BUDGET.get()
+    if budget is not None:
+        budget.refund(data)
+        bound = max(0, min(bound, budget.remaining_bytes(max_ratio)))
+    size_bytes, content = decoder(data, bound)
+    if budget is not None:
+        budget.charge(data, min(size_bytes, bound + 1))
+    if size_bytes <= bound:
+        return content
+    if budget is not None and bound < stream_bound:
+        return budget.exceeded(max_ratio)
+    if bound < max_bytes:
+        message = f"{len(data)} bytes decompressed to more than {max_ratio} times as many (max_decompression_ratio)"
+        return Rejection(Reason.DECOMPRESSED_TOO_LARGE, message)
+    return too_large(f"more than {bound} bytes from {len(data)}", max_bytes)
+
+
+def too_large(size: str, max_bytes: int) -> Rejection:
+    """Return the rejection of content above ``max_bytes``; ``size`` describes its size."""
+    return Rejection(Reason.DECOMPRESSED_TOO_LARGE, f"decompressed to {size}, at most {max_bytes} are allowed")

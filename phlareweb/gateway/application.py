@@ -1,0 +1,168 @@
+"""Serves the WSGI application over RSGI, Granian's asynchronous interface, with one budget per request.
+
+Under Granian's WSGI interface a thread blocks in ``wsgi.input.read`` without a timeout, so as many stalled clients as
+there are threads stop a process. Here the application only reads bodies that have arrived in full.
+
+A large body is not received until the application asks for it, as with ``Expect: 100-continue``. The application is
+called without it, and either responds (wrong credentials, too large, not wanted) or starts to read. The read unwinds
+the call; the body is received up to the size that the endpoint allows, and the application is called again. A view must
+therefore not change anything before it has read its body.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from http import HTTPStatus
+from importlib import import_module
+from typing import Any, Final, NoReturn
+
+from django.core.signals import request_finished
+from granian.rsgi import HTTPProtocol, Scope  # type: ignore[attr-defined]
+
+from ingest.profiles.budget import RequestBudget, check_response
+from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
+from phlareweb.gateway.environ import build_environ
+from phlareweb.gateway.event_loop import InlineEventLoop
+from phlareweb.gateway.request_body import BodyError, BodyReceiver, RequestBody
+from phlareweb.gateway.thread_pool import ThreadPool
+from phlareweb.web_server import WebServer
+
+WsgiApplication = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
+#: Counts a request by method, route, status and seconds.
+RequestObserver = Callable[[str, str, int, float], None]
+
+#: The route under which the gateway's own rejections are counted.
+ROUTE: Final = "(gateway)"
+_DEADLINE_CHECK_SECONDS: Final = 0.5
+_RETRY_AFTER_SECONDS: Final = 2
+_BODY_ERRORS: Final = {
+    HTTPStatus.BAD_REQUEST: (ConnectCode.INVALID_ARGUMENT, Reason.BAD_REQUEST),
+    HTTPStatus.REQUEST_TIMEOUT: (ConnectCode.DEADLINE_EXCEEDED, Reason.DEADLINE),
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE: (ConnectCode.RESOURCE_EXHAUSTED, Reason.BODY_TOO_LARGE),
+    HTTPStatus.SERVICE_UNAVAILABLE: (ConnectCode.UNAVAILABLE, Reason.DEADLINE),
+}
+
+
+class _BodyRequested(BaseException):
+    """Unwinds the application, past its error handlers, when it reads a body that has not been received."""
+
+
+class _PendingInput:
+    """``wsgi.input`` for a body that has not been received."""
+
+    def read(self, size: int = -1) -> NoReturn:
+        raise _BodyRequested
+
+    readline = read
+
+
+class Gateway:
+    """The RSGI application of a web process."""
+
+    def __init__(self, application: WsgiApplication, settings: WebServer, observe: RequestObserver) -> None:
+        self._application = application
+        self._observe = observe
+        self._threads = ThreadPool(settings.threads)
+        self._receiver = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+
+    def __rsgi_init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        if not isinstance(loop, InlineEventLoop):
+            raise TypeError("The gateway needs its own event loop: start it with python -m phlareweb.web_main.")
+        self._check_deadlines(loop)
+
+    async def __call__(self, scope: Scope, protocol: HTTPProtocol) -> None:
+        started = time.perf_counter()
+        environ = build_environ(scope)
+        # With HTTP/2 or trailers, an empty chunk also occurs in a body that is whole.
+        empty_chunk_is_error = scope.http_version == "1.1" and "HTTP_TRAILER" not in environ
+        length = _announced_length(environ)
+        body = RequestBody(self._receiver, protocol, length, empty_chunk_is_error)
+        try:
+            await body.receive_if_small()
+            await self._threads
+            while not body.is_complete:
+                max_bytes = self._respond_without_body(environ, length or body.size_bytes, protocol)
+                if max_bytes is None:
+                    return
+                await body.receive(max_bytes)
+                await self._threads
+            body.release()
+            self._respond_with_body(environ, body, protocol)
+        except BodyError as error:
+            _send_error(protocol, error.status, *_BODY_ERRORS[error.status], str(error))
+            self._observe(scope.method, ROUTE, error.status.value, time.perf_counter() - started)
+        finally:
+            body.release()
+            with suppress(OSError):  # a full disk, which has been reported
+                body.file.close()
+
+    def _check_deadlines(self, loop: asyncio.AbstractEventLoop) -> None:
+        loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines, loop)
+        self._receiver.abort_overdue()
+
+    def _respond_without_body(self, environ: dict[str, Any], length: int, protocol: HTTPProtocol) -> int | None:
+        """Call the application for a body of at least ``length`` bytes.
+
+        Returns None if it has responded, else the size of the largest body that it accepts. Raises BodyError.
+        """
+        with RequestBudget() as budget:
+            try:
+                self._respond({**environ, "CONTENT_LENGTH": str(length), "wsgi.input": _PendingInput()}, protocol)
+                return None
+            except _BodyRequested:
+                request_finished.send(sender=type(self))  # releases this thread's database connection
+        if length > budget.max_body_bytes:
+            message = f"The body is larger than {budget.max_body_bytes} bytes."
+            raise BodyError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
+        return budget.max_body_bytes
+
+    def _respond_with_body(self, environ: dict[str, Any], body: RequestBody, protocol: HTTPProtocol) -> None:
+        if body.size_bytes:
+            environ["CONTENT_LENGTH"] = str(body.size_bytes)
+        body.file.seek(0)
+        environ["wsgi.input"] = body.file
+        with RequestBudget(body.size_bytes):
+            self._respond(environ, protocol)
+
+    def _respond(self, environ: dict[str, Any], protocol: HTTPProtocol) -> None:
+        """Hand the whole response to the web server, so that a client that reads slowly holds no thread either."""
+        head: list[Any] = []
+        parts = self._application(environ, lambda *arguments: head.extend(arguments))
+        try:
+            content = b"".join(parts)
+            if (rejection := check_response(len(content))) is None:
+                protocol.response_bytes(int(head[0][:3]), head[1], content)
+            else:
+                code = CONNECT_CODE[rejection.reason]
+                _send_error(protocol, HTTPStatus.BAD_REQUEST, code, rejection.reason, rejection.message)
+        finally:
+            if hasattr(parts, "close"):
+                parts.close()
+
+
+def load_gateway(module: str, settings: WebServer) -> Gateway:
+    """Return the gateway to the WSGI ``application`` of a module. Called in each worker: the import sets up Django."""
+    application = import_module(module).application
+    return Gateway(application, settings, import_module("ingest.api.metrics").observe_request)
+
+
+def _announced_length(environ: dict[str, Any]) -> int | None:
+    """Return the length of the body, or None if it is unknown. The web server has validated the headers."""
+    if "HTTP_TRANSFER_ENCODING" in environ:
+        environ.pop("CONTENT_LENGTH", None)
+        return None
+    if "CONTENT_LENGTH" in environ:
+        return int(environ["CONTENT_LENGTH"])
+    return None if environ["SERVER_PROTOCOL"] == "HTTP/2" else 0
+
+
+def _send_error(protocol: HTTPProtocol, status: HTTPStatus, code: ConnectCode, reason: Reason, message: str) -> None:
+    """Send an error in the form that both REST and Connect clients read."""
+    headers = [("Content-Type", "application/json"), ("Phlare-Reason", reason.value), ("Connection", "close")]
+    if status is HTTPStatus.SERVICE_UNAVAILABLE:
+        headers.append(("Retry-After", str(_RETRY_AFTER_SECONDS)))
+    protocol.response_str(status.value, headers, json.dumps({"code": code, "reason": reason, "message": message}))

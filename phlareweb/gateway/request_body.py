@@ -1,0 +1,204 @@
+"""Receives request bodies without holding a thread, within a deadline and a bound on the memory and disk they use."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import threading
+from collections.abc import Callable
+from http import HTTPStatus
+from io import BytesIO
+from typing import IO, Any, Final
+
+#: Bodies up to this size are received before the application sees the request.
+SMALL_BODY_BYTES: Final = 256 << 10
+#: Each received byte extends the deadline by the time it takes at this rate, up to the full timeout.
+MIN_BYTES_PER_SECOND: Final = 8 << 10
+#: Capacity for the bodies of a process that are arriving or waiting for a thread.
+MEMORY_BYTES: Final = 64 << 20
+DISK_BYTES: Final = 2 << 30
+#: Larger bodies go to a temporary file. A file counts as at least this size, which bounds the number of open files.
+_SPOOL_BYTES: Final = 4 << 20
+
+
+class BodyError(Exception):
+    """A body was not received; the request is rejected with ``status``."""
+
+    def __init__(self, status: HTTPStatus, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class BodyBuffer:
+    """Accounts for the bodies in one kind of storage. Thread-safe.
+
+    When it is full, the incomplete bodies that have made no progress for longest are evicted, so stalled clients cannot
+    keep others out. A single body may exceed the capacity: its endpoint has allowed its size.
+    """
+
+    def __init__(self, capacity_bytes: int) -> None:
+        self.capacity_bytes = capacity_bytes
+        self.used_bytes = 0
+        self._lock = threading.Lock()
+        self._sizes: dict[RequestBody, int] = {}  #: least recent progress first
+
+    def reserve(self, body: RequestBody, size_bytes: int) -> None:
+        """Set the size of ``body``. Raises BodyError if evicting others does not free enough."""
+        with self._lock:
+            self.used_bytes += size_bytes - self._sizes.pop(body, 0)
+            self._sizes[body] = size_bytes
+        while self.used_bytes > max(self.capacity_bytes, size_bytes):
+            with self._lock:
+                stalled = next((other for other in self._sizes if other.is_waiting), None)
+            if stalled is None:
+                raise _overloaded()
+            stalled.abort(_overloaded())
+            self.release(stalled)
+
+    def release(self, body: RequestBody) -> None:
+        """Stop counting ``body``, if it is counted."""
+        with self._lock:
+            self.used_bytes -= self._sizes.pop(body, 0)
+
+    def bodies(self) -> list[RequestBody]:
+        """Return a snapshot of the bodies."""
+        with self._lock:
+            return list(self._sizes)
+
+
+class BodyReceiver:
+    """What the bodies of a process share: the buffers and the read timeout."""
+
+    def __init__(self, timeout_seconds: float, clock_seconds: Callable[[], float]) -> None:
+        self.timeout_seconds = timeout_seconds
+        self.clock_seconds = clock_seconds
+        self.memory = BodyBuffer(MEMORY_BYTES)
+        self.disk = BodyBuffer(DISK_BYTES)
+
+    def abort_overdue(self) -> None:
+        """Abort the bodies that are past their deadline."""
+        now_seconds = self.clock_seconds()
+        message = (
+            f"The request body stalled for {self.timeout_seconds:g} s (PHLARE_READ_TIMEOUT_SECONDS), or arrived at "
+            f"less than {MIN_BYTES_PER_SECOND} bytes per second. Check the network, and send the request again."
+        )
+        for body in (*self.memory.bodies(), *self.disk.bodies()):
+            if body.is_waiting and body.deadline_seconds <= now_seconds:
+                body.abort(BodyError(HTTPStatus.REQUEST_TIMEOUT, message))
+
+
+class RequestBody:
+    """The body of one request. Only :meth:`abort` may be called from outside its coroutine."""
+
+    __slots__ = (
+        "_buffer", "_chunks", "_empty_chunk_is_error", "_error", "_future", "_length", "_protocol", "_receiver",
+        "deadline_seconds", "file", "is_complete", "size_bytes",
+    )  # fmt: skip
+
+    def __init__(self, receiver: BodyReceiver, protocol: Any, length: int | None, empty_chunk_is_error: bool) -> None:
+        """``length`` is the announced one. ``protocol`` is Granian's object for the request."""
+        self._receiver = receiver
+        self._protocol = protocol
+        self._length = length
+        self._empty_chunk_is_error = empty_chunk_is_error
+        self._buffer = receiver.memory
+        self._chunks: Any = None
+        self._future: Any = None
+        self._error: BodyError | None = None
+        self.deadline_seconds = 0.0
+        self.file: IO[bytes] = BytesIO()
+        self.size_bytes = 0
+        self.is_complete = length == 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether it is waiting for the client."""
+        return self._future is not None and self._error is None
+
+    async def receive_if_small(self) -> None:
+        """Receive the body unless it is known or turns out to be large. Raises BodyError."""
+        if self._length is None:
+            await self.receive(SMALL_BODY_BYTES)
+        elif 0 < self._length <= SMALL_BODY_BYTES:
+            self._buffer.reserve(self, self._length)
+            self.deadline_seconds = self._receiver.clock_seconds() + self._receiver.timeout_seconds
+            self.file = BytesIO(await self._wait(self._protocol()))
+            self.size_bytes, self.is_complete = self._length, True
+
+    async def receive(self, max_bytes: int) -> None:
+        """Receive chunks until the body is complete or larger than ``max_bytes``. Raises BodyError."""
+        clock_seconds, timeout_seconds = self._receiver.clock_seconds, self._receiver.timeout_seconds
+        self._chunks = self._chunks or aiter(self._protocol)
+        self._buffer.reserve(self, self.size_bytes)
+        self.deadline_seconds = clock_seconds() + timeout_seconds
+        empty_chunks = 0
+        while self.size_bytes <= max_bytes and not self.is_complete:
+            try:
+                chunk = await self._wait(anext(self._chunks))
+            except StopAsyncIteration:
+                # Granian ends every body with an empty chunk, and reports a broken connection as one more.
+                if self._length is not None or (empty_chunks > 1 and self._empty_chunk_is_error):
+                    raise _truncated() from None
+                self.is_complete = True
+                return
+            empty_chunks += not chunk
+            self._append(chunk)
+            self.is_complete = self.size_bytes == self._length
+            extended_seconds = self.deadline_seconds + len(chunk) / MIN_BYTES_PER_SECOND
+            self.deadline_seconds = min(extended_seconds, clock_seconds() + timeout_seconds)
+
+    def abort(self, error: BodyError) -> None:
+        """Make the current or the next wait for the client raise ``error``."""
+        self._error = error
+        if (future := self._future) is not None:
+            future.cancel()
+
+    def release(self) -> None:
+        """Stop counting the body in its buffer: the number of threads bounds the bodies that are being processed."""
+        self._buffer.release(self)
+
+    async def _wait(self, future: Any) -> bytes:
+        self._future = future
+        try:
+            if self._error is not None:
+                future.cancel()
+            chunk: bytes = await future
+        except asyncio.CancelledError:
+            raise self._error or _truncated() from None
+        except RuntimeError:  # Granian's error for a connection that was closed or reset
+            raise _truncated() from None
+        finally:
+            self._future = None
+        return chunk
+
+    def _append(self, chunk: bytes) -> None:
+        self.size_bytes += len(chunk)
+        memory = self._receiver.memory
+        try:
+            # Half of the memory is left to small bodies, which are never written to disk.
+            is_large = max(self._length or 0, self.size_bytes) > _SPOOL_BYTES
+            is_crowded = memory.used_bytes > memory.capacity_bytes // 2
+            if self._buffer is memory and self.size_bytes > SMALL_BODY_BYTES and (is_large or is_crowded):
+                self._move_to_disk()
+            self._buffer.reserve(self, max(self.size_bytes, 0 if self._buffer is memory else _SPOOL_BYTES))
+            self.file.write(chunk)
+            self.file.flush()
+        except OSError as error:
+            message = f"The request body cannot be written to the temporary folder: {error.strerror}. Try again later."
+            raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, message) from None
+
+    def _move_to_disk(self) -> None:
+        self.file.seek(0)
+        received = self.file.read()
+        self.file = tempfile.TemporaryFile(prefix="request-body-")  # noqa: SIM115 (closed at the end of the request)
+        self.file.write(received)
+        self._buffer.release(self)
+        self._buffer = self._receiver.disk
+
+
+def _overloaded() -> BodyError:
+    return BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "Too many request bodies are in progress. Try again later.")
+
+
+def _truncated() -> BodyError:
+    return BodyError(HTTPStatus.BAD_REQUEST, "The connection ended before the request body was complete.")

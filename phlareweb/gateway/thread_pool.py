@@ -1,0 +1,67 @@
+"""The request threads of a web process."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Generator
+from queue import Empty, SimpleQueue
+
+Task = Callable[[], None]
+
+
+class ThreadPool:
+    """At most ``size`` threads, started on demand. ``await pool`` continues a request's coroutine on one of them.
+
+    Tasks start in order of arrival. The thread that became idle last is reused first, so its caches are warm, and the
+    threads of a burst exit after ``idle_seconds``. Tasks must not raise.
+    """
+
+    def __init__(self, size: int, idle_seconds: float = 30.0) -> None:
+        self._size = size
+        self._idle_seconds = idle_seconds
+        self._lock = threading.Lock()
+        self._threads = 0
+        self._idle: list[SimpleQueue[Task]] = []  #: the inbox of each idle thread
+        self._backlog: deque[Task] = deque()
+
+    def __await__(self) -> Generator[ThreadPool, None, None]:
+        yield self
+
+    def add_done_callback(self, task: Task, context: object = None) -> None:
+        """Run ``task`` on a thread of the pool. The name is that of futures, which makes the pool awaitable."""
+        with self._lock:
+            if self._idle:
+                self._idle.pop().put(task)
+                return
+            self._backlog.append(task)
+            if self._threads == self._size:
+                return
+            self._threads += 1
+        try:
+            threading.Thread(target=self._work, name="request", daemon=True).start()
+        except RuntimeError:  # the system's limit of threads or memory: the task waits for one of the other threads
+            with self._lock:
+                self._threads -= 1
+
+    def _work(self) -> None:
+        inbox: SimpleQueue[Task] = SimpleQueue()
+        while (task := self._next_task(inbox)) is not None:
+            task()
+            del task  # it refers to the request, which an idle thread must not keep alive
+
+    def _next_task(self, inbox: SimpleQueue[Task]) -> Task | None:
+        """Wait for a task; returns None when the thread is to exit."""
+        with self._lock:
+            if self._backlog:
+                return self._backlog.popleft()
+            self._idle.append(inbox)
+        try:
+            return inbox.get(timeout=self._idle_seconds)
+        except Empty:
+            with self._lock:
+                if not inbox.empty():
+                    return inbox.get()
+                self._idle.remove(inbox)
+                self._threads -= 1
+                return None
