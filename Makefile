@@ -23,7 +23,7 @@ help:  ## List the targets
 # Tests start hundreds of processes, and each compiles all code again where Python may not keep its bytecode.
 test test-all test-external test-alone check lint kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
 
-up: $(VENV)/runtime.stamp  ## Start everything on this machine, e.g. make up ARGS="--port 4041"
+up: $(VENV)/runtime.stamp $(VENV)/native.stamp  ## Start everything on this machine, e.g. make up ARGS="--port 4041"
 	@exec $(BIN)/python manage.py up $(ARGS)
 
 shell: $(VENV)/runtime.stamp  ## Open a Python shell with querier, ring and settings of the running database
@@ -151,7 +151,15 @@ $(VENV)/runtime.stamp: requirements.txt | $(VENV)/bin/pip
 		$(INSTALL) -r requirements.txt --editable .; }
 	@cp requirements.txt $@
 
-$(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp
+# The profiler's C extension is built in place by the installation above, and again when its sources change. Without a C
+# compiler there is none, and the profiler falls back to Python.
+NATIVE := $(wildcard phlareweb/agent/native/*)
+$(VENV)/native.stamp: $(NATIVE) | $(VENV)/runtime.stamp
+	@[ -e phlareweb/agent/_native.abi3.so ] && [ -z "$$(find $(NATIVE) -newer phlareweb/agent/_native.abi3.so)" ] || { \
+		$(INSTALL) --no-deps --editable .; }
+	@touch $@
+
+$(VENV)/dev.stamp: requirements-dev.txt $(VENV)/runtime.stamp | $(VENV)/native.stamp
 	@cat requirements.txt requirements-dev.txt | cmp -s - $@ || { \
 		echo "installing $$(grep -c == requirements-dev.txt) packages for tests and checks"; \
 		$(INSTALL) -r requirements-dev.txt; }
