@@ -1,7 +1,7 @@
 """Pyroscope's HTTP API for reading: ``/pyroscope/render``, ``/pyroscope/render-diff``, ``/pyroscope/label-values``.
 
 Older pages, scripts and Grafana's Profiles Drilldown ask here. Parameters and answers are those of pkg/querier/http.go,
-where what cannot be read means its default; only queries and times are refused.
+except that a value that cannot be read is rejected instead of replaced by its default.
 """
 
 from __future__ import annotations
@@ -88,14 +88,15 @@ class RenderView(ApiView):
         """Answer the flame graph of a query and its timeline, in Pyroscope's "flamebearer" format."""
         asked = self.asked(request)
         nodes = _max_nodes(request)
-        if request.query_params.get("format") == "dot":
+        if _one_of(request, "format", ("json", "dot")) == "dot":
             return self.dot(asked, nodes)
+        average = _one_of(request, "aggregation", ("sum", "avg")) == "avg"
         querier = processes.get_querier()
         answer = querier.merge_stacktraces(asked.selection, nodes)
-        group_by = tuple(request.query_params.getlist("groupBy"))
+        group_by = tuple(request.query_params.getlist("groupBy")[:1])  # groups are keyed by the value of one label
         start_ms, end_ms = asked.selection.start_ms, asked.selection.end_ms
         step = step_seconds(start_ms, end_ms)
-        lines = self.lines(asked, step, group_by, request.query_params.get("aggregation") == "avg")
+        lines = self.lines(asked, step, group_by, average)
         only = lines[0] if len(lines) == 1 else TimeSeries((), [], [])
         groups = {
             _group(line, group_by[0]): timeline(line.timestamps_ms, line.values, start_ms, end_ms, step)
@@ -223,14 +224,24 @@ def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int
 
 
 def _max_nodes(request: Request) -> int:
-    """Return the number of nodes asked for, 0 for the default; what is no number is not looked at."""
+    """Return the number of nodes asked for, 0 for the default."""
     found = 0
     for name in ("max-nodes", "maxNodes"):
         text = request.query_params.get(name, "")
         digits = text.removeprefix("-").removeprefix("+")
         if digits.isascii() and digits.isdigit() and len(digits) <= _MAX_DIGITS and len(text) - len(digits) < 2:
             found = int(text) or found
+        elif text:
+            raise Refused(Rejection(Reason.BAD_REQUEST, f"{name} {text[:40]!r} is not a whole number."))
     return found
+
+
+def _one_of(request: Request, name: str, values: tuple[str, ...]) -> str:
+    """Return the value of a parameter; the first of ``values`` is its default."""
+    value = request.query_params.get(name) or values[0]
+    if value not in values:
+        raise Refused(Rejection(Reason.BAD_REQUEST, f"{name} {value[:40]!r} is not known. Use {' or '.join(values)}."))
+    return value
 
 
 def _group(line: TimeSeries, label: str) -> str:

@@ -61,7 +61,7 @@ def test_a_timeline_by_label_has_a_line_for_each_value(filled: Site) -> None:
     document = render(filled, query=CPU + "{}", groupBy=["service_name", "region"], **range_of(filled)).json()
     assert {name: sum(line["samples"]) for name, line in document["groups"].items()} == {"web": 4, "cart": 40}
     assert sum(document["timeline"]["samples"]) == 0
-    assert filled.querier.asked[-1][2:] == (15_000, ("service_name", "region"), 500, False)
+    assert filled.querier.asked[-1][2:] == (15_000, ("service_name",), 500, False)
 
 
 def test_series_without_the_label_are_the_group_of_a_star(filled: Site) -> None:
@@ -71,9 +71,9 @@ def test_series_without_the_label_are_the_group_of_a_star(filled: Site) -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked", "average"), [({"aggregation": "avg"}, True), ({"aggregation": "max"}, False), ({}, False)]
+    ("asked", "average"), [({"aggregation": "avg"}, True), ({"aggregation": "sum"}, False), ({}, False)]
 )
-def test_what_is_no_aggregation_is_the_sum(filled: Site, asked: dict, average: bool) -> None:
+def test_the_default_aggregation_is_the_sum(filled: Site, asked: dict, average: bool) -> None:
     render(filled, query=CPU + "{}", **asked, **range_of(filled))
     assert filled.querier.asked[-1][-1] is average
 
@@ -102,9 +102,8 @@ def test_both_ends_are_now_when_nothing_is_said(filled: Site) -> None:
 @pytest.mark.parametrize(
     ("parameters", "nodes"),
     [
-        ({}, 0), ({"max-nodes": "16384"}, 16384), ({"maxNodes": "7", "max-nodes": "9"}, 7), ({"maxNodes": "many"}, 0),
-        ({"maxNodes": "0", "max-nodes": "9"}, 9), ({"maxNodes": "9" * 30}, 0), ({"maxNodes": "1.5"}, 0),
-        ({"maxNodes": "\u0663"}, 0), ({"maxNodes": "-3"}, -3), ({"maxNodes": "+-3"}, 0),
+        ({}, 0), ({"max-nodes": "16384"}, 16384), ({"maxNodes": "7", "max-nodes": "9"}, 7), ({"maxNodes": ""}, 0),
+        ({"maxNodes": "0", "max-nodes": "9"}, 9), ({"maxNodes": "-3"}, -3),
     ],
 )  # fmt: skip
 def test_a_number_of_nodes_is_read_where_it_is_one(filled: Site, parameters: dict, nodes: int) -> None:
@@ -154,8 +153,17 @@ def test_a_call_graph_of_nothing_is_empty_text(filled: Site) -> None:
     assert (response.status_code, response.content) == (200, b"")
 
 
-def test_an_unknown_format_is_json(filled: Site) -> None:
-    assert render(filled, query=CPU + "{}", format="html", **range_of(filled)).json()["version"] == 1
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("format", "html"),
+        ("aggregation", "max"),
+        *(("maxNodes", n) for n in ("many", "9" * 30, "1.5", "\u0663", "+-3")),
+    ],
+)
+def test_a_value_that_cannot_be_read_is_rejected(filled: Site, name: str, value: str) -> None:
+    response = render(filled, query=CPU + "{}", **{name: value}, **range_of(filled))
+    assert (response.status_code, response.json()["message"].split()[0]) == (400, name)
 
 
 def sides(site: Site, left: str = CPU, right: str = CPU) -> dict[str, object]:
