@@ -42,6 +42,8 @@ def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
     headers = [("Phlare-Complete", "true" if sources.complete else "false")]
     if sources.resolution_ms:
         headers.append(("Phlare-Resolution-Ms", str(sources.resolution_ms)))
+    if sources.approximate:
+        headers.append(("Phlare-Approximate", "true"))
     if sources.missing:
         named = [f"{_token(one.name)}={_token(one.reason)}" for one in sources.missing[:_MAX_NAMED]]
         if len(sources.missing) > _MAX_NAMED:
@@ -57,6 +59,7 @@ def source_document(sources: SourceReport) -> dict[str, Any]:
         "missing": [{"name": one.name, "reason": one.reason} for one in sources.missing],
         "complete": sources.complete,
         "resolution_ms": sources.resolution_ms,
+        "approximate": sources.approximate,
     }
 
 

@@ -8,6 +8,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import printable, say_json, table
+from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.units import counted, shown_ns
 
 #: The columns of each list that say what a row is.
@@ -59,6 +60,8 @@ def costs(
     times = " to ".join(shown_ns(answer[name] * 1_000_000) for name in ("from_ms", "until_ms"))
     services = counted(answer["service_count"], "service")
     click.echo(f"Averages from {times} UTC; {answer['cores']:.3f} cores in {services}.", err=True)
+    if answer["sources"].get("approximate"):
+        click.echo(APPROXIMATE_NOTICE, err=True)
     for one in answer["sources"]["missing"]:
         click.echo(f"Left out: {printable(one['name'])} {printable(one['reason'])}.", err=True)
 

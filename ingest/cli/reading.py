@@ -17,6 +17,7 @@ from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, printable, say_json, share, table
 from ingest.cli.server import Server
 from ingest.cli.typed_options import COUNT, PERCENTAGE
+from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
@@ -294,3 +295,5 @@ def _warn_if_incomplete(answer: dict[str, Any]) -> None:
     if not sources.get("complete", True):
         away = ", ".join(printable(str(one["name"])) for one in sources.get("missing", []))
         click.echo(f"The result is incomplete: {away} did not respond.", err=True)
+    if sources.get("approximate"):
+        click.echo(APPROXIMATE_NOTICE, err=True)

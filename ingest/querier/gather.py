@@ -159,7 +159,7 @@ class Gatherer:
         # 4. Use the roll-ups that can stand in for rows.
         summed = RolledUp()
         if self._rollups is not None and from_rollups:
-            summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout)
+            summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
         rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
         selections = [_selection(read) for read in rest]
         # 5. If rows are weighted by time, give each part the adjacent timestamps that other parts have.

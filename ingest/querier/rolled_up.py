@@ -27,10 +27,12 @@ from ingest.profiles.stacks.weighed import merge_weighed
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.querier.ports import BUCKET
 from ingest.querier.rolled_up_costs import CostsFile, weekly_costs
+from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, Unavailable
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
 from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.meta import COMPACTED
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound, StorageError
 from ingest.storage.files.object_file import open_object
@@ -83,13 +85,17 @@ class RolledUp:
     has_hours: bool = False  #: whether some are of deleted blocks: then the hours at the ends of the range count whole
     missing: list[MissingSource] = field(default_factory=list)
     replies: tuple[ReadReply, ...] = ()
+    is_approximate: bool = False
 
     def report(self, others: SourceReport) -> SourceReport:
         """Return the report on all sources when ``others`` answered the rest."""
-        if not (self.replies or self.missing):
+        if not (self.replies or self.missing or self.is_approximate):
             return others
         asked, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
-        return replace(others, asked=asked, missing=missing, resolution_ms=HOUR_NS // 10**6 if self.has_hours else 0)
+        resolution_ms = HOUR_NS // 10**6 if self.has_hours else 0
+        return replace(
+            others, asked=asked, missing=missing, resolution_ms=resolution_ms, approximate=self.is_approximate
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,16 +133,17 @@ class Rollups:
         rows: Mapping[str, int],
         blocks: Collection[str],
         layout: ProcessLayout | None,
+        digests: Sequence[PartDigest],
     ) -> RolledUp:
         """Answer a MERGE request by name for deleted blocks, and for those of the visible ``blocks`` whose roll-up is
         of as many ``rows`` as are to be read. Raises Unavailable.
 
-        ``layout`` is that of the rows of a gauge.
+        ``layout`` is that of the rows of a gauge. ``digests`` are those of all parts that the query counts.
         """
         found = RolledUp()
         matchers = matchers_from_json(request.matchers)
         if request.costs is not None:
-            return self._costs(request, request.costs, rows, blocks)
+            return self._costs(request, request.costs, rows, blocks, digests)
         if not self._labels.issuperset(matcher.name for matcher in matchers):
             return found
         if layout is not None:
@@ -147,6 +154,7 @@ class Rollups:
         wanted = [
             one for one in stored if (is_long and one.block in rows) or not (one.has_block or one.block in blocks)
         ]
+        found.is_approximate = self._is_approximate(request, stored, blocks, digests)
         if wanted:
             covered: list[Coverage] = []
             interval_ns = 0 if layout is None else layout.usual_interval_ns
@@ -159,7 +167,12 @@ class Rollups:
         return found
 
     def _costs(
-        self, request: ReadRequest, choice: CostChoice, rows: Mapping[str, int], blocks: Collection[str]
+        self,
+        request: ReadRequest,
+        choice: CostChoice,
+        rows: Mapping[str, int],
+        blocks: Collection[str],
+        digests: Sequence[PartDigest],
     ) -> RolledUp:
         """Answer a request for costs. Their files leave nothing out, so they are good for short ranges too."""
         found = RolledUp()
@@ -167,6 +180,7 @@ class Rollups:
         if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
             return found
         stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        found.is_approximate = self._is_approximate(request, stored, blocks, digests)
         files, left_out = [], {}
         for one in stored:
             if one.block not in rows and (one.has_block or one.block in blocks):
@@ -184,6 +198,41 @@ class Rollups:
                 found.replies += (ReadReply(week.costs.rows, costs=[week.costs]),)
         found.missing = [MissingSource(f"{ROLLUPS}/{one}", why) for one, why in left_out.items() if one not in rows]
         return found
+
+    def _is_approximate(
+        self,
+        request: ReadRequest,
+        stored: Sequence[StoredFlameGraphs],
+        blocks: Collection[str],
+        digests: Sequence[PartDigest],
+    ) -> bool:
+        """See :mod:`ingest.querier.rollup_accuracy`."""
+        expired = {one.block for one in stored if not (one.has_block or one.block in blocks)}
+        if not expired:
+            return False
+        extents = [RollupExtent(one.block, *one.times_ns, one.block in expired, one.deletions) for one in stored]
+        uploads = [
+            (int(one.min_time_ns.min()), int(one.max_time_ns.max()))
+            for one in digests
+            if one.owner != COMPACTED and len(one.fingerprint)
+        ]
+        by_block = {one.block: one for one in stored}
+        return is_approximate(extents, uploads, lambda block: self._matching_hours(by_block[block], request))
+
+    def _matching_hours(self, one: StoredFlameGraphs, request: ReadRequest) -> list[HourKey]:
+        """Return the hourly sums of a file that a request selects; none if the file cannot be read."""
+        matchers = matchers_from_json(request.matchers)
+        profile_type = next((m.value for m in matchers if (m.name, m.op) == (LABEL_PROFILE_TYPE, "=")), None)
+        try:
+            file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
+            hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(HOUR_NS, profile_type, None)]
+        except (ArrowException, OSError, ValueError, StorageError):  # reading its sums reports that
+            return []
+        return [
+            (labels, start_ns)
+            for labels, start_ns in hours
+            if request.start_ns - HOUR_NS < start_ns < request.end_ns and select_labels(matchers, labels)
+        ]
 
     def _trees(
         self,
@@ -284,7 +333,6 @@ def _chosen(
     matchers = question.matchers
     equal = {matcher.name: matcher.value for matcher in matchers if matcher.op == "="}
     service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)
-    deleted = [(one, matchers_from_json(one.matchers)) for one in deletions]
 
     def matching(step_ns: int) -> list[Cell]:
         cells = file.cells(step_ns, equal.get(LABEL_PROFILE_TYPE), service)
@@ -297,7 +345,7 @@ def _chosen(
     days = [
         cell
         for cell in every_day
-        if start_ns <= cell.start_ns and cell.start_ns + DAY_NS <= end_ns and not _may_be_deleted(cell, deleted)
+        if start_ns <= cell.start_ns and cell.start_ns + DAY_NS <= end_ns and not _may_be_deleted(cell, deletions)
     ]
     if every_day and len(days) == len(every_day):
         return days
@@ -308,7 +356,7 @@ def _chosen(
         if (cell.service, cell.profile_type, cell.labels) not in whole
         and cell.start_ns < end_ns
         and cell.start_ns + HOUR_NS > start_ns
-        and not _may_be_deleted(cell, deleted)
+        and not _may_be_deleted(cell, deletions)
     ]
     return days + hours
 
@@ -318,11 +366,5 @@ def _labels_of(cell: Cell) -> Labels:
     return (*service, (LABEL_PROFILE_TYPE, cell.profile_type), *cell.labels)
 
 
-def _may_be_deleted(cell: Cell, deletions: Sequence[tuple[Deletion, tuple[Matcher, ...]]]) -> bool:
-    """Return whether a tree may contain deleted profiles: they may have had any of the labels that it does not keep."""
-    values = dict(_labels_of(cell))
-    return any(
-        one.overlaps(cell.start_ns, cell.start_ns + cell.step_ns - 1)
-        and all(matcher.name not in values or matcher.matches(values[matcher.name]) for matcher in matchers)
-        for one, matchers in deletions
-    )
+def _may_be_deleted(cell: Cell, deletions: Sequence[Deletion]) -> bool:
+    return any(one.may_affect(_labels_of(cell), cell.start_ns, cell.start_ns + cell.step_ns - 1) for one in deletions)

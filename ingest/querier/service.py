@@ -365,7 +365,12 @@ class Querier:
         return read_each(sel.tenants, request, self._gatherer.metadata)
 
     def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> Gathered:
-        return read_each(sel.tenants, request, lambda one: self._gatherer.rows(one, next(self._rotation), from_rollups))
+        found = read_each(
+            sel.tenants, request, lambda one: self._gatherer.rows(one, next(self._rotation), from_rollups)
+        )
+        if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
+            raise Unavailable("A process of an older version cannot apply frame_filter. Try again after the upgrade.")
+        return found
 
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])

@@ -37,4 +37,5 @@ def together(reports: Sequence[SourceReport]) -> SourceReport:
         tuple(missing[name] for name in sorted(missing)),
         all(report.complete for report in reports),
         max(report.resolution_ms for report in reports),
+        any(report.approximate for report in reports),
     )

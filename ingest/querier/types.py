@@ -68,6 +68,7 @@ class SourceReport:
     missing: tuple[MissingSource, ...] = ()
     complete: bool = True  #: nothing acknowledged can be missing
     resolution_ms: int = 0  #: of sums in place of profiles that are deleted; 0 when all count by their own time
+    approximate: bool = False  #: see :mod:`ingest.querier.rollup_accuracy`
 
 
 @dataclass(frozen=True, slots=True)

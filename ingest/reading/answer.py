@@ -66,7 +66,8 @@ def answer(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | Non
 
     ``damaged`` is what could not even be opened; it may grow while ``parts`` are gone over.
     """
-    return _Reader(request, parts, [] if damaged is None else damaged).answer()
+    reply = _Reader(request, parts, [] if damaged is None else damaged).answer()
+    return reply if request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
 
 def answer_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:

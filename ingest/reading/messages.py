@@ -293,6 +293,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     #: SAMPLES, where they are more than the page's most: about the weight of runs of series, each with its last one.
     weights: list[tuple[bytes, int]] = []
     timestamps: list[TimestampsReply] = []
+    is_filtered: bool = False  #: the choice has a frame filter, and it was applied; older versions ignore it
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

@@ -78,6 +78,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         costs=_all(reply.costs for reply in replies),
         weights=_all(reply.weights for reply in replies),
         in_band=all(reply.in_band for reply in replies),
+        is_filtered=all(reply.is_filtered for reply in replies if reply.rows),
     )
 
 

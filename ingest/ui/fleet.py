@@ -19,6 +19,7 @@ from ingest.api.http.compression import compress
 from ingest.api.http.refusals import Refused, sentences
 from ingest.api.sources import check_complete
 from ingest.profiles.limits import strictest
+from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import parse_time_ns
 from ingest.querier.rolled_up import ROLLUPS
@@ -55,6 +56,8 @@ class FleetPage:
             self.notices.append(f"The numbers may be too low. These did not respond: {', '.join(missing)}.")
         elif any(name.startswith(f"{ROLLUPS}/") for name in missing):
             self.notices.append("Some profiles of this range are deleted, and their sums cannot be used here.")
+        if answer.sources.approximate:
+            self.notices.append(APPROXIMATE_NOTICE)
         return answer.value
 
     def link(self, path: str, parameters: Mapping[str, object]) -> str:

@@ -56,6 +56,9 @@ export function initialState({ query, type }, services, favourites) {
 /** A notice of sources that did not respond, null when all did. `again` retries a partial result. */
 export function missingNotice(answers, again) {
   const missing = new Map(answers.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
+  if (answers.every(({ sources }) => sources?.complete !== false) && answers.some(({ sources }) => sources?.approximate)) {
+    return ['warn', 'The result is approximate: hourly sums of expired profiles may count some twice, or lack deleted hours.'];
+  }
   if (!missing.size) return null;
   const names = LIST.format([...missing].map(([name, reason]) => `${name} (${reason})`));
   return answers.every(({ sources }) => sources?.complete !== false)

@@ -69,6 +69,7 @@ const sources = (complete, ...missing) => ({ sources: { complete, missing: missi
 test('who did not answer is said, and whether that matters', () => {
   assert.equal(missingNotice([sources(true)]), null);
   assert.equal(missingNotice([sources(true), sources(true, 'ingester-1')])[0], 'info');
+  assert.match(missingNotice([sources(true), { sources: { complete: true, missing: [], approximate: true } }])[1], /approximate/);
   const again = () => {};
   const [kind, text, way] = missingNotice([sources(true, 'ingester-1'), sources(false, 'ingester-1', 'bucket'), { series: [] }], again);
   assert.equal(kind, 'warn');

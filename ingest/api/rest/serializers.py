@@ -263,6 +263,9 @@ class SourcesAnswer(serializers.Serializer):
     resolution_ms = serializers.IntegerField(
         help_text="Above 0: of deleted profiles sums of so long remain, which count whole at the ends of the range."
     )
+    approximate = serializers.BooleanField(
+        help_text="Whether roll-ups of expired profiles may count some twice, or lack the hour around deleted ones."
+    )
 
 
 class ShownAnswer(serializers.Serializer):

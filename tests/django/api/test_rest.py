@@ -170,6 +170,7 @@ def test_a_caller_that_takes_parts_is_told_whose_is_missing(filled: Site) -> Non
         assert answer["sources"] == {
             "asked": ["a", "b"], "missing": [{"name": "b", "reason": "timeout"}], "complete": False,
             "resolution_ms": 0,
+            "approximate": False,
         }  # fmt: skip
     for path in ("flamegraph", "timeline"):
         answer = filled.get(path, query=CPU + "{}", partial="true").json()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from ingest.api.proto import profile_pb2
@@ -9,7 +10,9 @@ from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_choice import ExemplarKind, SampleChoice
 from ingest.profiles.stacks.function_lines import lines_of_function
-from ingest.querier.types import Selection
+from ingest.querier.types import Selection, Unavailable
+from ingest.reading.messages import ReadReply, ReadRequest
+from ingest.storage.head.head import Head
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, read_names
 
@@ -86,6 +89,19 @@ def test_stacks_and_totals_are_those_of_the_choice(
     assert answer.profiles == profiles
     series = querier.select_series(selection(choice), HOUR_MS, (), None, average=False).value
     assert sum(value for line in series for value in line.values) == sum(expected.values())
+
+
+def test_a_source_that_ignores_the_frame_filter_fails_the_query(sources: MemorySources) -> None:
+    class OlderSources(MemorySources):
+        def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
+            return super()._travelled(msgspec.structs.replace(request, choice=SampleChoice()), head)
+
+    querier = OlderSources(sources.heads).querier()
+    filtered = selection(SampleChoice(frame_filter=FrameFilter(include_names=("work",))))
+    with pytest.raises(Unavailable, match="older version"):
+        querier.merge_by_name(filtered, None)
+    with pytest.raises(Unavailable, match="older version"):
+        querier.select_series(filtered, HOUR_MS, (), None, average=False)
 
 
 def test_an_average_counts_only_profiles_that_have_such_samples(sources: MemorySources) -> None:

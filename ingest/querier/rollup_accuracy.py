@@ -1,0 +1,63 @@
+"""Detects when the roll-ups of blocks that retention has deleted cannot give an exact result.
+
+While a block exists, queries deduplicate and filter its rows. Its roll-up has only sums, so two things cannot be done
+afterwards: deduplicating it against replicas that were uploaded too late for compaction, and removing deleted profiles
+without the rest of their hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+
+from ingest.profiles.stacks.columns import Labels
+from ingest.storage.parts.deletions import Deletion
+from ingest.storage.rollups.schema import HOUR_NS
+
+#: The labels that a sum is grouped by, and the start of its hour in Unix nanoseconds.
+HourKey = tuple[Labels, int]
+
+
+@dataclass(frozen=True, slots=True)
+class RollupExtent:
+    """A roll-up in the range of a query. Times are those of its oldest and newest profile, in Unix nanoseconds."""
+
+    block: str
+    first_ns: int
+    last_ns: int
+    is_expired: bool  #: retention has deleted its block
+    deletions: Sequence[Deletion] = ()  #: that its sums do not reflect
+
+
+def is_approximate(
+    rollups: Sequence[RollupExtent], uploads: Sequence[tuple[int, int]], hours_of: Callable[[str], Collection[HourKey]]
+) -> bool:
+    """Return whether the result may count profiles twice, or lack the hour around deleted ones.
+
+    ``uploads`` are the inclusive time ranges of the query's rows that are not compacted yet. ``hours_of`` returns the
+    sums in a block's roll-up that match the query. It is called only for roll-ups that overlap something.
+    """
+    hours = cache(hours_of)
+    for one in (one for one in rollups if one.is_expired):
+        late = [(first, last) for first, last in uploads if first <= one.last_ns and last >= one.first_ns]
+        for labels, start_ns in hours(one.block) if late or one.deletions else ():
+            last_ns = start_ns + HOUR_NS - 1
+            if any(first <= last_ns and last >= start_ns for first, last in late):
+                return True
+            if any(deletion.may_affect(labels, start_ns, last_ns) for deletion in one.deletions):
+                return True
+    # Blocks that compaction split by service or by retention rule overlap in time, but have different sums.
+    return any(
+        not set(hours(one.block)).isdisjoint(hours(other.block))
+        for one, other in _overlapping(rollups)
+        if one.is_expired or other.is_expired
+    )
+
+
+def _overlapping(rollups: Sequence[RollupExtent]) -> Iterator[tuple[RollupExtent, RollupExtent]]:
+    open_ones: list[RollupExtent] = []
+    for one in sorted(rollups, key=lambda one: one.first_ns):
+        open_ones = [earlier for earlier in open_ones if earlier.last_ns >= one.first_ns]
+        yield from ((earlier, one) for earlier in open_ones)
+        open_ones.append(one)
