@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import sys
 import threading
 import time
@@ -13,6 +14,7 @@ from urllib.parse import urlencode
 import click
 
 from ingest.cli.attach import processes
+from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
 from ingest.cli.attach.outbox import Outbox
 from ingest.cli.attach.permission import circumstances, may_look_into, what_it_needs
 from ingest.cli.attach.pprof import encode
@@ -22,6 +24,7 @@ from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, printable, say_json
 from ingest.cli.pushing import label
 from ingest.cli.stopping import stopped_by_ctrl_c
+from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.program_name import program_name
 
 #: Between two looks for a program that was started again.
@@ -34,6 +37,7 @@ _SECOND_NS = 1_000_000_000
 @click.option("--children", is_flag=True, help="Also profile the Python processes that it starts, such as workers.")
 @click.option("--follow", is_flag=True, help="When it ends, wait until the same command is started again.")
 @click.option("--wall", is_flag=True, help="Measure wall time, waiting included, in place of CPU time.")
+@click.option("--native", is_flag=True, help="Also show C, C++ and Cython frames; pauses the program for longer.")
 @click.option("--service", default="", help="Service name. Default: the name of the program.")
 @click.option("-l", "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Label as name=value; repeatable.")
 @click.option("--rate", type=click.IntRange(1, 1000), default=100, show_default=True, help="Samples a second.")
@@ -45,6 +49,7 @@ def attach(
     children: bool,
     follow: bool,
     wall: bool,
+    native: bool,
     service: str,
     labels: tuple[str, ...],
     rate: int,
@@ -55,31 +60,39 @@ def attach(
     Give the PID of the master of gunicorn or Celery with --children. Needs the right to look into the process: that of
     root, unless it is yours.
     """
-    program = find_program()
-    if program is None:
-        raise click.ClickException(f"This needs py-spy. Type:\n  {sys.executable} -m pip install py-spy")
     server = context.server()
     _check(pid, server.url)
     command, owner = processes.command_of(pid), processes.owner_of(pid)
     name = service or program_name(command, processes.folder_of(pid))
     time_type, metric_name = ("wall", "wall") if wall else ("cpu", "process_cpu")
-    outbox = Outbox(server, [("service_name", name), ("__name__", metric_name), *map(label, labels)])
+    series = {**host_label(socket.gethostname(), os.environ), **dict(map(label, labels))}
+    outbox = Outbox(server, [("service_name", name), ("__name__", metric_name), *series.items()])
     address = f"{server.url}/explore?{urlencode({'query': f'{{service_name={json.dumps(name)}}}'})}"
     click.echo(printable(f"Profiling process {pid} as {name}: {address}"), err=True)
     stop = threading.Event()
-    waiting = ""
-    with stopped_by_ctrl_c(stop):
+
+    def sample(target: int) -> Iterator[Window]:
+        if not wall and not native and can_sample(target, children):
+            return CpuSampler(target, rate, children).windows(every, stop)
+        return windows(Sampler(_py_spy(), target, rate, children, wall, native), every, stop)
+
+    with stopped_by_ctrl_c(stop), outbox.sending(stop):
         for one in _lives(pid, command, owner, stop) if follow else [pid]:
             try:
-                for window in windows(Sampler(program, one, rate, children, wall), every, stop):
+                for window in sample(one):
                     if window.times:
                         outbox.add(encode(window, time_type, _SECOND_NS // rate))
-                    waiting = outbox.flush()
-                    _show(window, time_type, waiting, context.as_json)
+                    _show(window, time_type, outbox.delay, context.as_json)
             except SamplerFailed as error:
                 raise click.ClickException(_why(one, str(error), children)) from error
-    if waiting:
-        raise click.ClickException(f"The last profiles were not sent. {waiting}")
+    if outbox.delay:
+        raise click.ClickException(f"The last profiles were not sent. {outbox.delay}")
+
+
+def _py_spy() -> str:
+    if (program := find_program()) is None:
+        raise click.ClickException(f"This needs py-spy. Type:\n  {sys.executable} -m pip install py-spy")
+    return program
 
 
 def _check(pid: int, url: str) -> None:
@@ -116,7 +129,7 @@ def _why(pid: int, said: str, children: bool) -> str:
 
 
 def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
-    """Say what was sent."""
+    """Print the total of a window, and why earlier windows have not been sent yet."""
     total_ns = window.times.total()
     if as_json:
         told = {"from_ms": window.began_ns // 1_000_000, "type": time_type, "total_ns": total_ns, "waiting": waiting}
@@ -124,5 +137,5 @@ def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
         return
     ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / _SECOND_NS))
     where = f" in {window.processes} processes" if window.processes > 1 else ""
-    kept = f"; kept and sent later: {waiting}" if waiting else ""
+    kept = f"; uploads are delayed: {waiting}" if waiting else ""
     click.echo(printable(f"{ended}  {amount(total_ns, 'nanoseconds')} of {time_type} time{where}{kept}"))

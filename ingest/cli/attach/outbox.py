@@ -1,39 +1,67 @@
-"""Profiles on their way to the server; what it cannot take now is sent with the next."""
+"""Uploads the profiles of ``phlare attach`` from a thread, so that sampling continues while the server is slow."""
 
 from __future__ import annotations
 
+import threading
 from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
 
-from ingest.cli.server import Answer, Server, Unreachable, repeated
+from ingest.cli.server import Server, Unreachable, repeated
 
-#: What a server that is away may miss: ten minutes of windows of ten seconds.
+#: The oldest profiles beyond this number are dropped: ten minutes at the default interval.
 MAX_WAITING = 60
 
 
 class Outbox:
-    """Sends profiles of one series."""
+    """The queue for one series. A profile that the server cannot take now is retried with the next one."""
 
     def __init__(self, server: Server, labels: list[tuple[str, str]]) -> None:
         self._server, self._labels = server, labels
         self._waiting: deque[bytes] = deque(maxlen=MAX_WAITING)
+        self._has_work = threading.Event()
+        self._is_closed = False
+        self.delay = ""  #: why profiles are still queued; empty if the latest attempt succeeded
 
     def add(self, pprof: bytes) -> None:
-        """Have a profile sent with the next flush; in place of the oldest, if too many wait."""
+        """Queue a profile."""
         self._waiting.append(pprof)
+        self._has_work.set()
 
-    def flush(self) -> str:
-        """Send what waits; returns why some still does, or nothing. Raises Refusal for what is never taken."""
-        while self._waiting:
+    @contextmanager
+    def sending(self, stop: threading.Event) -> Iterator[None]:
+        """Upload during the block, and once more at its end. A rejection sets ``stop`` and is raised at the end."""
+        with ThreadPoolExecutor(1) as executor:
+            sender = executor.submit(self._run)
+            sender.add_done_callback(lambda _: stop.set())
             try:
-                answer = repeated(self._post)
+                yield
+            finally:
+                self._is_closed = True
+                self._has_work.set()
+        sender.result()
+
+    def _run(self) -> None:
+        is_last = False
+        while not is_last:
+            self._has_work.wait()
+            self._has_work.clear()
+            is_last = self._is_closed
+            self.delay = self._flush()
+
+    def _flush(self) -> str:
+        while self._waiting:
+            pprof = self._waiting[0]
+            try:
+                response = repeated(partial(self._server.request, "POST", "/api/v1/profiles", self._labels, pprof))
             except Unreachable as error:
                 return error.message
-            if answer.status == 429 or answer.status >= 500:
-                return answer.refusal.message
-            self._waiting.popleft()
-            if answer.status != 200:
-                raise answer.refusal
+            if response.status == 429 or response.status >= 500:
+                return response.refusal.message
+            if response.status != 200:
+                raise response.refusal
+            if self._waiting[0] is pprof:  # unless it was dropped meanwhile
+                self._waiting.popleft()
         return ""
-
-    def _post(self) -> Answer:
-        return self._server.request("POST", "/api/v1/profiles", self._labels, self._waiting[0])

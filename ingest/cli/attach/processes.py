@@ -87,6 +87,17 @@ def spent_by(pid: int) -> Spent | None:
     return Spent(_time_ns(total), threads)
 
 
+def is_running(pid: int) -> bool:
+    """Return whether a process exists and is not a zombie."""
+    fields = _stat(_PROC / str(pid) / "stat")
+    return bool(fields) and fields[0] != "Z"
+
+
+def children_cpu_ns(pid: int) -> int:
+    """Return the CPU time of the descendants that a process has waited for."""
+    return sum(map(int, _stat(_PROC / str(pid) / "stat")[13:15])) * _TICK_NS
+
+
 def _time_ns(fields: list[str]) -> int:
     return (int(fields[11]) + int(fields[12])) * _TICK_NS
 

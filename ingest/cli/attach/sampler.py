@@ -29,10 +29,11 @@ class Sampler:
     rate_hz: int
     with_children: bool
     with_waiting: bool  #: also threads that have nothing to do
+    with_native: bool = False  #: also frames of C, C++ and Cython
 
     def command(self, seconds: int, output: Path) -> Sequence[str]:
         """Return the words that start it."""
-        options = {"--subprocesses": self.with_children, "--idle": self.with_waiting}
+        options = {"--subprocesses": self.with_children, "--idle": self.with_waiting, "--native": self.with_native}
         return [
             *(self.program, "record", "--pid", str(self.pid), "--rate", str(self.rate_hz), "--duration", str(seconds)),
             *("--format", "speedscope", "--output", str(output), "--threads", "--full-filenames"),

@@ -1,0 +1,105 @@
+"""The CPU sampler for CPython 3.11 and later.
+
+py-spy counts a thread that waits for a core as running, even if it has only just woken from a sleep, and finds forks
+too late. This sampler asks the scheduler which threads really use the CPU, and for how long.
+"""
+
+from __future__ import annotations
+
+import random
+import resource
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from ingest.cli.attach import processes
+from ingest.cli.attach.cpu_ledger import CpuLedger
+from ingest.cli.attach.process_sampler import ProcessSampler
+from ingest.cli.attach.samples import Frame
+from ingest.cli.attach.scheduler import has_scheduler_statistics, process_cpu_ns
+from ingest.cli.attach.stack_reader import SymbolCache, UnsupportedPythonError, open_stack_reader
+from ingest.cli.attach.windows import Window
+
+_SECOND_NS = 1_000_000_000
+
+
+def can_sample(pid: int, with_children: bool) -> bool:
+    """Return whether this sampler can read the Python of a process, or every Python among its descendants."""
+    if not has_scheduler_statistics():
+        return False
+    found, symbols = False, SymbolCache()
+    for one in processes.family_of(pid) if with_children else [pid]:
+        try:
+            if (reader := open_stack_reader(one, symbols)) is not None:
+                reader.close()
+                found = True
+        except UnsupportedPythonError:
+            return False
+        except OSError:
+            continue
+    return found
+
+
+class CpuSampler:
+    """Samples a process, and optionally its descendants."""
+
+    def __init__(self, pid: int, rate_hz: int, with_children: bool) -> None:
+        self._pid, self._rate_hz, self._with_children = pid, rate_hz, with_children
+        self._ledger = CpuLedger(_SECOND_NS // rate_hz)
+        self._blocking_lines: set[Frame] = set()
+        self._symbols = SymbolCache()
+        self._samplers: dict[int, ProcessSampler] = {}
+
+    def windows(
+        self, seconds: int, stop: threading.Event, jitter: Callable[[float, float], float] = random.uniform
+    ) -> Iterator[Window]:
+        """Yield a window every ``seconds``, the last one when the process ends or ``stop`` is set."""
+        with suppress(OSError, ValueError):  # one file stays open per thread
+            resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        for pid in processes.family_of(self._pid) if self._with_children else [self._pid]:
+            with suppress(OSError):
+                self._add(pid).skip_past_time()
+        before_ns, has_ended = self._total_ns(), False
+        try:
+            while not has_ended:
+                start_ns, deadline, seen = time.time_ns(), time.monotonic() + seconds, set(self._samplers)
+                while not has_ended and time.monotonic() < deadline:
+                    # Random intervals cannot fall into step with a periodic program.
+                    time.sleep(jitter(0.5, 1.5) / self._rate_hz)
+                    self._tick()
+                    seen.update(self._samplers)
+                    has_ended = stop.is_set() or not processes.is_running(self._pid)
+                total_ns = self._total_ns()
+                times = self._ledger.take(total_ns - before_ns)
+                yield Window(start_ns, time.time_ns() - start_ns, times, len(seen))
+                before_ns = total_ns
+        finally:
+            while self._samplers:
+                self._samplers.popitem()[1].close()
+
+    def _add(self, pid: int) -> ProcessSampler:
+        self._samplers[pid] = ProcessSampler(pid, self._ledger, self._blocking_lines, self._symbols)
+        return self._samplers[pid]
+
+    def _tick(self) -> None:
+        pids = list(self._samplers)
+        for pid in pids:  # grows by new children, which are sampled in the same tick
+            sampler = self._samplers[pid]
+            try:
+                sampler.sample()
+            except OSError:
+                self._samplers.pop(pid).close()
+                continue
+            for child in sampler.children() if self._with_children else ():
+                if child not in self._samplers:
+                    self._add(child)
+                    pids.append(child)
+
+    def _total_ns(self) -> int:
+        """Return the CPU time of all sampled processes, and of the descendants that they have waited for."""
+        total_ns = 0
+        for pid in self._samplers:
+            with suppress(OSError):
+                total_ns += process_cpu_ns(pid) + (processes.children_cpu_ns(pid) if self._with_children else 0)
+        return total_ns

@@ -1,0 +1,159 @@
+"""Takes one CPU sample of each thread of a process that has run since the previous tick."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from ingest.cli.attach.cpu_ledger import CpuLedger
+from ingest.cli.attach.ptrace import paused
+from ingest.cli.attach.samples import Frame, Stack
+from ingest.cli.attach.scheduler import RunState, ThreadCounters, ThreadProbe, ThreadStatus, run_state
+from ingest.cli.attach.stack_reader import StackReader, SymbolCache, UnsupportedPythonError, open_stack_reader
+
+#: The threads of a library, which run no Python. This frame is below the Python call that waits for them, if any does.
+NATIVE_THREADS = Frame("(native threads)")
+#: A thread that is blocked in one of these modules waits for another Python thread, not for a library.
+_SYNCHRONIZATION = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py", "/multiprocessing/pool.py")
+#: A process without a readable Python is checked again after this many ticks: it may be starting, or call exec.
+_RETRY_TICKS = 10
+
+
+@dataclass(slots=True, eq=False)
+class _Thread:
+    probe: ThreadProbe
+    counters: ThreadCounters = field(default_factory=ThreadCounters)
+    status: ThreadStatus | None = None
+    state: RunState = RunState.BLOCKED
+    active_tick: int = -1  #: the latest tick at which it had run
+    call: Stack = ()  #: where it may be waiting for, or working with, native threads
+    last_sample: Stack = ()
+
+
+class ProcessSampler:
+    """The sampler of one process."""
+
+    def __init__(self, pid: int, ledger: CpuLedger, blocking_lines: set[Frame], symbols: SymbolCache) -> None:
+        """``blocking_lines`` collects the lines at which threads were seen blocked; forks share it."""
+        self._pid, self._ledger, self._blocking_lines, self._symbols = pid, ledger, blocking_lines, symbols
+        self._threads: dict[int, _Thread] = {}
+        self._reader: StackReader | None = None
+        self._tick = self._retry_tick = self._native_idle_tick = 0
+
+    def close(self) -> None:
+        """Close all files, and end the threads in the ledger."""
+        for tid in list(self._threads):
+            self._remove(tid)
+        self._ledger.end(self)
+        if self._reader is not None:
+            self._reader.close()
+
+    def skip_past_time(self) -> None:
+        """Do not count the CPU time that was used before now. Raises OSError if the process has ended."""
+        self._update_threads()
+        for thread in self._threads.values():
+            with suppress(OSError):
+                thread.counters = thread.probe.counters()
+
+    def children(self) -> list[int]:
+        """Return the children of the threads that have just run; no other thread can have a new one."""
+        found = []
+        for thread in self._threads.values():
+            if thread.active_tick >= self._tick - 1:
+                with suppress(OSError):
+                    found += thread.probe.children()
+        return found
+
+    def sample(self) -> None:
+        """Take the samples of one tick. Raises OSError if the process has ended."""
+        self._tick += 1
+        self._update_threads()
+        states: dict[int, int] | None = None
+        native: list[RunState] = []
+        for tid, thread in self._threads.items():
+            with suppress(OSError):  # the thread has just ended, or its stack has changed under the reader
+                if (counters := thread.probe.counters()) == thread.counters:
+                    continue
+                states = self._thread_states() if states is None else states
+                used_ns = self._observe(thread, counters)
+                if (thread_state := self._find_state(tid, thread, states)) or not states:
+                    self._ledger.charge(thread, used_ns)
+                    self._sample_python(tid, thread, thread_state)
+                else:
+                    self._ledger.charge(self, used_ns)
+                    native.append(thread.state)
+        self._sample_native(native)
+
+    def _update_threads(self) -> None:
+        tids = set(map(int, os.listdir(f"/proc/{self._pid}/task")))
+        for tid in self._threads.keys() - tids:
+            self._remove(tid)
+        for tid in tids - self._threads.keys():
+            with suppress(OSError):
+                self._threads[tid] = _Thread(ThreadProbe(self._pid, tid))
+
+    def _remove(self, tid: int) -> None:
+        thread = self._threads.pop(tid)
+        thread.probe.close()
+        self._ledger.end(thread)
+
+    def _observe(self, thread: _Thread, counters: ThreadCounters) -> int:
+        """Update the state of a thread; return the CPU time that it has used since the previous update."""
+        status = thread.probe.status()
+        used_ns = max(counters.cpu_ns - thread.counters.cpu_ns, 0)
+        thread.state = run_state(counters, status, thread.status)
+        thread.counters, thread.status, thread.active_tick = counters, status, self._tick
+        return used_ns
+
+    def _thread_states(self) -> dict[int, int]:
+        if self._reader is None and self._tick >= self._retry_tick:
+            self._retry_tick = self._tick + _RETRY_TICKS
+            with suppress(OSError, UnsupportedPythonError):
+                self._reader = open_stack_reader(self._pid, self._symbols)
+        if self._reader is None:
+            return {}
+        try:
+            return self._reader.thread_states()
+        except OSError:  # after exec, the file refers to the memory of the previous program
+            self._reader.close()
+            self._reader, self._retry_tick = None, 0
+            return {}
+
+    def _find_state(self, tid: int, thread: _Thread, states: dict[int, int]) -> int:
+        """Return the address of the thread's ``PyThreadState``; 0 if it has none."""
+        if thread.status is not None and thread.status.inner_tid in states:
+            return states[thread.status.inner_tid]
+        # After a fork, the only thread may still have the id that it had in the parent. It is the oldest in the list.
+        return next(reversed(states.values()), 0) if tid == self._pid else 0
+
+    def _sample_python(self, tid: int, thread: _Thread, thread_state: int) -> None:
+        thread.call = ()
+        if self._reader is None or not thread_state:
+            return
+        if thread.state is RunState.ON_CPU:
+            with paused(tid):
+                frames = self._reader.raw_frames(thread_state)
+        else:
+            frames = self._reader.raw_frames(thread_state)
+            if thread.probe.counters() != thread.counters:
+                return  # it has run meanwhile
+        if not (stack := self._reader.resolve(frames)):
+            return
+        if thread.state is RunState.BLOCKED:
+            self._blocking_lines.add(stack[-1])
+            if not stack[-1].file.endswith(_SYNCHRONIZATION) and thread.probe.waits_on_futex():
+                thread.call = stack
+        elif thread.state is not RunState.RUNNABLE or stack[-1] not in self._blocking_lines:
+            self._ledger.sample(thread, stack)
+            # The caller of a BLAS routine does not wait: it does a share of the work, for many ticks in one place.
+            thread.call, thread.last_sample = stack if stack == thread.last_sample else (), stack
+
+    def _sample_native(self, states: list[RunState]) -> None:
+        """Sample all native threads as one, at the Python call that has started their work."""
+        if not states:
+            self._native_idle_tick = self._tick
+        if any(state is not RunState.BLOCKED for state in states):
+            callers = [one for one in self._threads.values() if one.call and one.active_tick >= self._native_idle_tick]
+            caller = max(callers, key=lambda one: (one.state is RunState.BLOCKED, one.active_tick), default=None)
+            self._ledger.sample(self, (*(caller.call if caller else ()), NATIVE_THREADS))
