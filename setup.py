@@ -82,9 +82,8 @@ setup(
     extras_require={
         # For images and machines without a network; elsewhere the first start installs them.
         "server": requirements(),
-        # What `phlareweb.agent` needs in a project that is profiled, whose other packages are its own.
-        # pyroscope-io takes the samples of PHLARE_AGENT_CLOCK=wall.
-        "agent": ["ddtrace==4.16.1", "pyroscope-io>=1.4"],
+        # The profiler needs no other package. The extra remains so that existing requirements stay valid.
+        "agent": [],
         # Every `phlare` command but `run`, which needs nothing. Equal to CLIENT_MINIMUMS in phlareweb/dependencies.py.
         "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.0"],
         # What `phlareweb.open` and `phlare sql` read with.

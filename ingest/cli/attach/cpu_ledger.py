@@ -2,34 +2,44 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Hashable
+from dataclasses import dataclass, field
 
 from ingest.cli.attach.samples import Stack
 from ingest.cli.attach.times import UNSEEN, divided
 
 
-class CpuLedger:
-    """Each sample of a thread gets the CPU time that the thread has used since its previous sample.
+@dataclass(slots=True)
+class _Account:
+    cpu_ns: int = 0
+    running: Counter[Stack] = field(default_factory=Counter)
+    waiting: Counter[Stack] = field(default_factory=Counter)
 
-    A sample is therefore worth nothing while a thread waits for a core, and more if the sampler itself was delayed.
+
+class CpuLedger:
+    """Divides the CPU time of each thread among its samples.
+
+    Samples of a thread that was running at that instant are proportional to CPU time. Samples of a thread that waits
+    for a core are not: long bursts of work are preempted and short ones are not. They only fill in for missing samples
+    of the first kind.
     """
 
     def __init__(self, period_ns: int) -> None:
         self._period_ns = period_ns
-        self._pending: Counter[Hashable] = Counter()  #: by thread: used since its last sample
-        self._times: dict[Hashable, Counter[Stack]] = {}  #: by thread
+        self._accounts: defaultdict[Hashable, _Account] = defaultdict(_Account)
         self._ended: Counter[Stack] = Counter()  #: the last stacks of threads that have ended
         self._last: dict[Hashable, Stack] = {}
         self._excess_ns = 0
 
     def charge(self, thread: Hashable, cpu_ns: int) -> None:
         """Record CPU time of a thread."""
-        self._pending[thread] += cpu_ns
+        self._accounts[thread].cpu_ns += cpu_ns
 
-    def sample(self, thread: Hashable, stack: Stack) -> None:
-        """Record that a thread uses the CPU in ``stack``."""
-        self._times.setdefault(thread, Counter())[stack] += self._pending.pop(thread, 0)
+    def sample(self, thread: Hashable, stack: Stack, is_running: bool) -> None:
+        """Record the stack of a thread that is running, or that was preempted there."""
+        account = self._accounts[thread]
+        (account.running if is_running else account.waiting)[stack] += 1
         self._last[thread] = stack
 
     def end(self, thread: Hashable) -> None:
@@ -44,10 +54,8 @@ class CpuLedger:
         each, which also covers the short threads that no sample hit. The rest is reported as unsampled.
         """
         times: Counter[Stack] = Counter()
-        for thread in self._pending.keys() | self._times.keys():
-            sampled = self._times.get(thread, Counter())
-            times.update(sampled)
-            times.update(divided(self._pending[thread], +sampled or Counter(sampled.keys() or [UNSEEN])))
+        for account in self._accounts.values():
+            times.update(self._divide(account))
         # The total and the threads' counters are read at slightly different times; the next window makes up for it.
         missing_ns = total_ns - times.total() - self._excess_ns
         self._excess_ns = min(max(-missing_ns, 0), 2 * self._period_ns)
@@ -55,5 +63,13 @@ class CpuLedger:
             tails_ns = min(missing_ns, 2 * self._period_ns * self._ended.total())
             times.update(divided(tails_ns, self._ended))
             times[UNSEEN] += missing_ns - tails_ns
-        self._pending, self._times, self._ended = Counter(), {}, Counter()
+        self._accounts.clear()
+        self._ended.clear()
         return +times
+
+    def _divide(self, account: _Account) -> Counter[Stack]:
+        if not account.waiting:
+            return divided(account.cpu_ns, account.running or Counter([UNSEEN]))
+        # Half the expected number of samples is enough to explain all the time.
+        running_ns = min(account.cpu_ns, 2 * self._period_ns * account.running.total())
+        return divided(running_ns, account.running) + divided(account.cpu_ns - running_ns, account.waiting)

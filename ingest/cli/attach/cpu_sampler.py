@@ -12,16 +12,20 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import count
 
 from ingest.cli.attach import processes
 from ingest.cli.attach.cpu_ledger import CpuLedger
 from ingest.cli.attach.process_sampler import ProcessSampler
 from ingest.cli.attach.samples import Frame
-from ingest.cli.attach.scheduler import has_scheduler_statistics, process_cpu_ns
+from ingest.cli.attach.scheduler import has_scheduler_statistics, last_switch_ms, process_cpu_ns, prompt_wakeups
 from ingest.cli.attach.stack_reader import SymbolCache, UnsupportedPythonError, open_stack_reader
 from ingest.cli.attach.windows import Window
 
 _SECOND_NS = 1_000_000_000
+#: The rate drops rather than the sampler using more than a quarter of a core.
+_MIN_SLEEP_RATIO = 3
+_EXIT_CHECK_TICKS = 10
 
 
 def can_sample(pid: int, with_children: bool) -> bool:
@@ -63,31 +67,43 @@ class CpuSampler:
         before_ns, has_ended = self._total_ns(), False
         try:
             while not has_ended:
-                start_ns, deadline, seen = time.time_ns(), time.monotonic() + seconds, set(self._samplers)
-                while not has_ended and time.monotonic() < deadline:
-                    # Random intervals cannot fall into step with a periodic program.
-                    time.sleep(jitter(0.5, 1.5) / self._rate_hz)
-                    self._tick()
-                    seen.update(self._samplers)
-                    has_ended = stop.is_set() or not processes.is_running(self._pid)
+                start_ns = time.time_ns()
+                with prompt_wakeups():
+                    process_count = self._sample_for(seconds, stop, jitter)
+                has_ended = stop.is_set() or not processes.is_running(self._pid)
                 total_ns = self._total_ns()
                 times = self._ledger.take(total_ns - before_ns)
-                yield Window(start_ns, time.time_ns() - start_ns, times, len(seen))
+                yield Window(start_ns, time.time_ns() - start_ns, times, process_count)
                 before_ns = total_ns
         finally:
             while self._samplers:
                 self._samplers.popitem()[1].close()
 
+    def _sample_for(self, seconds: int, stop: threading.Event, jitter: Callable[[float, float], float]) -> int:
+        """Sample until the window ends; return the number of processes that were seen."""
+        deadline, seen, busy_seconds = time.monotonic() + seconds, set(self._samplers), 0.0
+        for tick in count():
+            # Random intervals cannot fall into step with a periodic program.
+            time.sleep(max(jitter(0.5, 1.5) / self._rate_hz - busy_seconds, _MIN_SLEEP_RATIO * busy_seconds))
+            switch_ms, began = last_switch_ms(), time.thread_time()
+            self._tick(switch_ms)
+            busy_seconds = time.thread_time() - began
+            seen.update(self._samplers)
+            has_ended = tick % _EXIT_CHECK_TICKS == 0 and not processes.is_running(self._pid)
+            if has_ended or stop.is_set() or self._pid not in self._samplers or time.monotonic() >= deadline:
+                break
+        return len(seen)
+
     def _add(self, pid: int) -> ProcessSampler:
         self._samplers[pid] = ProcessSampler(pid, self._ledger, self._blocking_lines, self._symbols)
         return self._samplers[pid]
 
-    def _tick(self) -> None:
+    def _tick(self, switch_ms: float | None) -> None:
         pids = list(self._samplers)
         for pid in pids:  # grows by new children, which are sampled in the same tick
             sampler = self._samplers[pid]
             try:
-                sampler.sample()
+                sampler.sample(switch_ms)
             except OSError:
                 self._samplers.pop(pid).close()
                 continue

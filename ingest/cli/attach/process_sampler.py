@@ -18,6 +18,9 @@ NATIVE_THREADS = Frame("(native threads)")
 _SYNCHRONIZATION = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py", "/multiprocessing/pool.py")
 #: A process without a readable Python is checked again after this many ticks: it may be starting, or call exec.
 _RETRY_TICKS = 10
+#: A call that had blocked longer than this before native threads began to work has not started that work.
+_CALL_TICKS = 20
+_RUNNING = (RunState.ON_CPU, RunState.DISPLACED)
 
 
 @dataclass(slots=True, eq=False)
@@ -39,7 +42,8 @@ class ProcessSampler:
         self._pid, self._ledger, self._blocking_lines, self._symbols = pid, ledger, blocking_lines, symbols
         self._threads: dict[int, _Thread] = {}
         self._reader: StackReader | None = None
-        self._tick = self._retry_tick = self._native_idle_tick = 0
+        self._tick = self._retry_tick = 0
+        self._native_start_tick = self._native_tick = 0  #: the first and the latest tick of native threads' work
 
     def close(self) -> None:
         """Close all files, and end the threads in the ledger."""
@@ -65,18 +69,18 @@ class ProcessSampler:
                     found += thread.probe.children()
         return found
 
-    def sample(self) -> None:
-        """Take the samples of one tick. Raises OSError if the process has ended."""
+    def sample(self, switch_ms: float | None) -> None:
+        """Sample for a tick that got its core at ``switch_ms``. Raises OSError if the process has ended."""
         self._tick += 1
         self._update_threads()
         states: dict[int, int] | None = None
         native: list[RunState] = []
         for tid, thread in self._threads.items():
             with suppress(OSError):  # the thread has just ended, or its stack has changed under the reader
-                if (counters := thread.probe.counters()) == thread.counters:
+                if thread.probe.counters() == thread.counters:
                     continue
                 states = self._thread_states() if states is None else states
-                used_ns = self._observe(thread, counters)
+                used_ns = self._observe(thread, switch_ms)
                 if (thread_state := self._find_state(tid, thread, states)) or not states:
                     self._ledger.charge(thread, used_ns)
                     self._sample_python(tid, thread, thread_state)
@@ -98,11 +102,13 @@ class ProcessSampler:
         thread.probe.close()
         self._ledger.end(thread)
 
-    def _observe(self, thread: _Thread, counters: ThreadCounters) -> int:
+    def _observe(self, thread: _Thread, switch_ms: float | None) -> int:
         """Update the state of a thread; return the CPU time that it has used since the previous update."""
-        status = thread.probe.status()
+        status, counters = thread.probe.status(), thread.probe.counters()
         used_ns = max(counters.cpu_ns - thread.counters.cpu_ns, 0)
         thread.state = run_state(counters, status, thread.status)
+        if thread.state in (RunState.PREEMPTED, RunState.RUNNABLE) and thread.probe.left_core_at(switch_ms):
+            thread.state = RunState.DISPLACED
         thread.counters, thread.status, thread.active_tick = counters, status, self._tick
         return used_ns
 
@@ -128,32 +134,36 @@ class ProcessSampler:
         return next(reversed(states.values()), 0) if tid == self._pid else 0
 
     def _sample_python(self, tid: int, thread: _Thread, thread_state: int) -> None:
-        thread.call = ()
+        call, thread.call = thread.call, ()
         if self._reader is None or not thread_state:
             return
         if thread.state is RunState.ON_CPU:
             with paused(tid):
-                frames = self._reader.raw_frames(thread_state)
+                frames, counters = self._reader.raw_frames(thread_state), thread.probe.counters()
         else:
-            frames = self._reader.raw_frames(thread_state)
-            if thread.probe.counters() != thread.counters:
-                return  # it has run meanwhile
-        if not (stack := self._reader.resolve(frames)):
+            frames, counters = self._reader.raw_frames(thread_state), thread.probe.counters()
+        # With another timeslice, the state no longer applies: a running thread has gone to sleep, or another has woken.
+        if counters.timeslices != thread.counters.timeslices or not (stack := self._reader.resolve(frames)):
             return
         if thread.state is RunState.BLOCKED:
             self._blocking_lines.add(stack[-1])
             if not stack[-1].file.endswith(_SYNCHRONIZATION) and thread.probe.waits_on_futex():
                 thread.call = stack
-        elif thread.state is not RunState.RUNNABLE or stack[-1] not in self._blocking_lines:
-            self._ledger.sample(thread, stack)
+        elif thread.state is RunState.RUNNABLE and stack[-1] in self._blocking_lines:
+            thread.call = call if call == stack else ()  # woken, and still inside that call
+        else:
+            self._ledger.sample(thread, stack, thread.state in _RUNNING)
             # The caller of a BLAS routine does not wait: it does a share of the work, for many ticks in one place.
             thread.call, thread.last_sample = stack if stack == thread.last_sample else (), stack
 
     def _sample_native(self, states: list[RunState]) -> None:
         """Sample all native threads as one, at the Python call that has started their work."""
-        if not states:
-            self._native_idle_tick = self._tick
-        if any(state is not RunState.BLOCKED for state in states):
-            callers = [one for one in self._threads.values() if one.call and one.active_tick >= self._native_idle_tick]
-            caller = max(callers, key=lambda one: (one.state is RunState.BLOCKED, one.active_tick), default=None)
-            self._ledger.sample(self, (*(caller.call if caller else ()), NATIVE_THREADS))
+        if not (active := [state for state in states if state in (*_RUNNING, RunState.PREEMPTED)]):
+            return
+        if self._tick - self._native_tick > _CALL_TICKS:
+            self._native_start_tick = self._tick
+        self._native_tick, earliest = self._tick, self._native_start_tick - _CALL_TICKS
+        callers = [one for one in self._threads.values() if one.call and one.active_tick >= earliest]
+        caller = max(callers, key=lambda one: (one.state is RunState.BLOCKED, one.active_tick), default=None)
+        for state in active:
+            self._ledger.sample(self, (*(caller.call if caller else ()), NATIVE_THREADS), state in _RUNNING)

@@ -2,26 +2,34 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import re
+import struct
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from enum import Enum, auto
 from typing import NamedTuple
 
-_STATUS = re.compile(
-    rb"\nState:\t(.).*\nNSpid:[^\n]*\t(\d+)\n.*\nvoluntary_ctxt_switches:\t(\d+)\nnonvoluntary_ctxt_switches:\t(\d+)",
-    re.DOTALL,
-)
+_STATE, _INNER_TID = re.compile(rb"\nState:\t(.)"), re.compile(rb"\nNSpid:.*\t(\d+)")
+_SWITCHES = re.compile(rb"\nvoluntary_ctxt_switches:\t(\d+)\nnonvoluntary_ctxt_switches:\t(\d+)")
+_EXEC_START = re.compile(rb"\nse\.exec_start *: *([\d.]+)")
 _FUTEX_SYSCALLS = {"x86_64": b"202", "aarch64": b"98"}
+_SCHED_SETATTR_SYSCALLS = {"x86_64": 314, "aarch64": 274}
+_SCHED_ATTR = struct.Struct("=II8xi4xQ16x")  # size, policy, nice, timeslice
+_MIN_SLICE_NS = 100_000
 _CPU_CLOCK_SCHED = 2
+#: Two threads whose last switches are closer than this have switched with each other.
+_SWITCH_MS = 0.1
 
 
 class RunState(Enum):
     """Whether the stack of a thread is one that uses the CPU."""
 
     ON_CPU = auto()
-    PREEMPTED = auto()  #: lost its core in the middle of its work
+    DISPLACED = auto()  #: ran until the sampler took its core for this tick
+    PREEMPTED = auto()  #: lost its core earlier, in the middle of its work
     RUNNABLE = auto()  #: waits for a core; either preempted, or woken and still inside the call in which it slept
     BLOCKED = auto()
 
@@ -71,21 +79,60 @@ class ThreadProbe:
 
     def status(self) -> ThreadStatus:
         """Return the state and the numbers of context switches."""
-        if (found := _STATUS.search(self._read("status"))) is None:
+        text = _read(f"{self._folder}/status")
+        state, inner_tid, switches = _STATE.search(text), _INNER_TID.search(text), _SWITCHES.search(text)
+        if state is None or inner_tid is None or switches is None:
             raise ProcessLookupError(self._folder)
-        return ThreadStatus(found[1] == b"R", int(found[2]), int(found[3]), int(found[4]))
+        return ThreadStatus(state[1] == b"R", int(inner_tid[1]), int(switches[1]), int(switches[2]))
+
+    def left_core_at(self, switch_ms: float | None) -> bool:
+        """Return whether the thread last ran at the time that :func:`last_switch_ms` returned for this one."""
+        own_ms = None if switch_ms is None else last_switch_ms(self._folder)
+        return switch_ms is not None and own_ms is not None and abs(switch_ms - own_ms) < _SWITCH_MS
 
     def waits_on_futex(self) -> bool:
         """Return whether the thread is blocked on a lock or a condition, rather than in a sleep or in I/O."""
-        return self._read("syscall").partition(b" ")[0] == _FUTEX_SYSCALLS.get(os.uname().machine)
+        return _read(f"{self._folder}/syscall").partition(b" ")[0] == _FUTEX_SYSCALLS.get(os.uname().machine)
 
     def children(self) -> list[int]:
         """Return the processes that this thread has started."""
-        return [int(pid) for pid in self._read("children").split()]
+        return [int(pid) for pid in _read(f"{self._folder}/children").split()]
 
-    def _read(self, name: str) -> bytes:
-        with open(f"{self._folder}/{name}", "rb", buffering=0) as file:
-            return file.readall()
+
+def last_switch_ms(folder: str = "/proc/thread-self") -> float | None:
+    """Return when a thread last got or left a core, on that core's clock; None if the kernel does not report it."""
+    with suppress(FileNotFoundError):
+        if found := _EXEC_START.search(_read(f"{folder}/sched")):
+            return float(found[1])
+    return None
+
+
+@contextmanager
+def prompt_wakeups() -> Iterator[None]:
+    """Give the calling thread the lowest real-time priority or, if that is not permitted, the shortest timeslice.
+
+    Either lets it wake on time. Otherwise, on a busy machine, it tends to get a core only when the program pauses.
+    """
+    policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
+    try:
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    except OSError:
+        if (number := _SCHED_SETATTR_SYSCALLS.get(os.uname().machine)) is not None:  # has an effect since Linux 6.12
+            attributes = _SCHED_ATTR.pack(_SCHED_ATTR.size, policy, os.nice(0), _MIN_SLICE_NS)
+            ctypes.CDLL(None).syscall(number, 0, ctypes.create_string_buffer(attributes), 0)
+    try:
+        yield
+    finally:
+        with suppress(OSError):
+            os.sched_setscheduler(0, policy, parameters)
+
+
+def _read(path: str) -> bytes:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return b"".join(iter(lambda: os.read(descriptor, 4096), b""))
+    finally:
+        os.close(descriptor)
 
 
 def has_scheduler_statistics() -> bool:
