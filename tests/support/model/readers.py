@@ -6,7 +6,7 @@ import gzip
 import json
 import random
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -98,15 +98,18 @@ class Readers:
             tolerance = _tolerance(query) + 1e-6 * total  # shares have single precision
             self._compare("compare", half, {**found, "": result[side]["total"]}, {**expected, "": total}, tolerance)
 
-    def history(self, query: Query, *, is_compacted: bool) -> None:
-        """Hours that the history reports as missing are skipped. Once all is compacted, none with data may be."""
+    def history(self, query: Query, unflushed_hours: Set[int], *, is_compacted: bool) -> None:
+        """Hours that the history reports as missing are skipped. Once all is compacted, none with data may be.
+
+        So are ``unflushed_hours``: the history cannot know of old profiles that only ingesters have.
+        """
         query = replace(query, conditions=tuple(one for one in query.conditions if one.name in ROLLUP_LABELS))
         function = self._rng.choice(FUNCTIONS)
         result = self._json("history", query, function=function, step="1h")
         points = {point["timestamp_ms"]: point for line in result["series"] for point in line["points"]}
         selection = self._model.select(query, with_expired=True)
         hours = {row.time_ms // HOUR_MS * HOUR_MS for row in selection.within(result["from_ms"], result["until_ms"])}
-        for hour_ms in sorted(hours | set(points)):
+        for hour_ms in sorted((hours | set(points)) - unflushed_hours):
             if any(span["from_ms"] <= hour_ms < span["until_ms"] for span in result["missing"]):
                 self._compare("history", (query, hour_ms), {"is missing": is_compacted and hour_ms in hours}, {})
                 continue

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from tests.support.model.deployment import INGESTERS, Deployment
@@ -15,6 +16,7 @@ from tests.support.model.workload import (
     GAUGES,
     HOUR_MS,
     MINUTE_MS,
+    SERVICES,
     Fleet,
     Profile,
     push_request,
@@ -38,11 +40,12 @@ class Scenario:
         self._pushed: list[Profile] = []
         self._held_back: list[Profile] = []
         self._stopped: str | None = None
-        #: Per ingester, whether it may hold rows that are not in the bucket.
-        self._unflushed = dict.fromkeys(INGESTERS, False)
+        #: Per ingester, the hours of the rows that it has not uploaded.
+        self._unflushed: dict[str, set[int]] = {ingester: set() for ingester in INGESTERS}
+        self._idle_days = itertools.cycle([1, 3] if seed % 2 else [3, 1])
         self._has_two_replicas = False  #: some rows outside the bucket have no third replica
         self._is_compacted = False
-        self._recent_ms: list[int] = []  #: times of the profiles that the last operation touched
+        self._touched: Sequence[Profile | Row] = []  #: by the last operation
 
     def episode(self) -> Iterator[str]:
         """Yield the description of each operation after it has run and the readers have been compared."""
@@ -51,8 +54,7 @@ class Scenario:
         mixed += [self._stop_or_restart, self._stop_or_restart]
         self._rng.shuffle(mixed)
         # What arrives after its hours were compacted meets roll-ups that exist already.
-        afterwards: list[Callable[[], str]] = [self._push_late, self._push_again, self._delete]
-        self._rng.shuffle(afterwards)
+        afterwards = [self._delete, *self._rng.sample([self._push_late, self._push_again], 2)]
         for operation in (self._run_fleet, *mixed, self._settle, *afterwards, self._idle, self._settle, self._expire):
             description = operation()
             self._check()
@@ -102,7 +104,7 @@ class Scenario:
         return f"restart {ingester}, loses_writes={loses_writes}, loses_disk={loses_disk}"
 
     def _compact(self) -> str:
-        self._wait_until_due()
+        self._deployment.wait_until_due(self._now_ms)
         self._deployment.compact()
         return "compact"
 
@@ -120,14 +122,14 @@ class Scenario:
         deletion = Query("", tuple(Condition(name, "=", row.labels[name]) for name in names), row.time_ms, last_ms)
         self._deployment.delete(deletion)
         self._model.delete(deletion)
-        self._is_compacted, self._recent_ms = False, [row.time_ms]
+        self._is_compacted, self._touched = False, [row]
         return f"delete {deletion.selector} from {row.time_ms} to {last_ms}"
 
     def _idle(self) -> str:
         """Skip to shortly before a midnight, so that the next episode crosses it. After two days, hours are compacted
         into days.
         """
-        days = self._rng.choice([1, 3])
+        days = next(self._idle_days)
         midnight_ms = (self._now_ms // DAY_MS + days + 1) * DAY_MS
         self._now_ms = midnight_ms - self._rng.randrange(10 * MINUTE_MS, HOUR_MS)
         self._deployment.advance_to(self._now_ms)
@@ -140,7 +142,7 @@ class Scenario:
         self._model.retained_from_ms = before_ms
         self._pushed = [profile for profile in self._pushed if profile.time_ms >= before_ms]
         self._held_back = [profile for profile in self._held_back if profile.time_ms >= before_ms]
-        self._recent_ms = [before_ms - 1]
+        self._touched = [row for row in self._model.rows.values() if row.time_ms < before_ms]
         return f"expire profiles before {before_ms}"
 
     def _push(self, profiles: list[Profile]) -> None:
@@ -148,20 +150,18 @@ class Scenario:
             self._deployment.push(push_request(profiles[start : start + _PROFILES_PER_PUSH]))
         self._model.push(profiles)
         self._pushed += profiles
-        self._unflushed = dict.fromkeys(INGESTERS, True)
-        self._is_compacted, self._recent_ms = False, [profile.time_ms for profile in profiles]
+        for hours in self._unflushed.values():
+            hours.update(profile.time_ms // HOUR_MS * HOUR_MS for profile in profiles)
+        self._is_compacted, self._touched = False, profiles
 
     def _flush(self, ingester: str, *, evict: bool) -> None:
         self._deployment.flush(ingester, evict=evict)
-        self._unflushed[ingester] = False
-
-    def _wait_until_due(self) -> None:
-        self._deployment.wait_until_due(self._now_ms)
+        self._unflushed[ingester].clear()
 
     # -------------------------------------------------------------------------------------------------------- checks
 
     def _check(self) -> None:
-        readers, are_all_uploaded = self.readers, not any(self._unflushed.values())
+        readers, unflushed_hours = self.readers, set[int]().union(*self._unflushed.values())
         counter, gauge = self._query(COUNTERS), self._query(GAUGES)
         for query in (counter, gauge):
             readers.flame_graph(query)
@@ -169,14 +169,12 @@ class Scenario:
             readers.timeline(query)
             readers.compare(query)
             readers.profile_value(query)
-            # Roll-ups cannot know of rows that only ingesters have, if these arrived later than they usually upload.
-            if are_all_uploaded:
-                readers.history(query, is_compacted=self._is_compacted)
-        if are_all_uploaded:
+            readers.history(query, unflushed_hours, is_compacted=self._is_compacted)
+        if not unflushed_hours:
             readers.profile_function_total(counter)
         readers.costs(counter)
         readers.services(gauge)
-        readers.sql(self._retained() if are_all_uploaded else [])
+        readers.sql([row for row in self._retained() if row.time_ms // HOUR_MS * HOUR_MS not in unflushed_hours])
         if self._is_compacted:
             self._check_rollups()
 
@@ -188,19 +186,20 @@ class Scenario:
             first_ms = (min(row.time_ms for row in self._model.rows.values()) // DAY_MS - 4) * DAY_MS
             query = replace(query, conditions=conditions, first_ms=first_ms, last_ms=_end_of_hour(self._now_ms))
             self.readers.flame_graph(query)
-            self.readers.history(query, is_compacted=True)
-            self.readers.costs(query)
+            self.readers.history(query, set(), is_compacted=True)
+        for service in SERVICES:
+            self.readers.costs(replace(query, conditions=(Condition("service_name", "=", service),)))
 
     def _query(self, types: tuple[str, ...]) -> Query:
-        """Return a random query, usually about the time that the last operation touched."""
-        rng, rows = self._rng, list(self._model.rows.values())
-        time_ms = rng.choice(self._recent_ms) if self._recent_ms and rng.random() < 0.7 else rng.choice(rows).time_ms
-        labels = rng.choice([row for row in rows if abs(row.time_ms - time_ms) < 20 * MINUTE_MS] or rows).labels
+        """Return a random query, usually about the profiles that the last operation touched."""
+        rng = self._rng
+        near = rng.choice(self._touched if self._touched and rng.random() < 0.8 else list(self._model.rows.values()))
+        time_ms, labels = near.time_ms, near.labels
         conditions = [Condition("service_name", "=", labels["service_name"])] if rng.random() < 0.6 else []
         if rng.random() < 0.4:
             name = rng.choice(["pod", "version"])
             conditions.append(Condition(name, rng.choice(["=", "=", "!=", "=~"]), labels[name]))
-        if types is COUNTERS and rng.random() < 0.2:
+        if rng.random() < 0.2:
             conditions.append(Condition("route", rng.choice(["=", "!="]), "/cart"))
         reach_ms = rng.choice([10 * MINUTE_MS, HOUR_MS, HOUR_MS, DAY_MS])
         first_ms, last_ms = time_ms - rng.randrange(reach_ms), time_ms + rng.randrange(MINUTE_MS, reach_ms)
