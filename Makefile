@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector bench bench-ui soak replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-all test-external test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector bench bench-ui soak model replay fuzz browser clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -110,6 +110,9 @@ bench-ui: $(VENV)/dev.stamp  ## Measure how fast flame graphs are in the system'
 
 soak: $(VENV)/dev.stamp  ## Watch memory under load, e.g. make soak ARGS="--minutes 10" or ARGS="--profiles 100000"
 	$(BIN)/python -m tests.soak.soak $(ARGS)
+
+model: kernels  ## Compare every reader with a reference model on real processes, e.g. make model ARGS="--seed 7 --episodes 1"
+	$(BIN)/python -m tests.soak.model $(ARGS)
 
 replay: $(VENV)/dev.stamp  ## Replay a log of 1 GiB and compare its memory with what came before, or ARGS="--bytes 4GiB"
 	$(BIN)/python -m tests.soak.replay $(ARGS)
