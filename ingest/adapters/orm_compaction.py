@@ -14,14 +14,16 @@ from ingest.adapters.database import database
 from ingest.adapters.deletion_records import COMMIT_MS, deletions_in, is_of_metrics, metric_deletions_in
 from ingest.adapters.orm_catalogue import block_columns
 from ingest.adapters.orm_metrics import metric_columns
-from ingest.adapters.orm_rollups import swap_rollups
+from ingest.adapters.orm_rollups import stale_rollups, swap_rollups
 from ingest.adapters.retention_preview import database_now_ns
 from ingest.compaction.plan import DAY_NS, Candidate, JobState, PlannedJob, turn_ns
 from ingest.compaction.ports import Claim, KeptJob, NotAsPlanned, Unreadable
+from ingest.compaction.rebuild import RolledUpBlock
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, ProfileDeletion, RollupRecord
 from ingest.retention.plan import Action, BlockState, step
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
+from ingest.storage.rollups.schema import GAUGE_VERSION
 
 _MS_NS = 1_000_000
 #: How long a worker has a job after its last sign of life. With a tick on top, another one has it within a minute.
@@ -80,10 +82,7 @@ class OrmCompaction:
     def candidates(self, tenant: str) -> tuple[Sequence[Candidate], Collection[str]]:
         """Return the blocks that queries see, without those of jobs set aside, and which of them are in a job."""
         with database(Unreadable):
-            aside: set[str] = set()
-            busy: set[str] = set()
-            for state, sources in CompactionJob.objects.filter(tenant=tenant).values_list("state", "sources"):
-                (aside if state == JobState.ASIDE else busy).update(sources)
+            aside, busy = _in_jobs(tenant)
             rows = self._kept().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
             found = [Candidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
             if found:
@@ -113,6 +112,22 @@ class OrmCompaction:
                     if row[0] not in busy:
                         found.setdefault(one.tenant, {})[row[0]] = Candidate(*row)
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
+
+    def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
+        """Return by tenant the blocks with stale gauge roll-ups, without those of jobs set aside, and the blocks that
+        are in a job.
+        """
+        if self._of_metrics:
+            return {}
+        found = {}
+        with database(Unreadable):
+            for tenant in stale_rollups().order_by("tenant").values_list("tenant", flat=True).distinct():
+                stale = stale_rollups().filter(tenant=tenant).order_by("min_time_ns")[:_MAX_BLOCKS]
+                rollups = {row.ulid: row for row in stale}
+                aside, busy = _in_jobs(tenant)
+                blocks = self._kept().filter(ulid__in=rollups.keys() - aside).values_list(*_CANDIDATE)
+                found[tenant] = [_rolled_up(Candidate(*row), rollups[row[0]]) for row in blocks], busy
+        return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
         """Return the claim without these sources, of which nothing is deleted, and note that of them."""
@@ -330,6 +345,19 @@ class OrmMetricCompaction(OrmCompaction):
 
     def _columns(self, block: BlockMeta, prefix: str) -> dict[str, Any]:
         return metric_columns(block, prefix)
+
+
+def _in_jobs(tenant: str) -> tuple[set[str], set[str]]:
+    """Return the sources of the tenant's jobs that were set aside, and those of its other jobs."""
+    aside: set[str] = set()
+    busy: set[str] = set()
+    for state, sources in CompactionJob.objects.filter(tenant=tenant).values_list("state", "sources"):
+        (aside if state == JobState.ASIDE else busy).update(sources)
+    return aside, busy
+
+
+def _rolled_up(block: Candidate, rollup: RollupRecord) -> RolledUpBlock:
+    return RolledUpBlock(block, rollup.gauge_version < GAUGE_VERSION, rollup.state_since_ms)
 
 
 def _is_left(deletion: ProfileDeletion) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from django.conf import settings
-from django.db.models import Exists, Manager, Min, OuterRef, QuerySet
+from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet
 
 from ingest.adapters.database import database, rows_of
 from ingest.adapters.deletion_records import dated_deletions
@@ -23,7 +23,7 @@ from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.schema import COSTS, DAY_NS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
 
 _MS_NS = 1_000_000
 #: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
@@ -39,7 +39,7 @@ _FLAMEGRAPHS = f"""
 class OrmRollups:
     """Reads and writes :class:`ingest.models.RollupRecord`. Safe to use from any thread."""
 
-    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int]) -> None:
+    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         """Add the roll-up of a block as PENDING, with the bytes of each file."""
         with database(Unreadable):
             applied = BlockRecord.objects.filter(ulid=block.ulid).values_list("deletions_ms", flat=True)
@@ -52,6 +52,7 @@ class OrmRollups:
                 size_bytes=sizes[FUNCTIONS_1H],
                 flamegraphs_bytes=sizes[FLAMEGRAPHS_1H],
                 deletions_ms=applied.first() or 0,
+                gauge_version=GAUGE_VERSION if has_gauges else None,
                 state=BlockState.PENDING,
                 state_since_ms=database_now_ns() // _MS_NS,
                 is_superseded=True,
@@ -117,6 +118,24 @@ def _unapplied(
 
 def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySet:
     return rows.filter(tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns)
+
+
+def stale_rollups() -> QuerySet:
+    """Return the visible roll-ups with gauges that were weighted by an earlier version, or without knowing the profiles
+    of another roll-up of the same time. The outputs of one job became visible together and do not count as others.
+    """
+    with_gauges = RollupRecord.objects.filter(
+        state=BlockState.KEPT,
+        gauge_version__isnull=False,
+        ulid__in=BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid"),
+    )
+    others = with_gauges.filter(
+        tenant=OuterRef("tenant"),
+        max_time_ns__gte=OuterRef("min_time_ns"),
+        max_time_ns__lt=OuterRef("max_time_ns") + DAY_NS,  # no block is longer; this bounds the index scan
+        min_time_ns__lte=OuterRef("max_time_ns"),
+    ).exclude(state_since_ms=OuterRef("state_since_ms"))
+    return with_gauges.filter(Q(gauge_version__lt=GAUGE_VERSION) | Exists(others))
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from ingest.compaction.plan import Bounds, plan_jobs, plan_rewrites
 from ingest.compaction.ports import Catalogue
+from ingest.compaction.rebuild import plan_rebuilds
 
 
 class Planning:
@@ -30,6 +31,8 @@ class Planning:
             self._catalogue.add(tenant, plan_jobs(blocks, busy, now_ns, self._bounds))
         for tenant, touched in self._catalogue.to_rewrite().items():
             self._catalogue.add(tenant, plan_rewrites(touched, self._bounds))
+        for tenant, (stale, busy) in self._catalogue.to_rebuild().items():
+            self._catalogue.add(tenant, plan_rebuilds(stale, busy, self._bounds))
         return self.next()
 
     def resume(self) -> Sequence[int]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ingest.compaction.plan import Candidate, JobState, PlannedJob
+from ingest.compaction.rebuild import RolledUpBlock
 from ingest.profiles.units import counted, quantity, shown_ns
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
@@ -114,6 +115,11 @@ class Catalogue(Protocol):
 
     def to_rewrite(self) -> Mapping[str, Sequence[Candidate]]:
         """Return by tenant the blocks that may hold deleted profiles, are in no job and will not be merged anyway."""
+
+    def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
+        """Return by tenant the blocks with stale gauge roll-ups, without those of jobs set aside, and the blocks that
+        are in a job.
+        """
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
         """Store new jobs. One whose window has a job already is left out."""

@@ -11,6 +11,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
@@ -32,7 +34,7 @@ def rollups_folder(tenant: str) -> str:
 class RollupCatalogue(Protocol):
     """The list of roll-ups."""
 
-    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int]) -> None:
+    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         """Add the roll-up of a block as PENDING, with the bytes of each file. Its job makes it visible.
 
         Raises Unreadable.
@@ -58,9 +60,11 @@ class Rollups:
             paths = {name: folder / f"{block.ulid}.{name}" for name in _WRITERS}
             for name, write in _WRITERS.items():
                 write(merged, self._labels, paths[name])
+            has_gauges = any(map(is_gauge_id, merged.series.label_values(LABEL_PROFILE_TYPE)))
             merged.forget()
             prefix = rollups_folder(block.tenant)
-            self._catalogue.register(block, prefix, {name: path.stat().st_size for name, path in paths.items()})
+            sizes = {name: path.stat().st_size for name, path in paths.items()}
+            self._catalogue.register(block, prefix, sizes, has_gauges)
             for name, path in paths.items():
                 self._bucket.put(block_key(prefix, block.ulid, name), path)
                 path.unlink()

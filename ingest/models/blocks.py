@@ -40,7 +40,7 @@ class BlockRecord(models.Model):
         default=0,
         help_text="When the state last changed, in Unix milliseconds of the database clock. 0 if it never changed.",
     )
-    # The database fills in the next two for ingesters of earlier versions, which do not know them.
+    # The database fills in the next three for ingesters of earlier versions, which do not know them.
     level = models.PositiveSmallIntegerField(
         default=1, db_default=1, help_text="1 for a block of an ingester, 2 for merged hours, 3 for merged days."
     )
@@ -88,10 +88,13 @@ class RollupRecord(models.Model):
     state = models.CharField(max_length=16, choices=[(state.value, state.value) for state in BlockState])
     state_since_ms = models.BigIntegerField()
     is_superseded = models.BooleanField()
-    # The database fills in the next two for workers of earlier versions, which do not know them.
+    # The database fills in the next three for workers of earlier versions, which do not know them.
     flamegraphs_bytes = models.BigIntegerField(default=0, db_default=0, help_text="0 without flame graphs.")
     deletions_ms = models.BigIntegerField(
         default=0, db_default=0, help_text="Deletions up to this time were applied, in Unix milliseconds."
+    )
+    gauge_version = models.SmallIntegerField(
+        null=True, default=0, db_default=0, help_text="Version of the weights of its gauges; NULL if it has none."
     )
 
     class Meta:

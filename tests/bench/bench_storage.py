@@ -94,7 +94,7 @@ def day_of(start_ns: int, per_day: int) -> Head:
 class NoCatalogue:
     """Knows of no roll-up: it is made from the bucket."""
 
-    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int]) -> None:
+    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         pass
 
 

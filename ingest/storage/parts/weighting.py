@@ -36,9 +36,9 @@ def unit_of(weights: NDArray[np.float64], total: I64) -> float:
     return max(float(weights.max()) * _RESOLUTION, float((weights * total).sum()) / _MAX_SUM)
 
 
-def scaled_values(value: I64, factor: NDArray[np.float64]) -> I64:
-    """Return ``value * factor``, rounded."""
-    return np.rint(value * factor).astype(np.int64)
+def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
+    """Return ``value * factor``, rounded. A factor of 1 keeps even those values exact that no float can represent."""
+    return np.where(factor == 1, value, np.rint(value * factor).astype(np.int64))
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from ingest.profiles.stacks.projection_kernels import keep_ancestors, new_nodes,
 from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import Samples
+from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
@@ -171,7 +172,7 @@ class _Sums:
         lists = (
             np.concatenate([tree.parents for tree in trees]),
             names,
-            np.concatenate([tree.values for tree in trees]),
+            np.concatenate([scaled_values(tree.values, self.gauges.factor(*tree.cells)) for tree in trees]),
         )
         columns = [
             *(key.take(groups) for key in self._keys),
@@ -182,7 +183,7 @@ class _Sums:
                 pa.ListArray.from_arrays(offsets, pa.array(flat), type=schema.FLAMEGRAPHS.field(name).type)
                 for name, flat in zip(schema.TREES, lists, strict=True)
             ),
-            *self.gauges.columns(tree.cells for tree in trees),
+            *self.gauges.columns([tree.cells for tree in trees]),
         ]
         writer.write_table(pa.table(columns, schema=schema.FLAMEGRAPHS), row_group_size=len(trees))
         group.trees, group.nodes = [], 0

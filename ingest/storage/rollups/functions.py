@@ -19,6 +19,7 @@ from ingest.profiles.stacks.columns import I64, U32
 from ingest.profiles.stacks.projection import function_names, tree_by_name
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.function_kernels import COLUMNS, function_sums, outermost
+from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import Group, groups_of, key_columns
@@ -107,15 +108,17 @@ class _Sums:
             group = cell // self._hours
             cells, place = np.unique(cell, return_inverse=True)
             service, profile_type, labels = (key.take(pa.array(group)) for key in self._keys)
-            gauge_columns = self.gauges.columns((one, one + 1) for one in cells.tolist())
+            cell_ranges = [(one, one + 1) for one in cells.tolist()]
+            factor = np.array([self.gauges.factor(*one) for one in cell_ranges])[place]
             columns = [
                 service,
                 profile_type,
                 self._texts.take(pa.array(function)),
                 labels,
                 pa.array((cell % self._hours + self._first_hour) * schema.HOUR_NS),
-                *(pa.array(column) for column in (self_value, total_value, profiles)),
-                *(column.take(pa.array(place)) for column in gauge_columns),
+                *(pa.array(scaled_values(column, factor)) for column in (self_value, total_value)),
+                pa.array(profiles),
+                *(column.take(pa.array(place)) for column in self.gauges.columns(cell_ranges)),
             ]
             writer.write_table(pa.table(columns, schema=schema.SCHEMA), row_group_size=ROW_GROUP_ROWS)
         self._waiting, self.entries = [], 0

@@ -2,13 +2,15 @@
 
 Each hour of a roll-up must be valid by itself, so holds are cut at whole hours. The time that a profile holds into the
 next hour goes to the first profile of its process in that hour.
+
+Samples are summed in a fine unit and then converted to the mean hold of their cell. So the values of a cell add up to
+the plain sum of its profiles, which is what readers that do not know the weights expect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from math import ceil
 from typing import Any
 
 import numpy as np
@@ -32,7 +34,8 @@ class GaugeCells:
     def __init__(self, block: Block, groups: Sequence[Group], series_group: I64, hours: int) -> None:
         """``series_group`` is int64[series]. The block has ``hours`` hours, from that of its first profile on."""
         self._hours = hours
-        self._unit_ns = np.zeros(len(groups), np.int64)
+        self._unit_ns = np.zeros(len(groups))  # of the weighted samples
+        self._totals, self._integrals = np.zeros((2, len(groups) * hours))
         self._first_rows = np.cumsum([0, *(one.rows for one in block.row_groups().extents)])
         process = processes(block)
         factors: list[tuple[I64, NDArray[np.float64]]] = [(np.zeros(0, np.int64), np.zeros(0))]  # row index, factor
@@ -51,10 +54,13 @@ class GaugeCells:
                 block.min_time_ns // schema.HOUR_NS * schema.HOUR_NS,
             )
             weights = (end_ns - start_ns).astype(np.float64)
-            self._unit_ns[own] = unit_ns = ceil(unit_of(weights, rows.total))
+            self._unit_ns[own] = unit_ns = unit_of(weights, rows.total)
             factors.append((rows.row_index, weights / unit_ns))
             hour = rows.time_ns // schema.HOUR_NS - block.min_time_ns // schema.HOUR_NS
-            covered.append(union_by_key(series_group[series] * hours + hour, start_ns, end_ns))
+            cell = series_group[series] * hours + hour
+            np.add.at(self._totals, cell, rows.total)
+            np.add.at(self._integrals, cell, rows.total * weights)
+            covered.append(union_by_key(cell, start_ns, end_ns))
         row_index, factor = map(np.concatenate, zip(*factors, strict=True))
         order = np.argsort(row_index)
         self._row_index, self._factor = row_index[order], factor[order]
@@ -66,24 +72,30 @@ class GaugeCells:
         own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))
         if own.start == own.stop:
             return samples
-        factor = np.zeros(end_row - first_row)
+        factor = np.ones(end_row - first_row)
         factor[self._row_index[own] - first_row] = self._factor[own]
         factor = np.repeat(factor, np.diff(samples.offsets))
-        return replace(samples, value=np.where(factor > 0, scaled_values(samples.value, factor), samples.value))
+        return replace(samples, value=scaled_values(samples.value, factor))
 
-    def columns(self, cell_ranges: Iterable[tuple[int, int]]) -> tuple[Any, Any]:
-        """Return the columns ``stands_ns`` and ``present``, with one entry per range of cells of one group."""
-        found = [self._of(*cells) for cells in cell_ranges]
-        unit, coverage = schema.GAUGES
-        return pa.array([one[0] for one in found], unit.type), pa.array([one[1] for one in found], coverage.type)
+    def factor(self, first: int, end: int) -> float:
+        """Return the factor that converts sums of weighted samples in a range of one group's cells to stored values."""
+        mean_ns = self._mean_hold_ns(first, end)
+        return float(self._unit_ns[first // self._hours] / mean_ns) if mean_ns else 1.0
 
-    def _of(self, first: int, end: int) -> tuple[int, list[int]] | tuple[None, None]:
-        unit_ns = int(self._unit_ns[first // self._hours])
-        if not unit_ns:
-            return None, None
+    def columns(self, cell_ranges: Sequence[tuple[int, int]]) -> tuple[Any, Any]:
+        """Return the columns ``stands_ns`` and ``present``, with one entry per range of one group's cells."""
+        holds = [self._mean_hold_ns(*cells) for cells in cell_ranges]
+        covered = [self._coverage(*cells) if hold else None for cells, hold in zip(cell_ranges, holds, strict=True)]
+        return pa.array(holds, schema.GAUGES[0].type), pa.array(covered, schema.GAUGES[1].type)
+
+    def _mean_hold_ns(self, first: int, end: int) -> int | None:
+        total = self._totals[first:end].sum()
+        return max(1, round(self._integrals[first:end].sum() / total)) if total else None
+
+    def _coverage(self, first: int, end: int) -> list[int]:
         cell, start_ns, end_ns = self._covered
         own = slice(*np.searchsorted(cell, (first, end)))
-        return unit_ns, Coverage.of(start_ns[own], end_ns[own]).to_pairs()
+        return Coverage.of(start_ns[own], end_ns[own]).to_pairs()
 
 
 def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
@@ -101,8 +113,7 @@ def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: 
     continues = np.where(
         is_first,
         (hour_ns == first_hour_ns) & (distinct_ns - hour_ns < own_end_ns - distinct_ns),
-        (np.roll(distinct_ns, 1) < hour_ns)
-        & (previous_end_ns >= distinct_ns),
+        (np.roll(distinct_ns, 1) < hour_ns) & (previous_end_ns >= distinct_ns),
     )
     hour_ns = hour_ns[index]
     return np.where(continues[index], hour_ns, time_ns), hour_ns + np.minimum(end_ns - hour_ns, schema.HOUR_NS)

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from ingest.compaction.rebuild import MAX_REBUILDS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType
@@ -64,7 +65,7 @@ def forget_times(scene: Scene, folder: Path) -> None:
                 writer.write_table(file.read_row_group(group, columns=earlier.names))
         size = scene.bucket.put(key, folder / "earlier")
         column = "flamegraphs_bytes" if key.endswith(schema.FLAMEGRAPHS_1H) else "size_bytes"
-        RollupRecord.objects.filter(ulid=key.split("/")[-2]).update(**{column: size})
+        RollupRecord.objects.filter(ulid=key.split("/")[-2]).update(**{column: size}, gauge_version=0)
 
 
 def test_it_is_what_instances_hold_together(week: Scene) -> None:
@@ -92,3 +93,44 @@ def test_what_earlier_versions_summed_counts_as_one_process_of_each_release(week
     assert [total(week, *between) for between in RANGES] == [150] * 3
     [line] = week.history("cache", profile_type=TYPE).lines
     assert {one.whole for one in line.points} == {150}
+
+
+def hourly(scene: Scene) -> set[int]:
+    """Return the distinct hourly values in the history of the first two days."""
+    [line] = scene.history("cache", profile_type=TYPE).lines
+    return {one.whole for one in line.points}
+
+
+def test_rollups_of_earlier_versions_are_rebuilt_once(scene: Scene, tmp_path: Path) -> None:
+    scene.now_ns = START_NS + 9 * DAY_NS
+    for day in range(MAX_REBUILDS + 1):
+        scene.upload([held(pod, day * DAY + minute, 80) for pod in "ac" for minute in range(0, 180, 10)])
+    scene.compact()
+    forget_times(scene, tmp_path)
+    assert hourly(scene) == {100}, "two pods count as one"
+    assert scene.compact() == ["done"] * (MAX_REBUILDS + 1)
+    assert (hourly(scene), scene.compact()) == ({200}, [])
+
+
+def test_late_profiles_do_not_count_on_top_of_those_that_bridged_their_gaps(scene: Scene) -> None:
+    scene.now_ns = START_NS + 7 * DAY_NS
+    profiles = [held("a", minute, 80) for minute in range(180)]
+    late = profiles[5:50:10]
+    scene.upload([one for one in profiles if one not in late])
+    scene.compact()
+    scene.now_ns += DAY_NS
+    scene.upload(late)
+    assert total(scene, 0, 30 * DAY) == 100
+    assert scene.compact() == ["done", "done"]
+    assert (hourly(scene), scene.history("cache", profile_type=TYPE).repeated) == ({100}, ())
+    scene.keep_blocks(days=30)
+    scene.retain(days=40)
+    assert total(scene, 0, 30 * DAY) == 100
+
+
+def test_an_hourly_sender_counts_fully_while_each_block_has_one_of_its_profiles(scene: Scene) -> None:
+    scene.now_ns = START_NS + DAY_NS
+    for hour in range(6):
+        scene.upload([held("c", hour * 60, 40), *(held("a", hour * 60 + minute, 80) for minute in range(60))])
+    assert scene.compact() == ["done"] * 6
+    assert total(scene, -4 * DAY, DAY) == 150

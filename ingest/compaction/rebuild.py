@@ -1,0 +1,62 @@
+"""Plans the jobs that rebuild stale roll-ups of gauges from their blocks.
+
+A roll-up weights gauge profiles by the timestamps in its own block. That is wrong if another block has profiles in
+between, as a block of late profiles does, so such blocks are compacted into one. A block whose roll-up has the weights
+of an earlier version is rewritten. Roll-ups of blocks that retention has deleted stay as they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from ingest.compaction.plan import MAX_SOURCES, WINDOW_NS, Bounds, Candidate, PlannedJob
+
+#: Most rebuilds of one tenant that are planned at a time, so that an upgrade does not delay the merging of new blocks.
+MAX_REBUILDS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class RolledUpBlock:
+    """A compacted block whose roll-up has gauges."""
+
+    block: Candidate
+    is_outdated: bool  #: an earlier version wrote the roll-up
+    committed_ms: int  #: equal for the outputs of one job
+
+
+def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: Bounds) -> list[PlannedJob]:
+    """Return jobs for the oldest blocks, which retention deletes first. ``busy`` are the blocks that are in a job."""
+    due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
+    planned = []
+    for sources in due[: min(MAX_REBUILDS, bounds.jobs)]:
+        ulids = tuple(sorted(block.ulid for block in sources))
+        if not any(ulid in busy for ulid in ulids):
+            level = max(block.level for block in sources)
+            start_ns = sources[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
+            planned.append(PlannedJob(level, start_ns, ulids, sum(block.size_bytes for block in sources)))
+    return planned
+
+
+def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock]]:
+    """Yield the groups of blocks that overlap in time, oldest first."""
+    group: list[RolledUpBlock] = []
+    last_ns = 0
+    for one in sorted(blocks, key=lambda one: (one.block.min_time_ns, one.block.ulid)):
+        if group and one.block.min_time_ns > last_ns:
+            yield group
+            group = []
+        last_ns = max(last_ns, one.block.max_time_ns) if group else one.block.max_time_ns
+        group.append(one)
+    if group:
+        yield group
+
+
+def _jobs_for(group: list[RolledUpBlock], bounds: Bounds) -> list[list[Candidate]]:
+    """Return the sources of each job: the whole group if it fits into one, and otherwise each outdated block alone."""
+    blocks = [one.block for one in group]
+    fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes
+    if fits and len({one.committed_ms for one in group}) > 1:
+        return [blocks]
+    return [[one.block] for one in group if one.is_outdated]
