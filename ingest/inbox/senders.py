@@ -35,6 +35,7 @@ class Topic(StrEnum):
     EMPTY = "empty"  #: nothing of what it sent had a value
     SILENT = "silent"  #: it sent regularly, and does no longer
     QUIET = "quiet"  #: its profiles show no work
+    SHARED = "shared"  #: several processes send gauges with the same labels
     LABELS = "labels"  #: they lack a label that pages use
 
 
@@ -44,6 +45,7 @@ _TITLES = {
     Topic.EMPTY: "Only empty profiles",
     Topic.SILENT: "Nothing received lately",
     Topic.QUIET: "Hardly any work",
+    Topic.SHARED: "Several processes with the same labels",
     Topic.LABELS: "No label for releases",
 }
 
@@ -131,6 +133,12 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
     if is_latest and work is not None and work.missing_label:
         notes.append(_without_releases(sender, work.missing_label))
     return notes
+
+
+def shared_series_note(label: str, value: str) -> Note:
+    """Return the note for a service whose processes need ``label``, with such a ``value``, to be told apart."""
+    text = "Several processes send profiles with the same labels, so memory in use and other gauges may be too low."
+    return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent, with {value} as its value.")
 
 
 def findings_of(senders: Iterable[Sender]) -> list[Finding]:

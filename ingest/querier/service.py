@@ -58,6 +58,7 @@ from ingest.reading.messages import (
     CostsReply,
     IntegralReply,
     Page,
+    PointsReply,
     ReadOp,
     ReadReply,
     ReadRequest,
@@ -269,6 +270,14 @@ class Querier:
             series = merge_points(points, bounds[0], step_ms, limit, average, with_exemplars)
         return Answer(series, found.sources, found.rows)
 
+    def profile_counts(
+        self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
+    ) -> Answer[tuple[PointsReply, ...]]:
+        """Return the number of profiles by label group and step, as the sources count them: a group may repeat."""
+        bounds = self._bounds(sel, required=True)
+        found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
+        return Answer(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
+
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> Answer[tuple[GaugeAverage, ...]]:
         """Return the average of a gauge for each label group, as a flame graph of that group alone has it."""
         bounds = self._bounds(sel, required=True)
@@ -345,7 +354,7 @@ class Querier:
         """Return the request with the time weighting that the selection needs, if any."""
         if not (sel.is_gauge or sel.over_duration):
             return request
-        return time_weighted(request, sel.is_gauge, self._now_ms() * _NS_PER_MS)
+        return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * _NS_PER_MS)
 
     def _metadata(
         self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE

@@ -6,10 +6,12 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 
 from ingest.inbox.agents import waits
-from ingest.inbox.senders import RECENT_MS, Sender, Work, notes_on, senders_of
+from ingest.inbox.senders import RECENT_MS, Sender, Work, notes_on, senders_of, shared_series_note
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
+from ingest.querier.observing import INSTANCE_LABELS
+from ingest.querier.shared_series import shared_series
 from ingest.querier.types import QueryRefused, Selection, Unavailable
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
@@ -23,12 +25,17 @@ def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
     senders = senders_of(get_inbox().rows(tenant))
     try:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
+        shared = shared_series(processes.get_querier(), tenant, now_ms - RECENT_MS, now_ms)
     except (QueryRefused, Unavailable):
-        work = {}  # the other notes need no profiles
+        work, shared = {}, {}  # the other notes need no profiles
     heard: set[str] = set()
     for sender in senders:
         service = sender.service_name
         sender.notes += notes_on(sender, work.get(service), service not in heard, now_ms)
+        if service in shared and service not in heard:
+            knows_host = not shared[service].isdisjoint(INSTANCE_LABELS)
+            missing = ("pid", "the process id") if knows_host else ("instance", "the host name and process id")
+            sender.notes.append(shared_series_note(*missing))
         heard.add(service)
     return senders
 
