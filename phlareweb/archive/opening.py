@@ -29,9 +29,8 @@ class Wanted:
 
 
 class Archive:
-    """Stored profiles as views of DuckDB: ``profiles``, ``samples``, ``stacks``, ``functions``, ``series``, ``blocks``
-    and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Each is there once, however many
-    replicas hold it.
+    """Stored profiles as views of DuckDB: ``profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``, ``series``,
+    ``blocks`` and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Replicas are deduplicated.
     """
 
     def __init__(self, place: Place, wanted: Wanted) -> None:
@@ -142,6 +141,7 @@ def _create(connection: Any, place: Place, wanted: Wanted, blocks: Sequence[Stor
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
     connection.execute(views.PROFILES.format(rows=" UNION ALL ".join(rows).format(range=_in_range(wanted))))
     connection.execute(views.SAMPLES)
+    connection.execute(views.GAUGES)
     connection.execute(views.STACKS)
 
 

@@ -33,6 +33,57 @@ FROM series_file f JOIN blocks b USING (block)
 WHERE {chosen}
 """
 
+#: One row per gauge profile, with the time for which it holds. This is ``ingest.profiles.gauges`` in SQL, because an
+#: archive is read without NumPy; a test compares the two. Times are in nanoseconds.
+GAUGES: Final = """
+CREATE VIEW gauges AS
+WITH measured AS (
+    SELECT tenant, service_name, profile_type, type, labels, time, time_ns, duration_ns, total_value, profile_id, block,
+           stack_ids, "values"
+    FROM profiles
+    WHERE regexp_full_match(replace(lower(type), '-', '_'),
+        'heap_space|live|objects|space|thread|threadcreate|threads|(goroutine|heap_live|in_use|inuse|live_).*')
+),
+label_sets AS (
+    SELECT tenant, service_name, profile_type, labels, list(DISTINCT time_ns) AS times,
+           labels['__sample_labels__'] IS NULL AS is_unmarked,
+           list_filter(map_entries(labels), lambda pair: NOT list_contains(
+               string_split(concat('__sample_labels__,', labels['__sample_labels__']), ','), pair.key)) AS process
+    FROM measured
+    GROUP BY tenant, service_name, profile_type, labels
+),
+processes AS (
+    SELECT own.tenant, own.labels,
+           coalesce(arg_min(other.process, len(other.process)), any_value(own.process)) AS process
+    FROM label_sets own LEFT JOIN label_sets other
+        ON (own.tenant, own.service_name, own.profile_type) = (other.tenant, other.service_name, other.profile_type)
+        AND CASE WHEN own.is_unmarked AND other.is_unmarked AND len(other.process) < len(own.process)
+            THEN list_has_all(own.process, other.process) AND list_has_all(other.times, own.times) ELSE false END
+    GROUP BY own.tenant, own.labels
+),
+distances AS (
+    SELECT *, lead(time_ns) OVER (PARTITION BY tenant, process ORDER BY time_ns) - time_ns AS distance
+    FROM (SELECT DISTINCT tenant, process, time_ns FROM measured JOIN processes USING (tenant, labels))
+),
+gaps AS (SELECT *, CASE WHEN distance <= 4500e9 THEN distance END AS gap FROM distances),
+bridged AS (
+    SELECT *, CASE WHEN gap > 120e9 AND gap > 4 * least(lag(gap) OVER own, lead(gap) OVER own) THEN NULL ELSE gap END
+        AS bridge
+    FROM gaps WINDOW own AS (PARTITION BY tenant, process ORDER BY time_ns)
+),
+holds AS (
+    SELECT tenant, process, time_ns,
+           coalesce(bridge, lag(bridge) OVER (PARTITION BY tenant, process ORDER BY time_ns), 0) AS hold
+    FROM bridged
+)
+SELECT measured.*, CASE
+    WHEN duration_ns BETWEEN 1e9 AND 120e9 AND hold < 0.8 * duration_ns THEN duration_ns
+    WHEN hold = 0 THEN 60000000000
+    ELSE hold
+END AS hold_ns
+FROM measured JOIN processes USING (tenant, labels) JOIN holds USING (tenant, process, time_ns)
+"""
+
 #: One row per stack of a profile. In the files a sample without a span or trace has zeros where others have one.
 SAMPLES: Final = """
 CREATE VIEW samples AS

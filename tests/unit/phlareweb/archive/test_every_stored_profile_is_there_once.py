@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +11,7 @@ import numpy as np
 import pytest
 
 import phlareweb
+from ingest.profiles.gauges import hold_ends
 from ingest.profiles.stacks.columns import SampleType
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.projection import function_names
@@ -162,6 +164,28 @@ def test_memory_in_use_is_that_of_all_instances_at_a_time(tmp_path: Path) -> Non
     with phlareweb.open(tmp_path) as stored:
         found = stored.sql(queries()["How much memory is in use?"]).fetchall()
     assert [size for _, size in found] == [150, 150]
+
+
+def test_holds_of_gauges_are_those_of_the_server(tmp_path: Path) -> None:
+    rng = random.Random(1)
+    groups: list[Group] = []
+    for pod in range(4):
+        labels = (("__name__", "goroutine"), ("pod", str(pod)), ("service_name", "checkout"))
+        marker = [("__sample_labels__", "route")] * (pod % 2)  # the others are of an earlier version
+        of_route = tuple(sorted((*labels, ("route", "/a"), *marker)))
+        time_ns = MORNING_NS + pod
+        for _ in range(60):
+            time_ns += rng.choices([3, 15, 60, 130, 600, 4500, 4501], [2, 9, 4, 3, 2, 1, 1])[0] * 10**9
+            duration_ns = rng.choice([0, 10**8, 15 * 10**9, 121 * 10**9])
+            for own in [labels, of_route][: rng.choice([1, 2])]:
+                kinds = (SampleType("goroutine", "count"), SampleType("alloc_space", "bytes"))
+                groups.append(Group((Sample(plain("main"), (1, 1)),), len(groups), time_ns, own, kinds, duration_ns))
+    upload(tmp_path / "team-a", groups, 1)
+    process = np.array([dict(one.labels)["pod"] for one in groups], np.uint64)
+    time, duration = np.array([(one.time_ns, one.duration_ns) for one in groups]).T
+    expected = zip(time.tolist(), (hold_ends(process, time, duration) - time).tolist(), strict=True)
+    with phlareweb.open(tmp_path) as stored:
+        assert sorted(stored.sql("SELECT time_ns, hold_ns FROM gauges").fetchall()) == sorted(expected)
 
 
 def test_tenants_do_not_share_profiles(tmp_path: Path) -> None:
