@@ -6,9 +6,9 @@
 3. A gauge over a range is the integral of what all selected processes hold, divided by the time in which any of them
    holds a profile.
 
-:func:`hold_ends` is the only implementation. It needs nothing but the distinct timestamps of a process, and of those
-only :data:`NEIGHBOURS` on each side of a profile. So ingesters, workers, roll-ups and SQL each apply it to their own
-rows, given the adjacent timestamps, and the result does not depend on where rows are stored.
+:func:`hold_ends` needs nothing but the distinct timestamps of a process, and of those only :data:`NEIGHBOURS` on each
+side of a profile. So ingesters, workers and roll-ups each apply it to their own rows, given the adjacent timestamps,
+and the result does not depend on where rows are stored. The view ``gauges`` of an archive restates it in SQL.
 """
 
 from __future__ import annotations

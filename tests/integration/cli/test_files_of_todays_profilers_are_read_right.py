@@ -276,7 +276,7 @@ def test_memory_in_use_is_what_all_pods_hold_at_a_time(
 ) -> None:
     now_ns, kind = time.time_ns(), "memory:inuse_space:bytes:space:bytes"
     for pod, (megabytes, every_seconds) in enumerate(pods):
-        for ago in range(240, 59, -every_seconds):
+        for ago in range(540, 300, -every_seconds):
             types = (("inuse_space", "bytes"),)
             body = pprof({("main", "cache"): megabytes * 10**6}, now_ns - ago * 10**9, types, ("space", "bytes"))
             asked(cluster, "/api/v1/profiles", body, service_name=service, pod=pod)

@@ -24,9 +24,13 @@ WHOLE = 150_000_000
 
 
 @pytest.fixture(scope="module")
-def ask(cluster: Cluster) -> Any:
+def now_ns() -> int:
+    return time.time_ns()
+
+
+@pytest.fixture(scope="module")
+def ask(cluster: Cluster, now_ns: int) -> Any:
     """Push four profiles of each pod, a minute apart; return what asks the server."""
-    now_ns = time.time_ns()
     for minute in range(1, 5):
         for pod, size in (("a", 100_000_000), ("b", 50_000_000)):
             time_ns = now_ns - minute * 60 * 10**9
@@ -68,7 +72,7 @@ def test_over_http(ask: Any, start: str) -> None:
     assert service["memory"]["now"] == WHOLE
 
 
-def test_over_connect_promql_and_for_coding_agents(ask: Any) -> None:
+def test_over_connect_promql_and_for_coding_agents(ask: Any, now_ns: int) -> None:
     now_ms = time.time_ns() // 10**6
     selected = {"profileTypeID": TYPE, "labelSelector": SELECTOR, "start": now_ms - 1_800_000, "end": now_ms}
     graph = ask("/querier.v1.QuerierService/SelectMergeStacktraces", selected)["flamegraph"]
@@ -78,7 +82,7 @@ def test_over_connect_promql_and_for_coding_agents(ask: Any) -> None:
         [line] = ask("/querier.v1.QuerierService/SelectSeries", selected | more)["series"]
         assert {one["value"] for one in line["points"]} == {WHOLE}
     query = f'sum(profile_value{{profile_type="{TYPE}",service_name="two-pods"}})'
-    [found] = ask("/prometheus/api/v1/query", query=query)["data"]["result"]
+    [found] = ask("/prometheus/api/v1/query", query=query, time=now_ns // 10**9 - 60)["data"]["result"]
     assert float(found["value"][1]) == WHOLE
     call = {"name": "top_functions", "arguments": {"service": "two-pods", "profile_type": "inuse_space"}}
     said = ask("/mcp", {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -9,6 +10,7 @@ import msgspec
 import pytest
 
 from ingest.profiles.labels.profile_type import parse_profile_type
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.service import Querier
@@ -129,6 +131,70 @@ def test_replicas_with_holes_change_nothing() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 15))]
     querier, selection = asked(pushed(pods, HOUR, "aaab"), HOUR)
     assert querier.merge_stacktraces(selection, 0).value.total == 150
+
+
+def uneven_profiles(rng: random.Random) -> list[Group]:
+    """Return three hours of pods that change their interval, lose pushes, pause, and have a route now and then."""
+    groups: list[Group] = []
+    for pod in "xyz":
+        at, interval = rng.uniform(0, HOUR), 60
+        labels = (("__name__", "memory"), ("pod", pod), ("service_name", "shop"))
+        of_route = tuple(sorted((*labels, ("route", "/a"), ("__sample_labels__", "route"))))
+        while at < 3 * HOUR:
+            time_ns = NOW_MS * 10**6 - round((6 * HOUR - at) * 10**9)
+            for own, stack in rng.sample([(labels, "main"), (of_route, "route")], rng.choice([1, 2])):
+                held = samples(**{f"{stack}__of_{pod}": (rng.randrange(10**6, 10**7),)})
+                groups.append(Group(held, len(groups), time_ns, own, HEAP))
+            interval = rng.choice([15, 60, 200, 900]) if rng.random() < 0.05 else interval
+            at += interval * rng.uniform(0.9, 1.1) * rng.choices([1, 2, 12], [20, 2, 1])[0]
+    return sorted(groups, key=lambda group: group.time_ns)
+
+
+def scattered(groups: Sequence[Group], rng: random.Random) -> MemorySources:
+    """Return the profiles in consecutive parts, some of a single profile, with late profiles and partial replicas."""
+    sources, part = MemorySources(), 0
+    late = rng.choice([0, 0.05])
+    for group in groups:
+        part += rng.random() < 0.06
+        sources.add("late" if rng.random() < late else f"part-{part}", group)
+        if rng.random() < late:
+            sources.add("replica", group)
+    return sources
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_results_do_not_depend_on_where_rows_are_stored(seed: int) -> None:
+    rng = random.Random(seed)
+    groups = uneven_profiles(rng)
+    together = MemorySources()
+    together.add("a", *groups)
+    (one, everything), (many, _) = asked(together, 6 * HOUR), asked(scattered(groups, rng), 6 * HOUR)
+    for matchers in ((), (Matcher("route", "=", "/a"),), (Matcher("route", "!=", "/a"), Matcher("pod", "=", "x"))):
+        start_ms = everything.start_ms + rng.randrange(2 * HOUR * 1000)
+        selection = replace(everything, matchers=matchers, start_ms=start_ms, end_ms=start_ms + HOUR * 1000)
+        expected = read_names(one.merge_by_name(selection, None).value)
+        assert read_names(many.merge_by_name(selection, None).value) == pytest.approx(expected, rel=1e-5, abs=2)
+        lines = [each.select_series(selection, 300_000, (), None, average=False).value[0] for each in (one, many)]
+        assert lines[1].timestamps_ms == lines[0].timestamps_ms
+        assert lines[1].values == pytest.approx(lines[0].values)
+
+
+def test_a_selected_sample_label_is_averaged_over_the_time_of_its_process() -> None:
+    sources = MemorySources()
+    for number, at in enumerate(every(0, HOUR, 15)):
+        route = "/rare" if number % 4 == 1 else "/usual"
+        labels = (("__name__", "memory"), ("__sample_labels__", "route"), ("route", route), ("service_name", "shop"))
+        time_ns = NOW_MS * 10**6 - (HOUR - at) * 10**9
+        sources.add(route, Group(samples(main=(400,)), number, time_ns, labels, HEAP))
+    querier, selection = asked(sources, HOUR)
+    answer = querier.merge_stacktraces(replace(selection, matchers=(Matcher("route", "=", "/rare"),)), 0)
+    assert (answer.value.total, answer.profiles) == (100, 60)
+
+
+def test_the_end_of_a_live_timeline_does_not_dip_while_profiles_are_on_their_way() -> None:
+    querier, selection = asked(pushed([(100, every(2, 590, 15)), (50, every(11, 580, 15))], 600), 600)
+    [line] = querier.select_series(selection, 5_000, (), None, average=False).value
+    assert line.values[-8:] == [150.0] * 8
 
 
 class EarlierSources(MemorySources):

@@ -115,6 +115,29 @@ def test_a_function_is_not_looked_for_in_hundreds_of_releases(sources: MemorySou
         ask(sources, query, missing=[Span(END_MS - HOUR_MS, END_MS)])
 
 
+@pytest.mark.parametrize("seconds", [15, 60, 120, 300])
+@pytest.mark.parametrize("metric", ["profile_value{", 'profile_function_total{function="main",'])
+def test_one_core_is_one_core_while_pods_and_releases_replace_each_other(metric: str, seconds: int) -> None:
+    """The newest profile is still being taken, so the last step has none yet."""
+    sources = MemorySources()
+    for number, ago in enumerate(range(1800 + seconds * 2 // 3, seconds, -seconds)):
+        release = str(max(ago, 700) // 400)
+        labels = (("__name__", "process_cpu"), ("pod", release), ("service_name", "shop"), ("version", release))
+        busy = samples(main=(1, seconds * 10**9))
+        sources.add("ab"[number % 2], Group(busy, number, (END_MS - ago * 1000) * 10**6, labels, CPU, seconds * 10**9))
+    when = Range(END_MS - 20 * MINUTE_MS, END_MS, MINUTE_MS)
+    found = ask(sources, f'sum({metric}profile_type="{CPU_ID}"}})', when, [Span(END_MS - HOUR_MS, END_MS)])
+    assert found == {(): pytest.approx([1.0] * 21, abs=1e-4)}
+
+
+def test_a_series_ends_at_the_first_step_without_a_profile() -> None:
+    sources = MemorySources()
+    labels = (("__name__", "process_cpu"), ("service_name", "shop"))
+    sources.add("a", Group(samples(main=(1, 60 * 10**9)), 1, (END_MS - 3 * MINUTE_MS) * 10**6, labels, CPU, 60 * 10**9))
+    when = Range(END_MS - 3 * MINUTE_MS, END_MS, MINUTE_MS)
+    assert ask(sources, f'sum(profile_value{{profile_type="{CPU_ID}"}}) or vector(0)', when) == {(): [0, 1, 0, 0]}
+
+
 def test_a_metric_of_functions_asks_for_one(sources: MemorySources) -> None:
     with pytest.raises(QueryError, match="name it"):
         ask(sources, "profile_function_self")
