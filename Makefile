@@ -78,7 +78,7 @@ integration: kernels  ## Run the tests that start real servers and workers
 
 chaos: $(VENV)/dev.stamp  ## Harm a cluster under load in every way for longer than the tests do, and count
 	PHLARE_CHAOS_ROUNDS=20 PHLARE_CHAOS_LONG=1 $(PYTEST) -s tests/integration/chaos \
-		tests/integration/cluster/test_kill_nine_loses_and_doubles_nothing_acknowledged.py $(ARGS)
+		tests/integration/archive/test_mishaps.py tests/integration/cluster/test_kill_nine_loses_and_doubles_nothing_acknowledged.py $(ARGS)
 
 chaos-hosts: $(VENV)/dev.stamp  ## Cut, delay and unplug hosts for minutes; needs root, ip, PostgreSQL and cc
 	PHLARE_CHAOS_HOSTS=long $(PYTEST) -s tests/integration/hosts $(ARGS)
