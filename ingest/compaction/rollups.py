@@ -11,8 +11,6 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
-from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_key
@@ -22,6 +20,7 @@ from ingest.storage.rollups.costs import write_costs
 from ingest.storage.rollups.flamegraphs import write_flamegraphs
 from ingest.storage.rollups.functions import write_functions
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
+from ingest.storage.rollups.writing import has_gauges
 
 _WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegraphs, COSTS: write_costs}
 
@@ -60,11 +59,11 @@ class Rollups:
             paths = {name: folder / f"{block.ulid}.{name}" for name in _WRITERS}
             for name, write in _WRITERS.items():
                 write(merged, self._labels, paths[name])
-            has_gauges = any(map(is_gauge_id, merged.series.label_values(LABEL_PROFILE_TYPE)))
+            with_gauges = has_gauges(merged)
             merged.forget()
             prefix = rollups_folder(block.tenant)
             sizes = {name: path.stat().st_size for name, path in paths.items()}
-            self._catalogue.register(block, prefix, sizes, has_gauges)
+            self._catalogue.register(block, prefix, sizes, with_gauges)
             for name, path in paths.items():
                 self._bucket.put(block_key(prefix, block.ulid, name), path)
                 path.unlink()

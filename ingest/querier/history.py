@@ -128,7 +128,7 @@ class FunctionHistory:
 
 @dataclass(slots=True)
 class _Step:
-    """Sums while they grow; those of a gauge are times the nanoseconds for which there is so much."""
+    """Sums while they grow; those of a gauge are multiplied by their holds in nanoseconds."""
 
     self_value: int = 0
     total_value: int = 0
@@ -203,13 +203,13 @@ class History:
             found = _without_deleted(stored, rollup, query.profile_type, missing)
             repeated += copies.add(tenant, rollup, found)
             if query.profile_type.is_gauge:
-                found = _standing(found)
+                found = _with_weights(found)
             for sums in found:
                 _add(lines, sums, query)
                 if sums.present is not None:
                     present[_step_of(sums, query)].append(sums.present)
-        there_ns = {start_ms: Coverage.union(spans).length_ns for start_ms, spans in present.items()}
-        made = (HistoryLine(labels, _points(steps, there_ns)) for labels, steps in sorted(lines.items()))
+        covered_ns = {start_ms: Coverage.union(spans).length_ns for start_ms, spans in present.items()}
+        made = (HistoryLine(labels, _points(steps, covered_ns)) for labels, steps in sorted(lines.items()))
         shown = tuple(line for line in made if query.function is None or any(point.profiles for point in line.points))
         return FunctionHistory(shown, asked, join_spans(missing, asked), join_spans(repeated, asked))
 
@@ -333,9 +333,10 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
     return sums.time_ns // _NS_PER_MS // query.step_ms * query.step_ms
 
 
-def _standing(found: Sequence[HourSums]) -> list[HourSums]:
-    """Return the sums of a gauge in one roll-up with how long their profiles stand. An older one does not say it: its
-    hours are taken for full of the profiles of one process.
+def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
+    """Return the sums of a gauge in one roll-up with their weight and coverage.
+
+    The oldest roll-ups have neither: their hours count as fully covered by the profiles of one process.
     """
     profiles = {(one.service, one.labels, one.time_ns): one.profiles for one in found if one.is_whole}
     return [
@@ -350,13 +351,13 @@ def _standing(found: Sequence[HourSums]) -> list[HourSums]:
     ]
 
 
-def _points(steps: dict[int, _Step], there_ns: Mapping[int, int]) -> list[HistoryPoint]:
-    """Return the points of a line; ``there_ns`` tells of a gauge for how long there are profiles in each step."""
+def _points(steps: dict[int, _Step], covered_ns: Mapping[int, int]) -> list[HistoryPoint]:
+    """Return the points of a line; for a gauge, ``covered_ns`` is the time that profiles cover in each step."""
 
     def point(start_ms: int, step: _Step) -> HistoryPoint:
         held = [step.self_value, step.total_value, step.whole]
-        if start_ms in there_ns:
-            held = [round(one / there_ns[start_ms]) for one in held]
+        if start_ms in covered_ns:
+            held = [round(one / covered_ns[start_ms]) for one in held]
         return HistoryPoint(start_ms, held[0], held[1], held[2], step.profiles)
 
     return [point(*one) for one in sorted(steps.items(), key=lambda one: one[0])]

@@ -1,4 +1,4 @@
-"""Sums of profiles that count for different lengths of time."""
+"""Weighted sums of profiles."""
 
 from __future__ import annotations
 

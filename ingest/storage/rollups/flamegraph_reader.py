@@ -48,7 +48,7 @@ class FlameGraphFile:
     @property
     def gauge_version(self) -> int:
         """Version of the weights of gauges, see :data:`ingest.storage.rollups.schema.GAUGE_VERSION`."""
-        return int((self._file.metadata.metadata or {}).get(schema.GAUGE_VERSION_KEY.encode(), 0))
+        return int((self._file.metadata.metadata or {}).get(schema.GAUGE_VERSION_KEY.encode()) or 0)
 
     def cells(self, step_ns: int, profile_type: str | None, service: str | None) -> Iterator[Cell]:
         """Yield the cells with trees for a length, a profile type and a service; None for all of these."""

@@ -54,6 +54,7 @@ class Owner:
     tenant: str
     min_time_ns: int
     max_time_ns: int
+    gauge_version: int | None = None  #: None in a file without gauges
 
 
 def read_owner(source: Any) -> Owner:
@@ -61,7 +62,9 @@ def read_owner(source: Any) -> Owner:
     try:
         said = pq.read_metadata(source).metadata or {}
         values = {name: said[name.encode()].decode() for name in schema.OWNER}
-        return Owner(values["tenant"], int(values["min_time_ns"]), int(values["max_time_ns"]))
+        version = said.get(schema.GAUGE_VERSION_KEY.encode(), b"0")
+        times_ns = int(values["min_time_ns"]), int(values["max_time_ns"])
+        return Owner(values["tenant"], *times_ns, int(version) if version else None)
     except (pa.ArrowException, OSError, KeyError, ValueError) as error:
         raise Damaged(str(error)) from error
 

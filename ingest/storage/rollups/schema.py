@@ -17,8 +17,9 @@ def _field(name: str, of: Any, nullable: bool = False) -> Any:
     return pa.field(name, of, nullable=nullable)
 
 
-#: Raised when gauges are weighted differently, so that compaction rebuilds the roll-ups. 0 is what lacks the key.
+#: Raised when gauges are weighted differently, so that compaction rebuilds the roll-ups.
 GAUGE_VERSION: Final = 1
+#: Its key in the footer. The value is empty in a file without gauges; a file without the key has version 0.
 GAUGE_VERSION_KEY: Final = "gauge_version"
 #: Weight of a value of 1, and covered time. Null for other types than gauges; the oldest files lack the columns.
 GAUGES: Final = [

@@ -9,10 +9,17 @@ from typing import Any, Final
 
 import pyarrow.parquet as pq
 
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.storage.block.reader import Block
 from ingest.storage.rollups.schema import GAUGE_VERSION, GAUGE_VERSION_KEY, OWNER
 
 _COMPRESSION_LEVEL: Final = 6
+
+
+def has_gauges(block: Block) -> bool:
+    """Return whether any series of the block is a gauge."""
+    return any(map(is_gauge_id, block.series.label_values(LABEL_PROFILE_TYPE)))
 
 
 @contextmanager
@@ -35,4 +42,4 @@ def rollup_file(
     ) as writer:
         yield writer
         owner = {name: str(getattr(block, name)) for name in OWNER}
-        writer.add_key_value_metadata({**owner, GAUGE_VERSION_KEY: str(GAUGE_VERSION)})
+        writer.add_key_value_metadata({**owner, GAUGE_VERSION_KEY: str(GAUGE_VERSION) if has_gauges(block) else ""})
