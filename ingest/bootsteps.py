@@ -24,7 +24,7 @@ from ingest.adapters.push_queue import PushQueue
 from ingest.adapters.storages_bucket import warn_of_blocks
 from ingest.adapters.task_queue import TaskQueue
 from ingest.profiles.warm_up import warm_up_core_once
-from ingest.wiring import administration, processes, queues, rules
+from ingest.wiring import administration, processes, queues, rounds, rules
 
 log = structlog.get_logger(__name__)
 
@@ -40,6 +40,10 @@ def _signals() -> int:
     os.set_blocking(writer, False)
     signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
     return reader
+
+
+def _does_periodic_work(worker: Any) -> bool:
+    return any(GENERAL_QUEUE.endswith(name) for name in worker.app.amqp.queues.consume_from)
 
 
 class IngesterStep(bootsteps.StartStopStep):
@@ -137,6 +141,17 @@ class EarlierQueuesStep(bootsteps.StartStopStep):
     terminate = stop
 
 
+class StorageStep(bootsteps.StartStopStep):
+    """Checks the database against the bucket at the start, because retention and compaction wait for the result."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def start(self, parent: Any) -> None:
+        """Start the first check, if this worker does periodic work."""
+        if _does_periodic_work(parent):
+            rounds.check_storage()
+
+
 class RulesStep(bootsteps.StartStopStep):
     """Keeps alerts on time over a restart.
 
@@ -147,7 +162,7 @@ class RulesStep(bootsteps.StartStopStep):
 
     def start(self, parent: Any) -> None:
         """Begin to repeat alerts, if this worker is one of those that evaluate rules."""
-        if any(GENERAL_QUEUE.endswith(name) for name in parent.app.amqp.queues.consume_from):
+        if _does_periodic_work(parent):
             rules.repeat_alerts()
 
     def stop(self, parent: Any) -> None:

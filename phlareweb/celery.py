@@ -46,4 +46,5 @@ if settings.ROLE == "ingester":
 if settings.ROLE in ("ingester", "worker"):
     app.steps["worker"].add("ingest.bootsteps:EarlierQueuesStep")
 if settings.ROLE == "worker":
+    app.steps["worker"].add("ingest.bootsteps:StorageStep")
     app.steps["worker"].add("ingest.bootsteps:RulesStep")

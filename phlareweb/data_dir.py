@@ -4,6 +4,7 @@
 | --- | --- |
 | ``secret_key`` | key that signs sessions, made at the first start, mode 0600 |
 | ``admin_token`` | token of the administration, made at the first start, mode 0600 |
+| ``settings.env`` | variables of the last ``up``, which commands use, mode 0600 |
 | ``phlareweb.sqlite3`` | catalogue, tenants and keys, unless a database URL is set |
 | ``bucket/`` | uploaded blocks, unless an S3 bucket is set |
 | ``compaction/`` | blocks that a general worker merges, removed afterwards |

@@ -9,7 +9,7 @@ from contextlib import nullcontext, suppress
 from importlib import import_module
 from pathlib import Path
 
-from phlareweb import local_servers
+from phlareweb import local_servers, server_settings
 from phlareweb.data_dir import default_data_dir
 from phlareweb.home import HOME, IS_INSTALLED
 from phlareweb.local_servers import LocalServer
@@ -21,9 +21,11 @@ ON_DATA = frozenset(
     {
         "backup", "catalogue", "compaction", "deletions", "flush", "queues", "retention", "ring", "rules", "tenant",
         "tokens", "verify", "changepassword", "clearsessions", "createsuperuser", "dbshell", "dumpdata", "loaddata",
-        "shell", "import_metrics",
+        "shell", "import_metrics", "installation",
     }
 )  # fmt: skip
+#: Commands that never choose a running server, but use the settings of the data directory that they are given.
+_ON_NAMED_DATA = frozenset({"migrate", "restore"})
 #: Options with which a command says something about itself and does nothing.
 _ABOUT_ITSELF = frozenset({"-h", "--help", "--version"})
 
@@ -44,6 +46,8 @@ def run(argv: Sequence[str]) -> None:
             sys.exit(chosen)
         if chosen is not None:
             _share_settings(chosen)
+    if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _ABOUT_ITSELF.isdisjoint(argv):
+        _load_recorded_settings()
     # Before Django loads: a web process that starts at the same time has to find that it is not the one to compile.
     is_compiler = argv[1:2] == ["compile_kernels"]
     with import_module("ingest.profiles.compiling").announced() if is_compiler else nullcontext():
@@ -71,6 +75,18 @@ def _share_settings(server: LocalServer) -> None:
         print(f"On the data of {server.url}, in {server.data_dir}", file=sys.stderr)
     for name, value in server.variables.items():
         os.environ.setdefault(name, value)
+
+
+def _load_recorded_settings() -> None:
+    """Set the variables that ``up`` last ran with on the data directory, unless the shell sets them."""
+    data_dir = Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
+    try:
+        os.environ.update(server_settings.unset_in(os.environ, data_dir))
+    except (OSError, ValueError) as error:
+        sys.exit(
+            f"The server's settings in {data_dir / server_settings.FILE_NAME} cannot be read: {error}. Run the command "
+            "as the server's user, or start the server to write them again."
+        )
 
 
 def choose(servers: Sequence[LocalServer], default: Path, variables: Mapping[str, str]) -> LocalServer | str | None:

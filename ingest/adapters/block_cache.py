@@ -86,6 +86,13 @@ class BlockCache:
             raise StorageError(f"block {ref.part_id} belongs to another tenant than its catalogue row says")
         return block
 
+    def evict(self, part_id: str) -> None:
+        """Drop what is cached of a damaged block, so that the next read sees a repair."""
+        with self._lock:
+            self._open.close(part_id)
+            if self._copies.pop(part_id, None) is not None:
+                shutil.rmtree(self._cache_dir / part_id, ignore_errors=True)
+
     def _copy(self, ref: BlockRef) -> Path:
         target = self._cache_dir / ref.part_id
         with self._lock:

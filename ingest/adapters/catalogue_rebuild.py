@@ -16,7 +16,8 @@ from dataclasses import dataclass, field
 from ingest.adapters.deletion_records import look_again_for_all
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_metrics import add_metric_blocks, remove_lost_metrics
-from ingest.models import BlockRecord, MetricBlockRecord
+from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, RollupRecord
+from ingest.retention.plan import BlockState
 from ingest.storage.block.errors import BlockDamaged
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket
@@ -59,6 +60,20 @@ def rebuild_catalogue(
     remove_lost_metrics(found.metrics, bucket.exists)
     look_again_for_all()
     return Rebuilt(len(found.profiles), removed, tuple(found.left_out))
+
+
+def discard_interrupted_compactions(bucket: Bucket) -> None:
+    """Remove the jobs of a restored database, and the rows of their outputs that are complete in the bucket.
+
+    Such a job may have finished after the copy was made. Its outputs are then the only copy of their profiles, and
+    retention would delete them as abandoned uploads. A rebuild adds them again in the right state.
+    """
+    CompactionJob.objects.all().delete()
+    RollupRecord.objects.filter(state=BlockState.PENDING).delete()
+    for records in (BlockRecord, MetricBlockRecord):
+        for row in records.objects.filter(state=BlockState.PENDING):
+            if bucket.exists(f"{row.prefix}/{row.ulid}/{META_FILE}"):
+                row.delete()
 
 
 def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> Rebuilt:

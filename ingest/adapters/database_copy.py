@@ -1,91 +1,103 @@
-"""A copy of the database, made while others use it: SQLite's own, or PostgreSQL's programs."""
+"""Copies the database while other processes use it, and replaces it by a copy."""
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
-from collections.abc import Collection
+import sqlite3
+from collections.abc import Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from django.contrib.auth import get_user_model
 from django.db import connection
+from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import Sum
-from psycopg.conninfo import make_conninfo
 
+from ingest.adapters import postgresql_programs
 from ingest.adapters.database import database
-from ingest.backup.manifest import Refused
-from ingest.models import BlockRecord, MetricBlockRecord, Tenant
+from ingest.adapters.identity_records import has_data
+from ingest.backup.errors import BackupError
+from ingest.backup.folder import DATABASE_FILES
+from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
 
-#: Name of the copy by the kind of database. SQLite's is where a data directory has it.
-_COPIES: Final = {"sqlite": "phlareweb.sqlite3", "postgresql": "database.pgdump"}
-_READABLE: Final = [BlockState.KEPT, BlockState.MARKED]
+#: Queries read blocks in these states, or may read them again.
+_READABLE: Final = (BlockState.KEPT, BlockState.MARKED)
+_SQLITE_SUFFIXES: Final = ("", "-wal", "-shm")
 
 
 class DatabaseCopy:
-    """Copies the database of this process, or replaces it by a copy."""
+    """The database of this process as the source of a backup and the target of a restore."""
 
     def __init__(self) -> None:
         self.kind = connection.vendor
-        self.copy_name = _COPIES[self.kind]
 
     def copy(self, target: Path) -> None:
-        """Write everything, as it is at one moment, to a file that is not there yet."""
+        """Write a consistent snapshot to a new file, and check that it can be read."""
         if self.kind == "sqlite":
-            with database(Refused), connection.cursor() as cursor:
+            with database(BackupError), connection.cursor() as cursor:
                 cursor.execute("VACUUM INTO %s", [str(target)])
+            self.check_copy(target)
         else:
-            _run_program("pg_dump", "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
+            postgresql_programs.dump(target)
+
+    def check_copy(self, source: Path) -> None:
+        """Raise BackupError unless the copy can be read here."""
+        if self.kind != "sqlite":
+            postgresql_programs.check_dump(source)
+            return
+        try:
+            with closing(sqlite3.connect(f"{source.absolute().as_uri()}?immutable=1", uri=True)) as copy:
+                [found] = copy.execute("PRAGMA integrity_check(1)").fetchone()
+                copy.execute(f"SELECT count(*) FROM {BlockRecord._meta.db_table}")
+        except sqlite3.DatabaseError as error:
+            found = str(error)
+        if found != "ok":
+            raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
+
+    def set_aside(self, folder: Path) -> None:
+        """Save the current content in a new folder. SQLite's files are moved, so they may be damaged."""
+        if self.kind == "sqlite":
+            connection.close()
+            for path in filter(Path.exists, _sqlite_files()):
+                folder.mkdir(mode=0o700, exist_ok=True)
+                shutil.move(path, folder / path.name)
+        elif not self.is_empty():
+            folder.mkdir(mode=0o700)
+            postgresql_programs.dump(folder / DATABASE_FILES[self.kind])
 
     def restore(self, source: Path) -> None:
-        """Replace everything. Nobody else may use the database."""
+        """Replace everything. No other process may use the database."""
         if self.kind == "sqlite":
-            place = Path(connection.settings_dict["NAME"])
             connection.close()
-            for ending in ("-wal", "-shm"):  # of the one that is replaced
-                place.with_name(place.name + ending).unlink(missing_ok=True)
-            shutil.copyfile(source, place)
+            file, *logs = _sqlite_files()
+            for path in logs:
+                path.unlink(missing_ok=True)
+            shutil.copyfile(source, file)
         else:
-            options = ("--clean", "--if-exists", "--no-owner", "--no-privileges", "--exit-on-error")
-            _run_program("pg_restore", "--single-transaction", *options, str(source))
+            # Also the tables of later migrations, which the dump does not replace.
+            tables = [*connection.introspection.django_table_names(), MigrationRecorder.Migration._meta.db_table]
+            postgresql_programs.restore(source, tables)
 
-    def readable_blocks(self) -> Collection[str]:
-        """Return the folders of the blocks that queries may read, or may read again."""
-        with database(Refused):
-            return [
-                f"{prefix}/{ulid}"
+    def blocks(self) -> Mapping[str, bool]:
+        """Return the folder of every block in the catalogue, and whether queries may read it."""
+        with database(BackupError):
+            return {
+                f"{prefix}/{ulid}": state in _READABLE
                 for records in (BlockRecord, MetricBlockRecord)
-                for prefix, ulid in records.objects.filter(state__in=_READABLE).values_list("prefix", "ulid")
-            ]
+                for prefix, ulid, state in records.objects.values_list("prefix", "ulid", "state")
+            }
 
     def stored_profiles(self) -> int:
-        """Return how many profiles these have."""
-        with database(Refused):
+        """Return the number of profiles in the readable blocks."""
+        with database(BackupError):
             return BlockRecord.objects.filter(state__in=_READABLE).aggregate(sum=Sum("profiles"))["sum"] or 0
 
     def is_empty(self) -> bool:
-        """Whether there are no tables yet, or no blocks, tenants and users."""
-        with database(Refused):
-            if Tenant._meta.db_table not in connection.introspection.table_names():
-                return True
-            return not any(
-                model.objects.exists() for model in (BlockRecord, MetricBlockRecord, Tenant, get_user_model())
-            )
+        """Return whether replacing the database loses nothing."""
+        with database(BackupError):
+            return not has_data()
 
 
-def _run_program(name: str, *options: str) -> None:
-    """Run one of PostgreSQL's programs on the database, whose password the list of processes does not show."""
-    told = connection.settings_dict
-    address = {"host": told["HOST"], "port": told["PORT"], "user": told["USER"], **told["OPTIONS"]}
-    conninfo = make_conninfo(dbname=told["NAME"], **{key: value for key, value in address.items() if value})
-    environment = {**os.environ, "PGPASSWORD": told["PASSWORD"]} if told["PASSWORD"] else None
-    try:
-        done = subprocess.run(
-            [name, f"--dbname={conninfo}", *options], check=False, env=environment, capture_output=True, text=True
-        )
-    except FileNotFoundError as error:
-        raise Refused(f"{name} is missing. Install PostgreSQL's client (Debian: postgresql-client).") from error
-    if done.returncode:
-        raise Refused(f"{name} failed: {done.stderr.strip()}")
+def _sqlite_files() -> list[Path]:
+    return [Path(connection.settings_dict["NAME"] + suffix) for suffix in _SQLITE_SUFFIXES]

@@ -6,14 +6,18 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
+import structlog
 from django.core.exceptions import ValidationError
-from django.db import transaction
+from django.db import DatabaseError, transaction
 from django.db.models import QuerySet
 
 from ingest.access.types import AccessAction
+from ingest.adapters.bucket_metadata import write_deletions
 from ingest.adapters.database import rows_of
+from ingest.adapters.identity_records import advance_sequence, read_pairing
 from ingest.adapters.orm_audit import record_access
 from ingest.adapters.retention_preview import database_now_ns
+from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.administration.types import Actor
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import (
@@ -26,7 +30,10 @@ from ingest.profiles.labels.selector import (
 )
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import shown_ns
+from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.deletions import Deletion
+
+log = structlog.get_logger(__name__)
 
 #: Most of one tenant: every query is told of those in its range.
 MAX_DELETIONS = 1000
@@ -66,7 +73,22 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
         row.created_ms, row.created_by = database_now_ns() // _MS_NS, actor.name[:150]
         row.save()
         record_access(actor, AccessAction.DELETE_PROFILES, row.tenant, detail)
+        transaction.on_commit(_copy_to_bucket)
     return row
+
+
+def _copy_to_bucket() -> None:
+    """Make new deletions survive the database. They apply even if this fails: a worker then copies them later."""
+    bucket = blocks_bucket()
+    try:
+        pairing = read_pairing(bucket)
+        if pairing.bucket is None or (pairing.incident is not None and pairing.incident.is_about_bucket):
+            return
+        if pairing.is_consistent:
+            advance_sequence(bucket)  # so that a copy of the database without the deletion is recovered at its start
+        write_deletions(bucket)
+    except (StorageError, DatabaseError) as error:
+        log.warning("deletion_not_in_bucket", error=str(error))
 
 
 def list_deletions(tenant: str | None) -> Sequence[ProfileDeletion]:

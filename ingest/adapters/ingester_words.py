@@ -48,6 +48,7 @@ def word_of(said: Mapping[str, Any], is_behind: bool = False) -> Word:
         refuses_since_ms=said.get("read_only_since_ms"),
         is_behind=is_behind,
         queue_problem=str(said.get("queue_problem", "")),
+        upload_problem=str(said.get("last_error") or "") if said.get("is_upload_failing") else "",
     )
 
 

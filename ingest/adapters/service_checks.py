@@ -11,10 +11,15 @@ from django.db import connection
 
 from ingest.adapters import tenant_records
 from ingest.adapters.clocks import redis_seconds, shown_difference
+from ingest.adapters.database import give_back, renew
+from ingest.adapters.identity_records import read_pairing
 from ingest.adapters.keys import BLOCKS_QUEUE, TICK_KEY
 from ingest.adapters.orm_compaction import OrmCompaction
 from ingest.adapters.redis_sources import RedisSources
+from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.unreadable_blocks import unreadable
+from ingest.administration.causes import damaged_blocks_cause
+from ingest.administration.facts import StorageFacts
 from ingest.administration.health import WAIT_SECONDS
 from ingest.compaction.plan import JobState
 from ingest.profiles.units import counted, format_bytes
@@ -47,16 +52,31 @@ def look_at_database() -> str:
         connection.close()  # it is this thread's own
 
 
-def look_for_unreadable_blocks(client: redis.Redis) -> str:
-    """Tell whether queries found damaged blocks."""
+def look_at_storage(client: redis.Redis) -> StorageFacts:
+    """Return the state of the stored data. Raises BucketError and django.db.DatabaseError."""
     try:
-        found = unreadable(client)
+        renew()
+        pairing = read_pairing(blocks_bucket())
+        try:
+            damaged = tuple(unreadable(client))
+        except redis.RedisError:
+            damaged = ()
+    finally:
+        give_back()
+    return StorageFacts(pairing.incident, pairing.is_behind, damaged)
+
+
+def look_for_unreadable_blocks(client: redis.Redis) -> str:
+    """Raise if blocks are known to be damaged."""
+    try:
+        damaged = unreadable(client)
     finally:
         connection.close()  # it is this thread's own
-    if found:
-        advice = "put their folders back from a backup, or leave one out with `manage.py catalogue set-aside BLOCK`"
-        raise LookupError(f"{counted(len(found), 'block')} cannot be read: {advice}. {'; '.join(found)}"[:_MOST_DETAIL])
-    return "none was unreadable in the last hour"
+    if damaged:
+        cause = damaged_blocks_cause(damaged)
+        reasons = "; ".join(block.reason for block in damaged)
+        raise LookupError(f"{cause.text} {cause.advice} {reasons}"[:_MOST_DETAIL])
+    return "none is known to be damaged"
 
 
 def look_at_compaction() -> str:

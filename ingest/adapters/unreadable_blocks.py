@@ -1,27 +1,34 @@
-"""Blocks of the bucket that cannot be read: workers note them, ``/status`` lists them, a command sets one aside."""
+"""The list of damaged blocks in Redis, and setting such a block aside.
+
+Queries, ``verify``, ``backup`` and workers add notes; health reports them; a worker removes those of repaired blocks. A
+note is ``name reason``. The name is the block's ULID, or its folder if the catalogue has no row for it.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 import redis
+from django.conf import settings
 
 from ingest.adapters.catalogue_rebuild import add_unlisted
 from ingest.adapters.keys import UNREADABLE_KEY
 from ingest.adapters.orm_catalogue import OrmCatalogue
+from ingest.administration.facts import DamagedBlock
 from ingest.models import BlockRecord, MetricBlockRecord
+from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import ASIDE_FILE, META_FILE
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import NotFound
 
-#: How long a block is listed after somebody last failed to read it.
+#: How long a note lasts unless it is renewed.
 KEPT_SECONDS: Final = 3600.0
 
 
 def note_unreadable(client: redis.Redis, notes: Sequence[str], now: Callable[[], float] = time.time) -> None:
-    """Remember blocks, each as ``ulid reason``. Raises redis.RedisError."""
+    """Add or renew notes. Raises redis.RedisError."""
     pipeline = client.pipeline(transaction=False)
     pipeline.zadd(UNREADABLE_KEY, dict.fromkeys(notes, now()))
     pipeline.zremrangebyscore(UNREADABLE_KEY, "-inf", now() - KEPT_SECONDS)
@@ -29,22 +36,36 @@ def note_unreadable(client: redis.Redis, notes: Sequence[str], now: Callable[[],
     pipeline.execute()
 
 
-def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> list[str]:
-    """Return the blocks that queries may read and could not in the last hour, as ``ulid reason``. Raises
-    redis.RedisError and django.db.DatabaseError.
-    """
+def clear_unreadable(client: redis.Redis, ulid: str) -> None:
+    """Remove all notes about a block. Raises redis.RedisError."""
+    notes: Any = client.zrange(UNREADABLE_KEY, 0, -1)
+    if cleared := [note for note in notes if note.decode().partition(" ")[0].endswith(ulid)]:
+        client.zrem(UNREADABLE_KEY, *cleared)
+
+
+def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> list[DamagedBlock]:
+    """Return the noted blocks that queries need. Raises redis.RedisError and django.db.DatabaseError."""
     noted: Any = client.zrangebyscore(UNREADABLE_KEY, now() - KEPT_SECONDS, "+inf")
-    notes = {ulid: reason for ulid, _, reason in (note.decode().partition(" ") for note in noted)}
-    listed = {
-        row.ulid for records in (BlockRecord, MetricBlockRecord) for row in records.objects.filter(ulid__in=notes)
-    }
-    return [f"{ulid} {reason}" for ulid, reason in sorted(notes.items()) if ulid in listed]
+    reasons = {name: reason for name, _, reason in (note.decode().partition(" ") for note in noted)}
+    found = [DamagedBlock(name, name, reason) for name, reason in reasons.items() if "/" in name]
+    for row in readable_rows(reasons):
+        has_replicas = isinstance(row, BlockRecord) and row.level == 1 and settings.RING.replication_factor > 1
+        found.append(DamagedBlock(row.ulid, f"{row.prefix}/{row.ulid}", reasons[row.ulid], not has_replicas))
+    return sorted(found, key=lambda block: block.ulid)
+
+
+def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecord]:
+    """Return the rows of those blocks that queries read. Raises django.db.DatabaseError."""
+    if not ulids:
+        return []
+    every = (BlockRecord, MetricBlockRecord)
+    return [row for records in every for row in records.objects.filter(ulid__in=ulids, state=BlockState.KEPT)]
 
 
 def set_aside(bucket: Bucket, ulid: str) -> bool:
-    """Leave a block out of all queries; return whether there is one of this name. Its files stay in the bucket.
+    """Leave a block out of all queries, and return whether it exists. Its files stay in the bucket.
 
-    Without ``meta.json`` a block is none, for every reader and every version. Raises BucketError and DatabaseError.
+    No reader of any version takes a folder without ``meta.json`` for a block. Raises BucketError and DatabaseError.
     """
     for records in (BlockRecord, MetricBlockRecord):
         row = records.objects.filter(ulid=ulid).first()
@@ -52,7 +73,10 @@ def set_aside(bucket: Bucket, ulid: str) -> bool:
             _rename(bucket, f"{row.prefix}/{ulid}", META_FILE, ASIDE_FILE)
             row.delete()
             return True
-    return False
+    key = next((key for key in bucket.list("") if key.endswith(f"/{ulid}/{META_FILE}")), None)
+    if key is not None:
+        _rename(bucket, key.rpartition("/")[0], META_FILE, ASIDE_FILE)
+    return key is not None
 
 
 def put_back(bucket: Bucket, ulid: str) -> bool:

@@ -92,6 +92,8 @@ class BlockWorker:
                 answered: ReadReply | str = answer_from_blocks(request, blocks, damaged)
             if isinstance(answered, ReadReply) and answered.damaged:
                 outcome = ReadOutcome.FAILED
+                for note in answered.damaged:
+                    self._cache.evict(note.partition(" ")[0])
         except Abandoned:
             self._on_read(ReadOutcome.ABANDONED)
             return

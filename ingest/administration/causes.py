@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from ingest.administration.facts import Condition, Facts, Service, Trouble
+from ingest.administration.facts import Condition, DamagedBlock, Facts, Service, Trouble
+from ingest.profiles.units import counted
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Weight, placement_findings
 from ring.core.replication import min_success
@@ -105,6 +106,7 @@ def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) 
     for sentence in facts.unprepared:
         yield Cause("unprepared", sentence, "See the log of this web process if that stays so.", passes=facts.is_young)
     yield from _of_services(facts)
+    yield from _of_storage(facts)
     if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
         return  # what is known of ingesters is from before, or nothing yet
     if facts.is_redis_full:
@@ -121,6 +123,38 @@ def _of_services(facts: Facts) -> Iterator[Cause]:
     for service in facts.away:
         text, advice = _OF_SERVICES[service]
         yield Cause(service.value, text, advice, passes=facts.is_young)
+
+
+def _of_storage(facts: Facts) -> Iterator[Cause]:
+    """Yield the problems of the stored data, except those that only follow from an unavailable service."""
+    storage = facts.storage
+    if not facts.away.keys().isdisjoint((Service.BUCKET, Service.DATABASE, Service.REDIS)):
+        return
+    if storage.incident is not None:
+        yield Cause(storage.incident.value, storage.incident.message, storage.incident.advice)
+        if storage.incident.is_about_bucket:
+            return
+    if storage.is_recovering:
+        text = "The catalogue is older than the bucket, so queries may fail or lack data."
+        yield Cause("recovering", text, "A worker rebuilds it; see its log if this lasts.", passes=facts.is_young)
+    if storage.damaged:
+        yield damaged_blocks_cause(storage.damaged)
+    if failing := tuple(sorted(name for name, word in facts.words.items() if word.upload_problem)):
+        yield Cause(
+            "uploads",
+            f"Uploads of {_named(failing)} fail, so new data is only on their disks.",
+            f"See /status for the error; after the repair, `manage.py ring flush {failing[0]} --wait` retries at once.",
+            failing,
+        )
+
+
+def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> Cause:
+    """Return the problem of one or more damaged blocks."""
+    return Cause(
+        "damaged-blocks",
+        f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
+        "Copy their folders back from a backup, or leave one out with `manage.py catalogue set-aside BLOCK`.",
+    )
 
 
 def _of_redises(facts: Facts) -> Iterator[Cause]:

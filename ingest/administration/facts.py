@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from ingest.administration.identity import Incident
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
 from ring.core.states import InstanceState
@@ -30,6 +31,7 @@ class Word:
     refuses_since_ms: int | None = None
     is_behind: bool = False  #: so many pushes wait that distributors do not wait for its answers
     queue_problem: str = ""  #: why it cannot read its queue on a Redis of its own, in a sentence
+    upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
 
 
 SAID_NOTHING = Word()
@@ -61,6 +63,36 @@ class Shards:
 
 
 @dataclass(frozen=True, slots=True)
+class DamagedBlock:
+    """A block in the bucket that cannot be read."""
+
+    name: str  #: its ULID, or its folder if the catalogue has no row for it
+    folder: str
+    reason: str
+    is_only_copy: bool = True  #: false if other ingesters have uploaded replicas of its profiles
+
+    @property
+    def ulid(self) -> str:
+        """The id of the block."""
+        return self.folder.rpartition("/")[2]
+
+
+@dataclass(frozen=True, slots=True)
+class StorageFacts:
+    """The state of the stored data, as opposed to the availability of the services that store it."""
+
+    incident: Incident | None = None
+    is_recovering: bool = False  #: the catalogue is older than the bucket
+    damaged: tuple[DamagedBlock, ...] = ()
+
+    @property
+    def fails_queries(self) -> bool:
+        """Whether queries that need the bucket may fail."""
+        lacks_bucket = self.incident is not None and self.incident.is_about_bucket
+        return lacks_bucket or self.is_recovering or any(block.is_only_copy for block in self.damaged)
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """All facts for a verdict. Times are Unix milliseconds."""
 
@@ -74,6 +106,7 @@ class Facts:
     unprepared: tuple[str, ...] = ()  #: what the process that judges lacks to take anything, one sentence each
     is_young: bool = False  #: that process has just started and has not seen all well, so others may be starting too
     redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by the names that the ring has
+    storage: StorageFacts = StorageFacts()
 
     def is_reached(self, one: Instance) -> bool:
         """Return whether the Redis by which pushes are sent to an ingester takes them."""

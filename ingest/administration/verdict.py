@@ -143,7 +143,7 @@ def _queries(facts: Facts, found: Mapping[str, Condition]) -> Extent:
     if facts.unprepared or not facts.away.keys().isdisjoint((Service.REDIS, Service.DATABASE)):
         return Extent.NONE
     extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE))
-    lacks_blocks = not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
+    lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
     return Extent.SOME if lacks_blocks and extent is Extent.ALL else extent
 
 

@@ -1,4 +1,4 @@
-"""``backup.json``: whose backup a folder is, and whether it is complete."""
+"""``backup.json``: marks a folder as the backup of one installation, and summarizes its last complete run."""
 
 from __future__ import annotations
 
@@ -7,43 +7,46 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from ingest.storage.files.fs import write_file_durably
+import msgspec
 
-_FILE: Final = "backup.json"
+from ingest.backup.errors import BackupError
+from ingest.storage.files.fs import TMP_SUFFIX, write_file_durably
+
+MANIFEST_FILE: Final = "backup.json"
 _FORMAT: Final = 1
-
-
-class Refused(Exception):
-    """Why nothing is done, and what to do, in sentences."""
+#: A folder with nothing else is empty: the root of a file system, or a first run that was killed at once.
+_IGNORED: Final = frozenset({"lost+found", MANIFEST_FILE + TMP_SUFFIX})
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What a backup says of itself."""
+    """The summary of a backup."""
 
-    installation: str  #: a hash of the secret key, which every installation has for itself
+    installation: str  #: a hash of the secret key
     version: str  #: of the server that was backed up
     database: str  #: ``sqlite`` or ``postgresql``
-    began_at: str = ""  #: ISO 8601; what was acknowledged by then is in the backup. Empty: none was finished
+    began_at: str = ""  #: ISO 8601; everything acknowledged by then is in the backup. Empty if no run has finished
     blocks: int = 0
-    profiles: int = 0  #: as often as blocks have them
+    profiles: int = 0  #: replicas count until they are compacted
 
     def write(self, folder: Path) -> None:
-        """Replace what the folder says."""
+        """Replace the folder's manifest."""
         content = json.dumps({"format": _FORMAT, **asdict(self)}, indent=2) + "\n"
-        write_file_durably(folder / _FILE, content.encode())
+        write_file_durably(folder / MANIFEST_FILE, content.encode())
 
 
 def read_manifest(folder: Path) -> Manifest | None:
-    """Return what a folder says; None if it is empty or not there. Raises Refused for anything that is no backup."""
+    """Return the manifest; None if the folder is empty or missing. Raises BackupError if it is not a backup."""
     try:
-        told = json.loads((folder / _FILE).read_bytes())
+        fields = json.loads((folder / MANIFEST_FILE).read_bytes())
+        if isinstance(fields, dict) and fields.get("format") != _FORMAT:
+            raise BackupError(f"{folder / MANIFEST_FILE} was written by a later version: use that one.")
+        return msgspec.convert(fields, Manifest)
     except FileNotFoundError:
-        if folder.is_dir() and any(folder.iterdir()):
-            raise Refused(f"{folder} has files and no {_FILE}: it is no backup. Name an empty folder.") from None
+        if folder.is_dir() and any(path.name not in _IGNORED for path in folder.iterdir()):
+            raise BackupError(
+                f"{folder} has files but no {MANIFEST_FILE}, so it is not a backup. Name an empty folder."
+            ) from None
         return None
-    except (OSError, ValueError) as error:
-        raise Refused(f"{folder / _FILE} cannot be read: {error}.") from error
-    if not isinstance(told, dict) or told.pop("format", None) != _FORMAT:
-        raise Refused(f"{folder / _FILE} was written by a later version: use that one.")
-    return Manifest(**told)
+    except (OSError, ValueError, msgspec.ValidationError) as error:
+        raise BackupError(f"{folder / MANIFEST_FILE} cannot be read: {error}.") from error

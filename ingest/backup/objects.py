@@ -1,119 +1,269 @@
-"""The objects of a bucket, copied to a folder and back.
+"""The objects of a backup, which all of its generations share.
 
-Objects never change and get their names once they are whole, so an earlier copy is only added to. ``meta.json`` comes
-after the other files of its block: what was cut off has no block that looks complete and is not.
+``bucket/`` mirrors the bucket as of the last run. ``retired/`` has the objects that only earlier generations need,
+named by their checksums. An object is verified in a scratch folder before it replaces a copy, and a copy that a
+generation needs is moved, never overwritten. So a run that is interrupted at any point leaves every generation whole.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+import shutil
+import tempfile
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
+from ingest.backup.checksums import checksum, matches, verify_block, verify_parquet
 from ingest.storage.block.errors import BlockDamaged
-from ingest.storage.block.meta import META_FILE
-from ingest.storage.block.reader import read_meta
+from ingest.storage.block.meta import ASIDE_FILE, META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import NotFound
 
-#: Objects under way at once: small ones mostly wait for the object store.
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+MIRROR_FOLDER: Final = "bucket"
+_RETIRED_FOLDER: Final = "retired"
+#: Concurrent transfers. Small objects mostly wait for the object store.
 _THREADS: Final = 8
-#: How often the bucket is listed: what is merged away while it is copied is in other blocks by the next time.
-_ATTEMPTS: Final = 4
+#: How often the bucket is listed. Blocks that are compacted during one pass are in their outputs by the next.
+_PASSES: Final = 4
 
-#: Passes on what comes of each of so many objects, to show how far it is.
-Progress = Callable[[Iterator[bool], int], Iterable[bool]]
-
-
-@dataclass(frozen=True, slots=True)
-class Copied:
-    """What a copy has."""
-
-    keys: frozenset[str]  #: objects that the bucket had in the end
-    readable: frozenset[str]  #: folders of the blocks that queries could read
-    incomplete: tuple[str, ...]  #: those of them that are not whole in the copy
+#: Passes on the results of a given number of work items, to show progress.
+Progress = Callable[[Iterator[object], int], Iterable[object]]
 
 
-def copy_objects(bucket: Bucket, readable: Callable[[], Collection[str]], target: Path, progress: Progress) -> Copied:
-    """Bring a copy up to date. ``readable`` returns the folders of the blocks that queries may read now.
+@dataclass(slots=True)
+class ObjectIndex:
+    """The verified objects of a backup, and what is wrong with the others."""
 
-    Raises BucketError and OSError; what was copied stays.
-    """
-    for _ in range(_ATTEMPTS):
-        needed = frozenset(readable())
-        keys = list(bucket.list(""))
-        is_whole = _in_order(keys, partial(_fetch, bucket, target), progress)
-        incomplete = tuple(sorted(folder for folder in needed if not _is_complete(target / folder)))
-        if is_whole and not incomplete:
-            break
-    return Copied(frozenset(keys), needed, incomplete)
+    checksums: dict[str, str] = field(default_factory=dict)  #: by key
+    problems: dict[str, str] = field(default_factory=dict)  #: why the backup lacks a block or an object, by its path
+    #: Blocks that the backup has although they are missing or damaged in the bucket, with the reason.
+    only_in_backup: dict[str, str] = field(default_factory=dict)
+    has_vanished: bool = False  #: whether objects were deleted from the bucket between listing and copying
 
-
-def remove_other_objects(target: Path, keys: Collection[str], folders: Collection[str]) -> None:
-    """Remove what is neither one of ``keys`` nor in one of the ``folders`` of blocks."""
-    copy = LocalBucket(target)
-    for key in list(copy.list("")):
-        if key not in keys and key.rpartition("/")[0] not in folders:
-            copy.delete(key)
+    def add(self, other: ObjectIndex) -> None:
+        """Add the results for other objects."""
+        self.checksums |= other.checksums
+        self.problems |= other.problems
+        self.only_in_backup |= other.only_in_backup
+        self.has_vanished |= other.has_vanished
 
 
-def restore_objects(source: Path, bucket: Bucket, progress: Progress) -> None:
-    """Put what a copy has into a bucket, which may have some of it. Raises BucketError."""
-    present = set(bucket.list(""))
+class ObjectStore:
+    """Reads the objects of a backup."""
 
-    def put(key: str) -> bool:
-        bucket.put(key, source / key)
-        return True
+    def __init__(self, backup: Path) -> None:
+        self.mirror = backup / MIRROR_FOLDER
+        self.retired = backup / _RETIRED_FOLDER
 
-    _in_order([key for key in LocalBucket(source).list("") if key not in present], put, progress)
+    def locate(self, checksums: Mapping[str, str], progress: Progress) -> dict[str, Path | None]:
+        """Return, by key, a file that has the given checksum; None where the backup has none."""
+
+        def find(key: str) -> Path | None:
+            candidates = (self.mirror / key, self.retired / checksums[key])
+            return next((path for path in candidates if matches(path, checksums[key])), None)
+
+        return dict(zip(checksums, _run(find, list(checksums), progress), strict=True))
+
+    def index_mirror(self, progress: Progress) -> ObjectIndex:
+        """Verify a mirror that has no index by the checksums within its objects."""
+
+        def verify(item: tuple[str, Collection[str]]) -> ObjectIndex:
+            folder, names = item
+            try:
+                if META_FILE in names:
+                    return ObjectIndex(_by_key(folder, verify_block(self.mirror / folder)))
+                return ObjectIndex(_by_key(folder, {name: checksum(self.mirror / folder / name) for name in names}))
+            except (BlockDamaged, OSError) as error:
+                return ObjectIndex(problems={folder: str(error)})
+
+        return _merged(_run(verify, list(_by_folder(LocalBucket(self.mirror).list("")).items()), progress))
 
 
-def _in_order(keys: Sequence[str], work: Callable[[str], bool], progress: Progress) -> bool:
-    """Do something with each object, ``meta.json`` last; returns whether all went well."""
-    metas = [key for key in keys if key.endswith(f"/{META_FILE}")]
-    others = sorted(set(keys).difference(metas))
-    is_well = True
-    with _threads() as threads:
-        for part in (others, metas):
-            for went_well in progress(threads.map(work, part), len(part)):
-                is_well &= went_well
-    return is_well
+class MirrorUpdate:
+    """One run's update of the mirror. All methods raise BucketError and OSError."""
+
+    def __init__(self, store: ObjectStore, bucket: Bucket, indexes: Sequence[Mapping[str, str]], scratch: Path) -> None:
+        """``indexes`` are those of all generations, oldest first. ``scratch`` is a folder within the backup."""
+        self._store = store
+        self._bucket = bucket
+        self._scratch = scratch
+        self._previous = indexes[-1] if indexes else {}
+        self._previous_names = _by_folder(self._previous)
+        self._needed = {value for index in indexes for value in index.values()}
+        self._verified: dict[str, Mapping[str, str]] = {}  #: blocks of this run's earlier passes, by folder
+
+    def copy(self, catalogue: Callable[[], Mapping[str, bool]], progress: Progress) -> ObjectIndex:
+        """Copy what is new, changed or damaged in the mirror, and return the index of the new generation.
+
+        ``catalogue`` returns the folder of every block that has a row now, and whether queries may read it.
+        """
+        is_readable = catalogue()
+        for _ in range(_PASSES):
+            folders = _by_folder(self._bucket.list(""))
+            for folder in filter(is_readable.get, is_readable):
+                folders.setdefault(folder, set())
+            index = _merged(_run(partial(self._copy_folder, is_readable), list(folders.items()), progress))
+            before, is_readable = is_readable, catalogue()
+            is_outdated = any(before.get(folder) != is_readable.get(folder) for folder in index.problems)
+            if not (index.has_vanished or is_outdated):
+                break
+        return index
+
+    def prune(self, indexes: Sequence[Mapping[str, str]]) -> None:
+        """Make the mirror match the last of ``indexes``, and delete the objects that none of them lists."""
+        self._needed = {value for index in indexes for value in index.values()}
+        mirror = self._store.mirror
+        for key in set(LocalBucket(mirror).list("")).difference(indexes[-1]):
+            self._retire(mirror / key)
+            with suppress(OSError):  # until a folder is not empty
+                for parent in Path(key).parents[:-1]:
+                    (mirror / parent).rmdir()
+        for path in self._store.retired.glob("*"):
+            if path.name not in self._needed:
+                path.unlink()
+
+    def _copy_folder(self, is_readable: Mapping[str, bool], item: tuple[str, Collection[str]]) -> ObjectIndex:
+        folder, names = item
+        if not (is_readable.get(folder) or META_FILE in names):
+            # The files of an unfinished upload or of a block that was set aside need not be valid.
+            is_block = folder in is_readable or ASIDE_FILE in names
+            return _merged(self._copy_object(_key(folder, name), may_be_damaged=is_block) for name in names)
+        try:
+            checksums = self._verified[folder] = self._verified.get(folder) or self._copy_block(folder)
+        except NotFound as error:
+            if is_readable.get(folder):
+                return ObjectIndex(problems={folder: f"{error.key} is not in the bucket"})
+            return ObjectIndex(has_vanished=True)
+        except BlockDamaged as error:
+            # Without a row, the block may have been left out of a rebuilt catalogue for this very damage.
+            return ObjectIndex(problems={folder: str(error)} if is_readable.get(folder, True) else {})
+        missing = sorted(set(checksums).difference(names)) if is_readable.get(folder) else []
+        only_here = {folder: f"{', '.join(missing)} is not in the bucket"} if missing else {}
+        return ObjectIndex(_by_key(folder, checksums), only_in_backup=only_here)
+
+    def _copy_block(self, folder: str) -> Mapping[str, str]:
+        """Return the checksums of a valid copy, which is downloaded if there is none. Raises NotFound, BlockDamaged."""
+        target = self._store.mirror / folder
+        existing = self._valid_copy(folder)
+        # Earlier versions made hard links, which share any damage with the bucket.
+        if existing and (target / META_FILE).stat().st_nlink == 1:
+            return existing
+        with tempfile.TemporaryDirectory(dir=self._scratch) as scratch:
+            draft = Path(scratch) / target.name
+            draft.mkdir()
+            try:
+                self._bucket.download(f"{folder}/{META_FILE}", draft / META_FILE)
+                for file in BlockMeta.from_json((draft / META_FILE).read_bytes(), draft.name).files:
+                    self._bucket.download(f"{folder}/{file.path}", draft / file.path)
+                checksums = verify_block(draft)
+            except (NotFound, BlockDamaged):
+                if existing:
+                    return existing
+                raise
+            for name, value in checksums.items():  # meta.json is the last
+                self._replace(target / name, draft / name, value)
+        return checksums
+
+    def _valid_copy(self, folder: str) -> Mapping[str, str]:
+        """Return the checksums of the mirror's copy of a block; nothing if it is missing or damaged."""
+        names = self._previous_names.get(folder, ())
+        if META_FILE in names:
+            recorded = {name: self._previous[f"{folder}/{name}"] for name in names}
+            is_valid = all(matches(self._store.mirror / folder / name, recorded[name]) for name in names)
+            return recorded if is_valid else {}
+        try:
+            return verify_block(self._store.mirror / folder)  # copied by a run that did not finish
+        except BlockDamaged:
+            return {}
+
+    def _copy_object(self, key: str, may_be_damaged: bool) -> ObjectIndex:
+        """Copy an object that is not part of a complete block. Only Parquet files never change under their key."""
+        target, recorded = self._store.mirror / key, self._previous.get(key)
+        is_parquet = key.endswith(".parquet")
+        has_copy = recorded is not None and matches(target, recorded)
+        existing = ObjectIndex({key: recorded}) if has_copy and recorded else None
+        with tempfile.TemporaryDirectory(dir=self._scratch) as scratch:
+            draft = Path(scratch) / "object"
+            try:
+                if existing and is_parquet and target.stat().st_nlink == 1 and self._bucket.exists(key):
+                    return existing
+                self._bucket.download(key, draft)
+                if is_parquet and not may_be_damaged:
+                    verify_parquet(draft)
+            except NotFound:
+                return ObjectIndex(has_vanished=True)
+            except ValueError as error:
+                return existing or ObjectIndex(problems={key: f"{error}; delete the folder of this roll-up"})
+            value = checksum(draft)
+            self._replace(target, draft, value)
+        return ObjectIndex({key: value})
+
+    def _replace(self, target: Path, draft: Path, draft_checksum: str) -> None:
+        if target.exists() and not matches(target, draft_checksum):
+            self._retire(target)
+        elif target.exists() and target.stat().st_nlink == 1:
+            return  # the copy is flushed and the draft is not
+        target.parent.mkdir(parents=True, exist_ok=True)
+        draft.replace(target)
+
+    def _retire(self, path: Path) -> None:
+        """Take a file out of the mirror, and retain it if a generation needs its content."""
+        try:
+            value = checksum(path)
+        except OSError:
+            value = ""
+        if value in self._needed:
+            self._store.retired.mkdir(exist_ok=True)
+            shutil.move(path, self._store.retired / value)
+        else:
+            path.unlink()
 
 
-@contextmanager
-def _threads() -> Iterator[ThreadPoolExecutor]:
+def upload_objects(files: Mapping[str, Path], bucket: Bucket, progress: Progress) -> None:
+    """Put files into a bucket by key, every ``meta.json`` last, so that no incomplete block looks complete."""
+    metas = [key for key in files if key.endswith(f"/{META_FILE}")]
+    for keys in (sorted(set(files).difference(metas)), metas):
+        _run(lambda key: bucket.put(key, files[key]), keys, progress)
+
+
+def _run(work: Callable[[Item], Result], items: Sequence[Item], progress: Progress) -> list[Result]:
+    """Return the results in the order of the items. After an error the remaining items are not started."""
     threads = ThreadPoolExecutor(_THREADS)
     try:
-        yield threads
+        futures = [threads.submit(work, item) for item in items]
+        for _ in progress((future.result() for future in futures), len(futures)):
+            pass
+        return [future.result() for future in futures]
     finally:
-        threads.shutdown(cancel_futures=True)  # after an error nobody wants the rest
+        threads.shutdown(cancel_futures=True)
 
 
-def _fetch(bucket: Bucket, target: Path, key: str) -> bool:
-    """Copy an object unless it is there; returns whether it is there now."""
-    place = target / key
-    if place.exists():
-        return True
-    place.parent.mkdir(parents=True, exist_ok=True)
-    draft = place.with_name(f".{place.name}.tmp")
-    draft.unlink(missing_ok=True)
-    try:
-        if not (isinstance(bucket, LocalBucket) and bucket.link(key, draft)):
-            bucket.download(key, draft)
-    except NotFound:
-        draft.unlink(missing_ok=True)
-        return False
-    draft.replace(place)
-    return True
+def _merged(parts: Iterable[ObjectIndex]) -> ObjectIndex:
+    index = ObjectIndex()
+    for part in parts:
+        index.add(part)
+    return index
 
 
-def _is_complete(folder: Path) -> bool:
-    try:
-        read_meta(folder)
-    except BlockDamaged:
-        return False
-    return True
+def _by_folder(keys: Iterable[str]) -> dict[str, set[str]]:
+    names: dict[str, set[str]] = defaultdict(set)
+    for key in keys:
+        folder, _, name = key.rpartition("/")
+        names[folder].add(name)
+    return dict(names)
+
+
+def _by_key(folder: str, checksums: Mapping[str, str]) -> dict[str, str]:
+    return {_key(folder, name): value for name, value in checksums.items()}
+
+
+def _key(folder: str, name: str) -> str:
+    return f"{folder}/{name}" if folder else name

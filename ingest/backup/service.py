@@ -1,116 +1,186 @@
-"""A backup: a folder with all objects of the bucket, the database, and the keys and settings of the installation.
-
-It is laid out like a data directory. While it is brought up to date the one before stays whole: objects are only added,
-the database is replaced at the end, and only then is removed what the bucket no longer has.
-"""
+"""Makes a backup. A run adds a generation; it removes expired ones only after the new one is complete and flushed."""
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping
+import shutil
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.backup.manifest import Manifest, Refused, read_manifest
-from ingest.backup.objects import Copied, Progress, copy_objects, remove_other_objects
+from ingest.administration.identity import DatabaseIdentity
+from ingest.backup import generations
+from ingest.backup.checksums import checksum
+from ingest.backup.errors import BackupError
+from ingest.backup.folder import (
+    DATABASE_FILES,
+    KEY_FILES,
+    SECRET_KEY,
+    SETTINGS_FILE,
+    BackupContents,
+    locked,
+    read_contents,
+)
+from ingest.backup.generations import Generation
+from ingest.backup.manifest import Manifest
+from ingest.backup.objects import MirrorUpdate, ObjectIndex, ObjectStore, Progress
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import rename_durably
 
-#: Folder of the objects, and the file that tells installations apart, as in a data directory.
-OBJECTS: Final = "bucket"
-SECRET_KEY: Final = "secret_key"
+_SCRATCH_FOLDER: Final = ".scratch"
 
 
-class Database(Protocol):
-    """The database that is backed up. All raises Refused."""
+class SourceDatabase(Protocol):
+    """The database that is backed up. All methods raise BackupError."""
 
     kind: str  #: ``sqlite`` or ``postgresql``
-    copy_name: str  #: name of its copy
 
     def copy(self, target: Path) -> None:
-        """Write everything, as it is at one moment, to a file that is not there yet."""
+        """Write a consistent snapshot to a new file, and check that it can be read."""
 
-    def readable_blocks(self) -> Collection[str]:
-        """Return the folders of the blocks that queries may read."""
+    def blocks(self) -> Mapping[str, bool]:
+        """Return the folder of every block in the catalogue, and whether queries may read it."""
 
     def stored_profiles(self) -> int:
-        """Return how many profiles these have, as often as they have them: replicas count until they are merged."""
+        """Return the number of profiles in the readable blocks. Replicas count until they are compacted."""
 
 
 @dataclass(frozen=True, slots=True)
-class Installation:
-    """What is backed up."""
+class BackupSource:
+    """The installation that is backed up."""
 
-    database: Database
+    database: SourceDatabase
     bucket: Bucket
-    flush: Callable[[], None]  #: has the ingesters upload everything, or raises Refused
-    secrets: Mapping[str, bytes]  #: files of the data directory that only their owner may read
+    identity: DatabaseIdentity
+    flush: Callable[[], None]  #: uploads everything that was acknowledged, or raises BackupError
+    files: Mapping[str, bytes]  #: keys and settings, by file name
     version: str  #: of the server
 
     @property
-    def identity(self) -> str:
-        """Tell installations apart: each has a secret key of its own."""
-        return hashlib.sha256(self.secrets[SECRET_KEY]).hexdigest()[:16]
+    def key_hash(self) -> str:
+        """Identifies the installation to versions without identities."""
+        return hashlib.sha256(self.files[SECRET_KEY]).hexdigest()[:16]
 
 
-def back_up(folder: Path, source: Installation, now: Callable[[], datetime], progress: Progress) -> Copied:
-    """Bring the backup in a folder up to date.
+@dataclass(frozen=True, slots=True)
+class BackupResult:
+    """The result of a run."""
 
-    Raises Refused, BucketError and OSError; then the backup from before is as it was, as when blocks are incomplete.
+    objects: ObjectIndex
+    generation: Generation | None  #: None if ``objects`` has problems
+
+
+def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], progress: Progress) -> BackupResult:
+    """Add a generation to the backup in a folder.
+
+    Raises BackupError, BucketError and OSError. The earlier generations are then as they were.
     """
     began_at = now().isoformat(timespec="seconds")
-    earlier = read_manifest(folder)
-    if earlier is not None and earlier.installation != source.identity:
-        raise Refused(f"{folder} is a backup of another installation. Name an empty folder.")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _alone(folder):
-        manifest = Manifest(source.identity, source.version, source.database.kind)
-        if earlier is None:
+    with locked(folder):
+        contents = read_contents(folder)
+        _check_same_installation(folder, contents, source)
+        manifest = Manifest(source.key_hash, source.version, source.database.kind)
+        if contents.manifest is None:
             manifest.write(folder)
-        source.flush()
-        profiles = source.database.stored_profiles()
-        if earlier is not None and earlier.profiles and not profiles:
-            raise Refused(
-                f"{folder} has {earlier.profiles} profiles, the database of this server none. `manage.py catalogue "
-                "rebuild` finds those in the bucket. To back up an empty server, name an empty folder."
-            )
-        draft = folder / f".{source.database.copy_name}.tmp"
-        draft.unlink(missing_ok=True)
-        source.database.copy(draft)
-        copied = copy_objects(source.bucket, source.database.readable_blocks, folder / OBJECTS, progress)
-        if copied.incomplete:
-            return copied
-        for name, content in source.secrets.items():
-            _write_secret(folder / name, content)
-        os.sync()  # the objects: to flush each by itself takes minutes
-        rename_durably(draft, folder / source.database.copy_name)
-        replace(manifest, began_at=began_at, blocks=len(copied.readable), profiles=profiles).write(folder)
-        remove_other_objects(folder / OBJECTS, copied.keys, copied.readable)
-    return copied
+        with _scratch(folder) as scratch:
+            source.flush()
+            profiles = source.database.stored_profiles()
+            _check_not_emptied(folder, contents, profiles)
+            earlier = [*contents.generations]
+            if contents.unindexed is not None:
+                earlier.append(_index_last_run(folder, contents.unindexed, source.identity, scratch, progress))
+
+            draft = scratch / "generation"
+            draft.mkdir(mode=0o700)
+            source.database.copy(draft / DATABASE_FILES[source.database.kind])
+            for name, content in source.files.items():
+                (draft / name).write_bytes(content)
+            update = MirrorUpdate(ObjectStore(folder), source.bucket, [one.objects for one in earlier], scratch)
+            objects = update.copy(source.database.blocks, progress)
+            if objects.problems:
+                return BackupResult(objects, None)
+
+            blocks = sum(source.database.blocks().values())
+            manifest = replace(manifest, began_at=began_at, blocks=blocks, profiles=profiles)
+            identity = source.identity
+            generation = _commit(folder, draft, manifest, identity.bucket_id, identity.database_id, objects)
+            _publish(folder, generation, scratch)
+            retained = generations.retained([*earlier, generation])
+            for expired in (one for one in earlier if one.number not in {kept.number for kept in retained}):
+                generations.remove(folder, expired, scratch)
+            update.prune([one.objects for one in retained])
+    return BackupResult(objects, generation)
+
+
+def _check_same_installation(folder: Path, contents: BackupContents, source: BackupSource) -> None:
+    bucket_id = contents.generations[-1].bucket_id if contents.generations else ""
+    if bucket_id and source.identity.bucket_id:
+        is_same = bucket_id == source.identity.bucket_id
+    else:
+        is_same = contents.manifest is None or contents.manifest.installation == source.key_hash
+    if not is_same:
+        raise BackupError(
+            f"{folder} is the backup of another installation, or of a bucket that was lost. Name an empty folder."
+        )
+
+
+def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) -> None:
+    """Protect a backup that has no identities from a new installation with the same secret key."""
+    has_identity = any(one.bucket_id for one in contents.generations)
+    if not has_identity and contents.manifest is not None and contents.manifest.profiles and not profiles:
+        raise BackupError(
+            f"{folder} has {contents.manifest.profiles} profiles, but this server has none. Restore the backup, or "
+            "name an empty folder."
+        )
+
+
+def _index_last_run(
+    folder: Path, manifest: Manifest, identity: DatabaseIdentity, scratch: Path, progress: Progress
+) -> Generation:
+    """Turn a run without a generation into one, so that it is retained like the others."""
+    draft = scratch / "last-run"
+    draft.mkdir(mode=0o700)
+    for name in (DATABASE_FILES[manifest.database], *KEY_FILES, SETTINGS_FILE):
+        if (folder / name).exists():
+            shutil.copyfile(folder / name, draft / name)
+    database_id = "" if identity.is_replacement else identity.database_id
+    return _commit(folder, draft, manifest, "", database_id, ObjectStore(folder).index_mirror(progress))
+
+
+def _commit(
+    folder: Path, draft: Path, manifest: Manifest, bucket_id: str, database_id: str, objects: ObjectIndex
+) -> Generation:
+    paths: Sequence[Path] = sorted(draft.iterdir())
+    for path in paths:
+        path.chmod(0o600)
+    files = {path.name: checksum(path) for path in paths}
+    generation = Generation(generations.next_number(folder), manifest, bucket_id, database_id, files, objects.checksums)
+    os.sync()  # flushing each object separately would take minutes
+    generations.commit(folder, generation, draft)
+    return generation
+
+
+def _publish(folder: Path, generation: Generation, scratch: Path) -> None:
+    """Copy the generation's files to the top of the folder."""
+    for name in generation.files:
+        shutil.copy(generation.path(folder) / name, scratch / name)
+        with (scratch / name).open("rb") as file:
+            os.fsync(file.fileno())
+        rename_durably(scratch / name, folder / name)
+    generation.manifest.write(folder)
 
 
 @contextmanager
-def _alone(folder: Path) -> Iterator[None]:
-    """Hold a folder for this process; the kernel lets go of it however that ends."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _scratch(folder: Path) -> Iterator[Path]:
+    path = folder / _SCRATCH_FOLDER
+    shutil.rmtree(path, ignore_errors=True)  # of a run that was killed
+    path.mkdir(mode=0o700)
     try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            raise Refused(f"Another backup to {folder} is under way.") from error
-        yield
+        yield path
     finally:
-        os.close(descriptor)
-
-
-def _write_secret(path: Path, content: bytes) -> None:
-    draft = path.with_name(f".{path.name}.tmp")
-    draft.unlink(missing_ok=True)
-    with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        file.write(content)
-    draft.replace(path)
+        shutil.rmtree(path, ignore_errors=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from tqdm import tqdm
 
 
-def show_progress(done: Iterator[bool], total: int) -> Iterable[bool]:
+def show_progress(done: Iterator[object], total: int) -> Iterable[object]:
     """Pass on what is done, and draw a bar for it where somebody watches."""
-    bar: Iterable[bool] = tqdm(done, total=total, unit="object", disable=None)
+    bar: Iterable[object] = tqdm(done, total=total, unit="item", disable=None)
     return bar

@@ -19,7 +19,7 @@ class Kind(StrEnum):
 
 
 ADVICE: Mapping[Kind, str] = {
-    Kind.LOST: "Put its folder back from a backup. Without one, run `catalogue rebuild` to forget it.",
+    Kind.LOST: "Put its folder back from a backup. Without one, run `catalogue set-aside` to forget it.",
     Kind.DAMAGED: "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries.",
     Kind.DIFFERENT: "Run `catalogue rebuild`: the bucket is right.",
     Kind.UNLISTED: "No query sees it yet. A worker adds it within an hour, `catalogue rebuild` at once.",

@@ -1,64 +1,173 @@
-"""The composition root of backups."""
+"""The composition root of backups and restores."""
 
 from __future__ import annotations
 
+import fcntl
 import os
+import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from pathlib import Path
 
 import redis
 from django.conf import settings
+from django.db import DatabaseError, connection
 
+from ingest.adapters import identity_records
 from ingest.adapters.database_copy import DatabaseCopy
 from ingest.adapters.redis_connections import redis_client
 from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.administration.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
 from ingest.administration.types import Actor
-from ingest.backup.manifest import Refused
-from ingest.backup.service import SECRET_KEY, Installation
+from ingest.backup.errors import BackupError
+from ingest.backup.folder import SECRET_KEY, SETTINGS_FILE
+from ingest.backup.service import BackupSource
+from ingest.models import BlockRecord
+from ingest.storage.files.fs import unescape_component
+from ingest.wiring import installation, processes
 from ingest.wiring.administration import flush_all
-from ingest.wiring.processes import REDIS_TIMEOUT_SECONDS
 from ring.core.hashring import Snapshot
 from ring.core.states import READ
 from ring.errors import NotReady
 from ring.redis_store import RedisRingStore
 
-#: Name of the file with the variables that the server was set up with.
-SETTINGS = "settings.env"
+_ASSIGNMENT = re.compile(r"^(PHLARE_\w+)=", re.MULTILINE)
 
 
-def this_installation(actor: Actor) -> Installation:
-    """Return what this process's settings name, to be backed up."""
+def backup_source(actor: Actor, folder: Path) -> BackupSource:
+    """Return this installation, to be backed up into ``folder``.
 
-    def flush() -> None:
-        try:
-            flushed = flush_all(actor, wait=True)
-        except NotReady as error:
-            raise Refused(f"No ingester can be asked for what it has not uploaded: {error}") from error
-        if not flushed.is_complete:
-            failed = [result.message for result in flushed.results if not result.is_good]
-            why = " ".join(failed) or "Too many ingesters are unhealthy: see `manage.py ring status`."
-            raise Refused(f"Not everything is uploaded, so the backup would lack it. {why}")
+    Raises BackupError if the settings do not describe it completely or it has an incident, and BucketError.
+    """
+    try:
+        if (settings.DATA_DIR / RESTORE_MARK).exists():
+            raise BackupError(f"A restore into {settings.DATA_DIR} has not finished. Run `manage.py restore` again.")
+        if BlockRecord._meta.db_table not in connection.introspection.table_names():
+            raise BackupError(
+                f"The database {connection.settings_dict['NAME']} has no tables. Set the server's PHLARE_DATA_DIR or "
+                "PHLARE_DATABASE_URL. If the database is lost, run `manage.py restore --database-only`."
+            )
+        files = {
+            SECRET_KEY: f"{settings.SECRET_KEY}\n".encode(),
+            "admin_token": f"{settings.ADMIN_TOKEN}\n".encode(),
+            SETTINGS_FILE: _server_settings(folder),
+        }
+        identity = _checked_identity()
+    except IncidentError as error:
+        raise BackupError(str(error)) from error
+    except DatabaseError as error:
+        raise BackupError(
+            f"The database is unavailable or damaged: {error}. If it is damaged, stop the server and run "
+            "`manage.py restore --database-only`."
+        ) from error
+    return BackupSource(DatabaseCopy(), blocks_bucket(), identity, lambda: flush(actor), files, settings.VERSION)
 
-    return Installation(DatabaseCopy(), blocks_bucket(), flush, _secrets(), settings.VERSION)
+
+def mark_copy_as_older() -> None:
+    """Advance the sequence, so that the database's copy is recovered from the bucket however it is put back.
+
+    Raises BucketError and django.db.DatabaseError.
+    """
+    bucket = blocks_bucket()
+    if identity_records.is_migrated() and identity_records.read_pairing(bucket).is_consistent:
+        identity_records.advance_sequence(bucket)
 
 
-def _secrets() -> Mapping[str, bytes]:
-    variables = sorted(item for item in os.environ.items() if item[0].startswith("PHLARE_"))
-    return {
-        SECRET_KEY: f"{settings.SECRET_KEY}\n".encode(),
-        "admin_token": f"{settings.ADMIN_TOKEN}\n".encode(),
-        SETTINGS: "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables).encode(),
-    }
+def flush(actor: Actor) -> None:
+    """Upload everything that was acknowledged. Raises BackupError, StorageError and OSError."""
+    if is_running():
+        flush_running(actor)
+    else:
+        _flush_stopped()
+
+
+def flush_running(actor: Actor) -> None:
+    """Have the ingesters upload everything. Raises BackupError unless enough of them did."""
+    try:
+        flushed = flush_all(actor, wait=True)
+    except NotReady as error:
+        raise BackupError(f"The ingesters cannot be reached to upload their data: {error}") from error
+    if not flushed.is_complete:
+        failed = [result.message for result in flushed.results if not result.is_good]
+        why = " ".join(failed) or "Too many ingesters are unhealthy: see `manage.py ring status`."
+        raise BackupError(f"Not everything is uploaded, so the backup would lack it. {why}")
 
 
 def is_running() -> bool:
-    """Whether an ingester of this installation lives. Without a Redis there is none."""
-    config = settings.RING
-    client = redis_client(settings.REDIS_URL, REDIS_TIMEOUT_SECONDS, REDIS_TIMEOUT_SECONDS)
+    """Return whether ``up`` holds the data directory or an ingester of the ring is alive."""
+    try:
+        with _up_lock().open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        pass
+    ring = _load_ring()
+    return ring is not None and bool(ring[0].healthy(READ, ring[1]).any())
+
+
+def _flush_stopped() -> None:
+    """Replay and upload what stopped ingesters left in the data directory, as their next start would."""
+    directories = {
+        unescape_component(lock.parent.name) or lock.parent.name: lock.parent
+        for lock in settings.DATA_DIR.glob("ingesters/*/lock")
+    }
+    ring = _load_ring()
+    if ring is None and not (settings.REDIS_IS_EMBEDDED or _up_lock().exists()):
+        raise BackupError("Redis is unavailable, so it is unknown whether ingesters have data to upload. Start Redis.")
+    # An ingester leaves the ring only when it has uploaded everything.
+    if elsewhere := [one.id for one in (ring[0].instances if ring else ()) if one.id not in directories]:
+        raise BackupError(
+            f"{', '.join(elsewhere)} stopped without leaving the ring and may have data to upload. Start them."
+        )
+    for instance, directory in sorted(directories.items()):
+        ingester = processes.build_ingester(instance, directory)
+        ingester.lock()
+        try:
+            ingester.open()
+            if not ingester.flush():
+                raise BackupError(f"The data of {instance} cannot be uploaded: {ingester.maintenance.last_error}")
+        finally:
+            ingester.close()
+
+
+def _checked_identity() -> DatabaseIdentity:
+    if identity_records.is_migrated():
+        return installation.require_consistency().database
+    installation.require_own_bucket(blocks_bucket())  # a backup just before an upgrade
+    return DatabaseIdentity()
+
+
+def _server_settings(folder: Path) -> bytes:
+    """Return the variables that ``up`` recorded, or else this shell's if it has all that the server is known to use."""
+    try:
+        return Path(settings.DATA_DIR, SETTINGS_FILE).read_bytes()
+    except FileNotFoundError:
+        pass
+    expected: Collection[str] = identity_records.worker_variables()
+    if not expected and (folder / SETTINGS_FILE).is_file():
+        expected = installation.shared_names(_ASSIGNMENT.findall((folder / SETTINGS_FILE).read_text(errors="replace")))
+    if missing := sorted(set(expected).difference(installation.shared_variables())):
+        raise BackupError(
+            f"The server runs with {', '.join(missing)}, which this shell does not set. Run the command with the "
+            "variables of a worker."
+        )
+    variables: Mapping[str, str] = {name: value for name, value in os.environ.items() if name.startswith("PHLARE_")}
+    return os.fsencode("".join(f"{name}={shlex.quote(variables[name])}\n" for name in sorted(variables)))
+
+
+def _up_lock() -> Path:
+    return Path(settings.DATA_DIR, "run", "up.lock")
+
+
+def _load_ring() -> tuple[Snapshot, int] | None:
+    """Return the ring and the time of its clock; None if Redis is unavailable."""
+    config, seconds = settings.RING, processes.REDIS_TIMEOUT_SECONDS
+    client = redis_client(settings.REDIS_URL, seconds, seconds)
     try:
         loaded = RedisRingStore(client, config.name).load().view
     except (redis.RedisError, OSError):
-        return False
+        return None
     finally:
         client.close()
-    return bool(Snapshot(loaded.ring, config.rules).healthy(READ, loaded.ring_ms).any())
+    return Snapshot(loaded.ring, config.rules), loaded.ring_ms

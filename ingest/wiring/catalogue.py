@@ -1,37 +1,104 @@
-"""Keeps the catalogue and the bucket together without anybody's doing."""
+"""A worker's periodic checks of the bucket and the catalogue."""
 
 from __future__ import annotations
 
 import time
 from typing import Final
 
+import redis
 import structlog
 from django.db import DatabaseError
 
+from ingest.adapters.bucket_metadata import recover_deletions
 from ingest.adapters.catalogue_rebuild import add_unlisted
+from ingest.adapters.damage_monitor import DamageMonitor
+from ingest.adapters.database import give_back, renew
+from ingest.adapters.identity_records import advance_sequence, read_pairing, update_database_identity
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.rollup_rebuild import rebuild_rollups
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import StorageError
+from ingest.wiring import installation, processes
+from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
 
-#: Age of a partial file from which on nobody writes it any more.
+#: Age after which no upload can still be writing a partial file.
 _STALE_NS: Final = 24 * 3600 * 10**9
+_UNAVAILABLE: Final = (StorageError, DatabaseError, redis.RedisError)
 
 
-def mend() -> None:
-    """Add blocks that the bucket has and the catalogue lacks, and remove what killed uploads left in a folder."""
-    bucket = blocks_bucket()
-    try:
-        if isinstance(bucket, LocalBucket) and (stale := bucket.remove_stale_uploads(time.time_ns(), _STALE_NS)):
-            log.info("stale_uploads_removed", files=stale)
-        added = add_unlisted(bucket, OrmCatalogue())
-        if added.blocks:
-            log.warning("catalogue_mended", blocks=added.blocks, reason="the bucket had blocks that it lacked")
-            rebuild_rollups(bucket)
-        for one in added.left_out:
-            log.warning("block_not_listed", block=one)
-    except (StorageError, DatabaseError) as error:
-        log.warning("catalogue_not_compared", error=str(error))
+class StorageMaintenance:
+    """Runs the checks and decides whether retention and compaction may run. Failures are logged."""
+
+    def __init__(self) -> None:
+        self._damage = DamageMonitor(blocks_bucket(), processes.get_redis(), time.monotonic)
+        self._has_recorded_variables = False
+        #: Whether the last check found that the database and the bucket belong together.
+        self.is_consistent = False
+
+    def check(self) -> bool:
+        """Synchronize the database and the bucket, and check damaged blocks again; return whether there are any.
+
+        For one thread.
+        """
+        try:
+            renew()
+            pairing = installation.synchronize()
+            self.is_consistent = pairing.is_consistent
+            if self.is_consistent and not self._has_recorded_variables:
+                update_database_identity(worker_variables=installation.shared_variables())
+                self._has_recorded_variables = True
+            if pairing.incident is None or not pairing.incident.is_about_bucket:
+                return self._damage.recheck()
+        except redis.RedisError as error:
+            log.debug("damaged_blocks_not_checked", error=str(error))
+        except (StorageError, DatabaseError) as error:
+            self.is_consistent = False
+            log.warning("storage_not_checked", error=str(error))
+        finally:
+            give_back()
+        return False
+
+    def prepare_retention(self) -> bool:
+        """Return whether retention may run now. If so, existing copies of the database become older ones first."""
+        problem = "The database and the bucket are not known to belong together: see `manage.py installation status`."
+        if self.is_consistent:  # otherwise the bucket may hang, and this thread is needed for other tasks
+            bucket = blocks_bucket()
+            try:
+                renew()
+                if read_pairing(bucket).is_consistent:
+                    advance_sequence(bucket)
+                    return True
+            except _UNAVAILABLE as error:
+                problem = str(error)
+            finally:
+                give_back()
+        log.warning("retention_not_run", problem=problem)
+        return False
+
+    def compare_with_catalogue(self) -> None:
+        """Add the blocks and deletions that only the bucket has, report missing blocks, and remove stale uploads."""
+        bucket = blocks_bucket()
+        try:
+            incident = read_pairing(bucket).incident
+            if incident is not None and incident.is_about_bucket:
+                return
+            if isinstance(bucket, LocalBucket) and (stale := bucket.remove_stale_uploads(time.time_ns(), _STALE_NS)):
+                log.info("stale_uploads_removed", files=stale)
+            recover_deletions(bucket)
+            added = add_unlisted(bucket, OrmCatalogue())
+            if added.blocks:
+                log.warning("catalogue_mended", blocks=added.blocks, reason="the bucket had blocks that it lacked")
+                rebuild_rollups(bucket)
+            for one in added.left_out:
+                log.warning("block_not_listed", block=one)
+            self._damage.scan()
+        except _UNAVAILABLE as error:
+            log.warning("catalogue_not_compared", error=str(error))
+
+
+def get_storage_maintenance() -> StorageMaintenance:
+    """Return this worker's checks."""
+    return once("storage_maintenance", StorageMaintenance)

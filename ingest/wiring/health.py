@@ -33,8 +33,8 @@ def get_health_checks() -> HealthChecks:
                 for name, other in processes.queue_clients().items()
                 if name != MAIN_REDIS
             ),
-            Question("database", "service", service_checks.look_at_database),
-            Question("bucket", "service", look_at_blocks),
+            Question("database", "service", _look_at_database),
+            Question("bucket", "service", _look_at_bucket),
             Question("blocks", "service", partial(service_checks.look_for_unreadable_blocks, client), is_timed=False),
             Question(
                 "beat and worker",
@@ -48,6 +48,25 @@ def get_health_checks() -> HealthChecks:
         return HealthChecks(questions, time.monotonic, is_young=lambda: uptime_seconds() < START_SECONDS)
 
     return once("health_checks", build)
+
+
+def _look_at_database() -> str:
+    detail = service_checks.look_at_database()
+    incident = get_health_watch().facts.storage.incident
+    if incident is not None and not incident.is_about_bucket:
+        raise LookupError(incident.message)
+    return detail
+
+
+def _look_at_bucket() -> str:
+    detail, facts = look_at_blocks(), get_health_watch().facts
+    incident = facts.storage.incident
+    if incident is not None and incident.is_about_bucket:
+        raise LookupError(incident.message)
+    for name, word in facts.words.items():
+        if word.upload_problem:
+            raise LookupError(f"Uploads of {name} fail: {word.upload_problem}")
+    return detail
 
 
 def get_source_probe() -> Callable[[str], str]:

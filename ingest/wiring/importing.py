@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from django.conf import settings
 from ulid import ULID
 
+from ingest.adapters.identity_records import upload_bucket
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.retention_preview import limits_in_force, limits_of_metrics
-from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.importing.admission import Policy
 from ingest.importing.service import Importer
 from ingest.profiles.retention_rules import periods_of
@@ -37,4 +37,4 @@ def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
         for folder in left:
             shutil.rmtree(folder)
         fcntl.flock(lock, fcntl.LOCK_SH)
-        yield Importer(tenant, policy, blocks_bucket(), OrmCatalogue().add, scratch, lambda: str(ULID()))
+        yield Importer(tenant, policy, upload_bucket(), OrmCatalogue().add, scratch, lambda: str(ULID()))

@@ -23,6 +23,7 @@ from ulid import ULID
 
 from ingest.adapters.block_cache import BlockCache, claim_folder
 from ingest.adapters.celery_messages import task_message
+from ingest.adapters.identity_records import upload_bucket
 from ingest.adapters.keys import acks_key, new_name, read_queue_beside, write_queue
 from ingest.adapters.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.orm_catalogue import OrmCatalogue
@@ -362,15 +363,15 @@ def spare_what_stays() -> None:
 
 def get_ingester() -> Ingester:
     """Return the ingester of this process."""
-    return _once("ingester", _build_ingester)
+    return _once("ingester", lambda: build_ingester(settings.INGEST.instance_id, ingester_directory()))
 
 
-def _build_ingester() -> Ingester:
+def build_ingester(instance: str, directory: Path) -> Ingester:
+    """Return an ingester that has not opened its directory yet."""
     config = settings.INGEST
-    directory = ingester_directory()
     store = IngesterStore(
         StoreConfig(
-            instance=config.instance_id,
+            instance=instance,
             directory=directory,
             head_max_bytes=config.head_max_bytes,
             heads_max_bytes=config.heads_max_bytes,
@@ -386,10 +387,10 @@ def _build_ingester() -> Ingester:
     )
     store.on_samples = get_write_times().note
     return Ingester(
-        config.instance_id,
+        instance,
         DirectoryLock(directory),
         store,
-        bucket=blocks_bucket(),
+        bucket=upload_bucket(),
         register=get_catalogue(),
         maintenance=MaintenanceConfig(
             interval_seconds=config.upload_interval_seconds,
@@ -397,7 +398,7 @@ def _build_ingester() -> Ingester:
             local_retention_seconds=config.local_retention_seconds,
             leave_timeout_seconds=config.leave_timeout_seconds,
         ),
-        on_commit=lambda codes: count_commit(config.instance_id, codes),
+        on_commit=lambda codes: count_commit(instance, codes),
         on_shipped=count_shipped,
         on_crash=_die,
     )

@@ -25,6 +25,8 @@ from ingest.wiring.once import once
 
 #: Time between two looks of a worker at everything in the bucket.
 MEND_SECONDS = 3600.0
+#: Time between two checks while blocks are damaged, so that health follows a repair quickly.
+RECHECK_SECONDS = 2.0
 
 
 def watch_clock() -> None:
@@ -37,21 +39,27 @@ def tick() -> None:
     once("ticks", lambda: Rounds(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
 
 
+def check_storage() -> None:
+    """Check the database against the bucket, on a thread of its own because the bucket may hang."""
+    once("storage_rounds", lambda: OwnThread("storage", _check_storage)).start_round()
+
+
 def retain() -> None:
-    """Mark and delete blocks that are older than their tenants keep them."""
-    once("retentions", lambda: Rounds(settings.INGEST.retention_interval_seconds, time.monotonic)).run(retention.retain)
+    """Mark and delete blocks that are older than their tenants' retention periods, unless there is an incident."""
+    once("retentions", lambda: Rounds(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
 
 
 def mend() -> None:
-    """Compare bucket and catalogue, at the start of a worker and then every hour."""
-    once("mendings", lambda: Rounds(MEND_SECONDS, time.monotonic)).run(catalogue.mend)
+    """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
+    compare = catalogue.get_storage_maintenance().compare_with_catalogue
+    once("mendings", lambda: Rounds(MEND_SECONDS, time.monotonic)).run(compare)
 
 
 def compact() -> None:
-    """Plan which blocks are merged, and send jobs to workers."""
-    once("compactions", lambda: Rounds(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
-        compaction.plan
-    )
+    """Plan compactions and send the jobs to workers, unless there is an incident."""
+    if catalogue.get_storage_maintenance().is_consistent:
+        interval_seconds = settings.INGEST.compaction_interval_seconds
+        once("compactions", lambda: Rounds(interval_seconds, time.monotonic)).run(compaction.plan)
 
 
 def watch_releases() -> None:
@@ -77,11 +85,25 @@ def _send_reports() -> None:
     reports.send_weekly(time.time_ns() // 1_000_000)
 
 
+def _retain() -> None:
+    if catalogue.get_storage_maintenance().prepare_retention():
+        retention.retain()
+
+
+def _check_storage() -> float | None:
+    """Return the seconds until the next check; None to wait for the next tick."""
+    maintenance = catalogue.get_storage_maintenance()
+    has_damage = maintenance.check()
+    if maintenance.is_consistent:
+        compaction.resume()
+    return RECHECK_SECONDS if has_damage else None
+
+
 def _tick() -> None:
     watch_clock()
     processes.request_maintenance(flush=False)
     queues.reroute_orphans()
     queues.note_tick()
-    compaction.resume()
+    check_storage()
     debuginfo.fetch_wanted()
     own_metrics.store_own_metrics()

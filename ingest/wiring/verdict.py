@@ -6,6 +6,7 @@ import os
 import time
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 import redis
 from django.conf import settings
@@ -14,16 +15,18 @@ from ingest.adapters import tenant_records
 from ingest.adapters.ingester_words import PeriodicWork, listen
 from ingest.adapters.queue_redises import QueueRedises, with_queue_redises
 from ingest.adapters.redis_memory import RedisMemory
-from ingest.adapters.service_checks import look_at_database
+from ingest.adapters.service_checks import look_at_database, look_at_storage
 from ingest.adapters.storages_bucket import look_at_blocks
 from ingest.adapters.tenant_records import SHARD_SIZE
 from ingest.adapters.tenant_settings import TenantSettings
 from ingest.adapters.watch_parts import FactFinder, HostVoice
-from ingest.administration.facts import Facts, Service, Shards, Word
+from ingest.administration.facts import Facts, Service, Shards, StorageFacts, Word
 from ingest.administration.health import Health, HealthChecks, Question
+from ingest.administration.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.administration.outages import Outages
+from ingest.administration.storage_monitor import StorageMonitor
 from ingest.administration.verdict import State, Verdict, judge, judge_without
-from ingest.administration.watch import HealthWatch
+from ingest.administration.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles import compiling
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
@@ -101,6 +104,8 @@ def _look() -> Facts:
             settings.INGEST.max_queue_messages,
         )
 
+    poll = partial(look_at_storage, processes.get_redis())
+    storage = once("storage_monitor", lambda: StorageMonitor(poll, _storage_period_seconds))
     found, tenants = once("fact_finder", build).facts(_now_ms()), get_tenant_settings()
     unprepared = access_problems()
     if tenants.write_size(DEFAULT_TENANT) is None:
@@ -111,7 +116,13 @@ def _look() -> Facts:
         shards=_shards(tenants),
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
+        storage=storage.facts(),
     )
+
+
+def _storage_period_seconds(last: StorageFacts) -> float:
+    """Poll often where that is free, or while a repair is expected."""
+    return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET and last == StorageFacts() else PERIOD_SECONDS / 2
 
 
 # ----------------------------------------------------------------------------------------------------------- command
@@ -119,6 +130,7 @@ def _look() -> Facts:
 
 def look_once() -> Verdict:
     """Return the verdict as a command finds it, which starts no thread that stays and asks everybody once."""
+    storage = StorageMonitor(partial(look_at_storage, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
     away: dict[Service, int | None] = dict.fromkeys(map(Service, down))
     tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)
@@ -143,7 +155,7 @@ def look_once() -> Verdict:
             is_full = memory.refusal() is not None
     except redis.RedisError:
         away[Service.REDIS] = None
-    facts = Facts(ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants))
+    facts = Facts(ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants), storage=storage.facts())
     return judge(with_queue_redises(facts, several, settings.INGEST.max_queue_messages))
 
 

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from contextlib import suppress
+
+import redis
 from django.conf import settings
 
 from ingest.adapters.orm_verification import OrmVerification, described
 from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.unreadable_blocks import note_unreadable
 from ingest.retention.plan import Waits
 from ingest.verification.service import Verifier
+from ingest.wiring import installation, processes
 
 
 def get_verifier(is_thorough: bool) -> Verifier:
-    """Return the comparison of bucket and catalogue; ``is_thorough`` reads the content of each block too."""
+    """Return the comparison of bucket and catalogue; ``is_thorough`` reads the content of each block too.
+
+    Raises IncidentError for a bucket that is not this installation's, BucketError and django.db.DatabaseError.
+    """
+    installation.require_own_bucket(blocks_bucket())
     config = settings.INGEST
     waits = Waits(
         delay_ns=round(config.retention_delay_seconds * 1e9),
@@ -19,3 +29,11 @@ def get_verifier(is_thorough: bool) -> Verifier:
         held_ns=round(config.held_seconds * 1e9),
     )
     return Verifier(OrmVerification(), blocks_bucket(), waits, described, is_thorough)
+
+
+def report_damage(reasons: Mapping[str, str]) -> None:
+    """Make health show damaged blocks, given by their folders. Does nothing while the server is stopped."""
+    notes = [f"{folder.rpartition('/')[2]} {reason}" for folder, reason in reasons.items()]
+    if notes:
+        with suppress(redis.RedisError):
+            note_unreadable(processes.get_redis(), notes)

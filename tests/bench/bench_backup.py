@@ -20,6 +20,7 @@ from pathlib import Path
 
 from tests.bench.bench_end_to_end import show
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.faults import displaced
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
 TENANTS = (1, 2000, 5000)
@@ -102,12 +103,11 @@ def measure(folder: Path, tenants: int) -> None:
     name, backup, data = f"{tenants} tenants", folder / "backup", folder / "data"
     started_ms = time.time_ns() // 1_000_000 - 1000
     with running(data) as cluster, pushing(cluster, tenants) as acknowledged:
-        (data / "bucket").touch()  # a file where its folder belongs; nothing was uploaded yet
-        show(f"{name}: exit code while the bucket fails", command(data, "backup", backup).wait(), "", ">= 1")
-        (data / "bucket").unlink()
+        with displaced(cluster, "bucket", Path.touch):
+            show(f"{name}: exit code while the bucket fails", command(data, "backup", backup).wait(), "", ">= 1")
 
         with command(data, "backup", backup) as first:
-            while first.poll() is None and not any(backup.glob("bucket/*/*/*")):
+            while first.poll() is None and not any(backup.glob("bucket/tenant-*/*/*")):
                 time.sleep(0.001)
             first.kill()
         show(f"{name}: backups killed while they copied", first.returncode < 0, "")

@@ -1,31 +1,34 @@
-"""``manage.py backup``: copy everything that is stored to a folder, while the server runs."""
+"""``manage.py backup``: copy everything that is stored to a folder."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
+from django.db import DatabaseError
 
 from ingest.administration.types import Actor
-from ingest.backup.manifest import Refused
+from ingest.backup.errors import BackupError
 from ingest.backup.service import back_up
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.management.progress import show_progress
 from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
-from ingest.wiring.backup import this_installation
+from ingest.wiring.backup import backup_source, mark_copy_as_older
+from ingest.wiring.verification import report_damage
 
 
 class Command(BaseCommand):
     """Makes a backup, or brings an earlier one up to date."""
 
     help = (
-        "Copy bucket, database, keys and settings to a folder while the server runs. Everything that was acknowledged "
-        "when it begins is in it. A folder with an earlier backup gets what is new; one that was cut off is completed."
+        "Copy the bucket, the database, the keys and the settings to a folder, whether the server runs or not. The "
+        "backup has everything that was acknowledged when it began. Each run verifies the copies and adds a generation."
     )
     requires_system_checks = ("phlare",)  # all others load the whole web side
 
@@ -34,18 +37,25 @@ class Command(BaseCommand):
         parser.add_argument("folder", type=Path, help="empty, or an earlier backup of this installation")
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Say what the backup has, or what it lacks."""
+        """Report what the backup has, or what it lacks."""
         folder: Path = options["folder"].absolute()
-        source = this_installation(Actor(operator_name(), "manage.py"))
         try:
-            copied = back_up(folder, source, lambda: datetime.now(UTC), show_progress)
-        except (Refused, StorageError, OSError) as error:
+            source = backup_source(Actor(operator_name(), "manage.py"), folder)
+            result = back_up(folder, source, lambda: datetime.now(UTC), show_progress)
+        except (BackupError, StorageError, OSError) as error:
             raise CommandError(f"No backup was made. {printable(str(error))}") from error
-        if copied.incomplete:
-            for block in copied.incomplete:
-                self.stderr.write(f"missing: {printable(block)}")
+        objects = result.objects
+        report_damage(objects.problems | objects.only_in_backup)
+        for path, reason in sorted(objects.only_in_backup.items()):
+            self.stderr.write(printable(f"only in the backup: {path}: {reason}. Copy its folder back."))
+        for path, reason in sorted(objects.problems.items()):
+            self.stderr.write(printable(f"damaged or missing: {path}: {reason}"))
+        if result.generation is None:
             raise CommandError(
-                f"The backup is not complete: the bucket lacks {counted(len(copied.incomplete), 'block')}, or files of "
-                "them. `manage.py verify` says what to do."
+                f"No backup was made: neither the bucket nor the backup has a good copy of "
+                f"{counted(len(objects.problems), 'block')}. `manage.py verify` says what to do."
             )
-        self.stdout.write(f"{counted(len(copied.readable), 'block')} are in {folder}. The backup is complete.")
+        with suppress(StorageError, DatabaseError):  # the next run of retention does the same
+            mark_copy_as_older()
+        blocks = counted(result.generation.manifest.blocks, "block")
+        self.stdout.write(f"The backup is complete: generation {result.generation.number} in {folder} has {blocks}.")

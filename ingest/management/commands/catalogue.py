@@ -9,14 +9,13 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 from tqdm import tqdm
 
-from ingest.adapters.catalogue_rebuild import rebuild_catalogue
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.rollup_rebuild import rebuild_rollups
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.unreadable_blocks import put_back, set_aside
+from ingest.administration.identity import IncidentError
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
 from ingest.storage.files.errors import StorageError
+from ingest.wiring import installation
 
 
 class Command(BaseCommand):
@@ -47,8 +46,9 @@ class Command(BaseCommand):
             raise CommandError(f"Name a block, as in: catalogue {action} 01HZX...")
         is_put_back = action == "put-back"
         try:
+            installation.require_own_bucket(blocks_bucket())
             was_there = (put_back if is_put_back else set_aside)(blocks_bucket(), block)
-        except (StorageError, DatabaseError) as error:
+        except (IncidentError, StorageError, DatabaseError) as error:
             raise CommandError(f"{block} stays as it is: {error}") from error
         if not was_there:
             raise CommandError(f"There is no block {block}{' that was set aside' if is_put_back else ''}.")
@@ -74,17 +74,19 @@ class Command(BaseCommand):
         self.stdout.write(f"{rows.count() + metrics.count()} blocks")
 
     def _rebuild(self) -> None:
-        """Make the catalogue again; what is left out or removed is named."""
+        """Rebuild the catalogue, and name what is left out or removed."""
         try:
-            done = rebuild_catalogue(
-                blocks_bucket(), OrmCatalogue(), lambda keys: tqdm(keys, unit="block", disable=None)
+            installation.require_own_bucket(blocks_bucket())
+            done = installation.rebuild_from_bucket(
+                blocks_bucket(), lambda keys: tqdm(keys, unit="block", disable=None)
             )
-            rollups_left_out = rebuild_rollups(blocks_bucket())
+        except IncidentError as error:
+            raise CommandError(f"The catalogue was not changed. {error}") from error
         except StorageError as error:
             raise CommandError(f"Cannot read the bucket; no block was removed from the catalogue: {error}") from error
         except DatabaseError as error:
             raise CommandError(f"Cannot write the catalogue; run this again: {error}") from error
-        for note in (*done.left_out, *rollups_left_out):
+        for note in done.left_out:
             self.stderr.write(f"left out {note}")
         for ulid in done.removed:
             self.stderr.write(f"removed {ulid}: no block of this name is complete in the bucket")

@@ -6,12 +6,16 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
+from django.db import DatabaseError
 
 from ingest.adapters.orm_compaction import OrmCompaction
+from ingest.administration.identity import IncidentError
 from ingest.compaction.ports import Unreadable
 from ingest.management.typed_options import whole_number
 from ingest.profiles.units import counted
+from ingest.storage.files.errors import StorageError
 from ingest.wiring.compaction import carry_out_all
+from ingest.wiring.installation import require_consistency
 
 
 class Command(BaseCommand):
@@ -36,7 +40,7 @@ class Command(BaseCommand):
                 case "retry":
                     count = OrmCompaction().retry(options["job"])
                     self.stdout.write(f"{counted(count, 'job')} will be planned again")
-        except Unreadable as error:
+        except (Unreadable, IncidentError, StorageError, DatabaseError) as error:
             raise CommandError(str(error)) from error
 
     def _status(self) -> None:
@@ -46,6 +50,7 @@ class Command(BaseCommand):
         self.stdout.write(counted(len(jobs), "job"))
 
     def _run(self) -> None:
+        require_consistency()
         for done in carry_out_all():
             reason = f": {done.reason}" if done.reason else f", {counted(done.blocks, 'block')}"
             merged = counted(len(done.claim.sources), "block")

@@ -1,52 +1,88 @@
-"""``manage.py restore``: put a backup into an installation that is empty and does not run."""
+"""``manage.py restore``: restore a backup, or only its database, into an installation that is not running."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from django.conf import settings
 from django.core.management import call_command
 from django.core.management.base import BaseCommand, CommandError
+from django.db import DatabaseError
 
 from ingest.adapters.database_copy import DatabaseCopy
+from ingest.adapters.identity_records import bucket_identity
 from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.backup.manifest import Refused
-from ingest.backup.restoring import restore
+from ingest.backup.errors import BackupError
+from ingest.backup.folder import SETTINGS_FILE
+from ingest.backup.restore import RestoreResult, RestoreTarget, restore, restore_database
 from ingest.cli.output import printable
 from ingest.management.progress import show_progress
+from ingest.management.typed_options import whole_number
 from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
 from ingest.wiring.backup import is_running
+from ingest.wiring.installation import finish_restore
 
 
 class Command(BaseCommand):
-    """Restores a backup and verifies what is there then."""
+    """Restores a backup."""
 
     help = (
-        "Put a backup into an empty installation: bucket, database and keys. Then make the catalogue from the bucket "
-        "and verify it. Start the server afterwards. If it was cut off, run it again."
+        "Verify a backup and restore its bucket, database and keys into an empty installation, or only its database "
+        "beside an existing bucket. Start the server afterwards. If the command is interrupted, run it again."
     )
     requires_system_checks = ("phlare",)  # all others load the whole web side
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
         parser.add_argument("folder", type=Path, help="a folder that `manage.py backup` has made")
+        parser.add_argument("--generation", type=whole_number, help="restore this generation instead of the last")
+        mode = parser.add_mutually_exclusive_group()
+        mode.add_argument(
+            "--database-only",
+            action="store_true",
+            help="replace the database and leave the bucket's blocks as they are; the current database is set aside",
+        )
+        mode.add_argument("--skip-damaged", action="store_true", help="leave out blocks that are damaged in the backup")
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Restore, then make the catalogue say what the bucket has."""
+        """Restore, and report what was restored."""
         if is_running():
             raise CommandError("A server uses this installation. Stop it first.")
-
-        def finish() -> None:
-            call_command("migrate", interactive=False, verbosity=0)
-            call_command("catalogue", "rebuild", stdout=self.stdout, stderr=self.stderr)
-            call_command("verify", "--quick", stdout=self.stdout, stderr=self.stderr)
-
         folder: Path = options["folder"].absolute()
+        finish = partial(self._finish, options["database_only"])
+        target = RestoreTarget(DatabaseCopy(), blocks_bucket(), settings.DATA_DIR, finish)
         try:
-            manifest = restore(folder, DatabaseCopy(), blocks_bucket(), settings.DATA_DIR, show_progress, finish)
-        except (Refused, StorageError, OSError) as error:
+            if options["database_only"]:
+                result = self._restore_database(folder, target, options["generation"])
+                restored = f"The database of {result.manifest.began_at} is restored."
+            else:
+                result = restore(folder, target, show_progress, options["generation"], options["skip_damaged"])
+                for path in result.skipped:
+                    self.stderr.write(f"skipped, because it is damaged: {printable(path)}")
+                restored = f"The backup of {result.manifest.began_at} is restored"
+                restored += f", without {counted(len(result.skipped), 'damaged folder')}." if result.skipped else "."
+        except (BackupError, StorageError, OSError, DatabaseError) as error:
             raise CommandError(printable(str(error))) from error
-        self.stdout.write(f"{counted(manifest.blocks, 'block')} of {manifest.began_at} are restored. Start the server.")
+        self.stdout.write(f"{restored} Start the server; its variables were those in {result.files / SETTINGS_FILE}.")
+
+    def _restore_database(self, folder: Path, target: RestoreTarget, generation: int | None) -> RestoreResult:
+        aside = settings.DATA_DIR / datetime.now(UTC).strftime("replaced-database-%Y%m%dT%H%M%S.%fZ")
+        result = restore_database(folder, target, bucket_identity(target.bucket), aside, generation)
+        if aside.exists():
+            self.stdout.write(f"The previous database is in {aside}.")
+        return result
+
+    def _finish(self, only_database: bool) -> None:
+        call_command("migrate", interactive=False, verbosity=0)
+        incident = finish_restore(only_database).incident
+        if incident is not None:
+            self.stderr.write(f"{incident.message} {incident.advice}")
+        if not only_database:
+            with suppress(SystemExit):  # leftovers that the old bucket had as well are reported, but are no failure
+                call_command("verify", "--quick", stdout=self.stdout, stderr=self.stderr)

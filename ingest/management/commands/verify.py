@@ -6,13 +6,15 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
+from django.db import DatabaseError
 
+from ingest.administration.identity import IncidentError
 from ingest.cli.output import json_text, printable
 from ingest.profiles.units import counted, quantity
 from ingest.retention.service import Unreadable
 from ingest.storage.files.errors import StorageError
-from ingest.verification.findings import Finding
-from ingest.wiring.verification import get_verifier
+from ingest.verification.findings import Finding, Kind
+from ingest.wiring.verification import get_verifier, report_damage
 
 #: Exit codes, beside 0.
 _FOUND, _NOT_DONE = 1, 2
@@ -34,17 +36,18 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Print each finding with what to do about it."""
-        verifier = get_verifier(is_thorough=not options["quick"])
         found: list[Finding] = []
         try:
+            verifier = get_verifier(is_thorough=not options["quick"])
             for finding in verifier.findings():
                 found.append(finding)
                 if not options["json"]:
                     self.stdout.write(
                         f"{finding.kind}  {printable(finding.folder)}: {printable(finding.detail)}. {finding.advice}"
                     )
-        except (StorageError, Unreadable) as error:
+        except (IncidentError, StorageError, Unreadable, DatabaseError) as error:
             raise CommandError(f"Not all could be verified: {printable(str(error))}", returncode=_NOT_DONE) from error
+        report_damage({one.folder: one.detail for one in found if one.kind in (Kind.LOST, Kind.DAMAGED)})
         looked = verifier.looked
         if options["json"]:
             rows = [

@@ -27,9 +27,6 @@ _PERMANENT: Final = frozenset(
 #: A path through a file, or a folder, is no object either.
 _MISSING: Final = (FileNotFoundError, NotADirectoryError, IsADirectoryError)
 
-#: Errors of file systems that cannot link a file from here to there.
-_NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
-
 #: How often a put makes its folder again that deletes keep removing; each attempt loses a race of microseconds.
 _FOLDER_ATTEMPTS: Final = 32
 
@@ -108,18 +105,6 @@ class LocalBucket:
             source = self._path(key).open("rb")
         with _reporting(key, missing_is_not_found=False), source, target.open("wb") as sink:
             shutil.copyfileobj(source, sink, _COPY_BYTES)
-
-    def link(self, key: str, target: Path) -> bool:
-        """Give the object a second name; returns whether that is possible, which takes one file system. May raise
-        NotFound."""
-        with _reporting(key):
-            try:
-                os.link(self._path(key), target)
-            except OSError as error:
-                if error.errno in _NO_LINKS:
-                    return False
-                raise
-        return True
 
     def exists(self, key: str) -> bool:
         return self._path(key).is_file()

@@ -1,13 +1,13 @@
-"""``manage.py migrate``, which misses no migration for a changed text, and no block for a lost database."""
+"""``manage.py migrate``, which ignores changed help texts and recovers a new or older database from the bucket."""
 
 from __future__ import annotations
 
 import sys
 
-from django.core.management import call_command
 from django.core.management.commands import migrate
 from django.db import DatabaseError, connection
 
+from ingest.adapters import identity_records
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.storage.files.errors import StorageError
 from phlareweb.schema_changes import SchemaChanges
@@ -19,23 +19,42 @@ class Command(migrate.Command):
     autodetector = SchemaChanges
 
     def run_from_argv(self, argv: list[str]) -> None:
-        """Also fill the catalogue of a new database from the bucket: until then queries would find nothing.
+        """Also compare the database with the bucket, before any query can use a catalogue that is out of date.
 
-        Only on the command line, since tests make databases as well.
+        Only on the command line, since tests create databases as well.
         """
         try:
-            was_empty = not connection.introspection.table_names()
+            had_identity_table, had_data = identity_records.is_migrated(), identity_records.has_data()
         except DatabaseError as error:
             sys.exit(f"The database cannot be used: {' '.join(str(error).split())}")
         super().run_from_argv(argv)
-        if was_empty and connection.introspection.table_names() and _has_blocks():
-            self.stdout.write("The database is new and the bucket has blocks: adding them to the catalogue.")
-            call_command("catalogue", "rebuild", stdout=self.stdout, stderr=self.stderr)
+        is_dry_run = not {"--check", "--plan"}.isdisjoint(argv)
+        try:
+            if identity_records.is_migrated() and not is_dry_run:
+                self._compare(
+                    is_new=not (had_identity_table or had_data), is_upgrade=had_data and not had_identity_table
+                )
+        except StorageError as error:
+            self.stderr.write(f"The bucket is unavailable; a worker will compare the database with it: {error}")
         connection.close()
 
+    def _compare(self, is_new: bool, is_upgrade: bool) -> None:
+        bucket = blocks_bucket()
+        pairing = identity_records.read_pairing(bucket)
+        if is_upgrade and pairing.bucket is not None:  # a copy from before this bucket's database was upgraded
+            identity_records.update_database_identity(database_id=pairing.bucket.database_id)
+        # A bucket of a version without identities shows that it is an old one only by its blocks.
+        is_replacement = (
+            is_new and pairing.bucket is None and any(key.endswith("/meta.json") for key in bucket.list(""))
+        )
+        if not (is_replacement or pairing.is_behind):
+            return
+        from ingest.wiring import installation  # loads the storage engine, which a usual start does not need
 
-def _has_blocks() -> bool:
-    try:
-        return next(blocks_bucket().list(""), None) is not None
-    except StorageError:  # workers compare both later
-        return False
+        if is_replacement:
+            identity_records.update_database_identity(is_replacement=True)
+            installation.recover_database()
+        incident = installation.recover_if_behind().incident
+        self.stdout.write("The catalogue and the deletions were recovered from the bucket.")
+        if incident is not None:
+            self.stderr.write(f"{incident.message} {incident.advice}")

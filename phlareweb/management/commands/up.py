@@ -23,8 +23,13 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
+from ingest.adapters.identity_records import read_pairing
+from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.administration.identity import RESTORE_MARK
 from ingest.management.typed_options import whole_number
 from ingest.profiles import compiling, kernel_cache
+from ingest.storage.files.errors import StorageError
+from phlareweb import server_settings
 from phlareweb.checks import TAG, open_to_others
 from phlareweb.data_dir import admin_token_path, redis_socket
 from phlareweb.local_servers import LocalServer, recorded
@@ -90,6 +95,8 @@ class Command(BaseCommand):
         if arguments["data_dir"] is not None:
             _restart_on(arguments["data_dir"].expanduser().absolute())
         self.check(tags=[TAG])
+        if (settings.DATA_DIR / RESTORE_MARK).exists():
+            raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `manage.py restore` again.")
         if (why := _why_database_is_damaged()) is not None:
             raise CommandError(why)
         options = _options(arguments)
@@ -116,6 +123,7 @@ class Command(BaseCommand):
                     "until it is; every process tries again by itself."
                 )
             _prepare_folders(options)
+            server_settings.record(options.data_dir, {**os.environ, **ring_environment(options)})
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
             if kernel_cache.missing(compiling.first_kernel_modules()):
@@ -215,18 +223,23 @@ def _why_database_is_damaged() -> str | None:
     aside = shlex.quote(str(file.with_name("damaged-database")))
     return (
         f"The database {file} is damaged: {found}.\n"
-        f"1. Set it aside: mkdir {aside} && mv {shlex.quote(str(file))}* {aside}\n"
-        f"2. If you have a backup: cp BACKUP/{file.name} {shlex.quote(str(file))}\n"
-        "Then start again. All profiles are found again; without a backup tenants, users, tokens and rules are lost."
+        "With a backup, run `manage.py restore --database-only BACKUP` and start again.\n"
+        f"Without one, set it aside: mkdir {aside} && mv {shlex.quote(str(file))}* {aside}\n"
+        "The next start then finds all profiles and deletions again, but no tenants' settings, users, tokens or rules."
     )
 
 
 def _must_migrate() -> bool:
-    """Return whether the database is behind the code, or does not answer: then the migration will say why."""
+    """Return whether the database is behind the code or the bucket, or is unavailable: ``migrate`` then says why.
+
+    A worker checks an S3 bucket instead, so that the start neither waits for S3 nor loads its client.
+    """
     try:
         executor = MigrationExecutor(connection)
-        return bool(executor.migration_plan(executor.loader.graph.leaf_nodes()))
-    except DatabaseError:
+        if executor.migration_plan(executor.loader.graph.leaf_nodes()):
+            return True
+        return not settings.S3_BUCKET and read_pairing(blocks_bucket()).is_behind
+    except (DatabaseError, StorageError):
         return True
     finally:
         connection.close()

@@ -14,6 +14,7 @@ from django.core.management.base import CommandError
 from django.forms.models import model_to_dict
 
 from ingest.adapters.catalogue_rebuild import Rebuilt, add_unlisted, rebuild_catalogue
+from ingest.adapters.identity_records import advance_sequence
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.models import BlockRecord
 from ingest.retention.plan import BlockState
@@ -205,6 +206,7 @@ def test_the_command_names_what_it_leaves_out_and_removes(
 ) -> None:
     bucket = LocalBucket(tmp_path)
     monkeypatch.setattr("ingest.management.commands.catalogue.blocks_bucket", lambda: bucket)
+    advance_sequence(bucket)  # paired: without that, a bucket with none of the listed blocks counts as missing
     bucket.put(key_of(meta(1)), meta(1).to_json())
     bucket.put(key_of(meta(2)), b"{")
     uploaded(meta(3))

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from ingest.administration.types import Actor, Outcome, Result
-from ingest.backup.manifest import Refused
+from ingest.backup.errors import BackupError
 from ingest.wiring import administration, backup, processes
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
 
@@ -36,7 +36,7 @@ def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: st
     ring = SlowRing(states, failing)
     monkeypatch.setattr(administration, "_ring_actions", lambda seconds: SimpleNamespace(flush=ring.flush))
     with processes.override(ring=ring):
-        backup.this_installation(Actor("operator", "manage.py")).flush()
+        backup.flush_running(Actor("operator", "manage.py"))
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_a_backup_goes_on_after_a_long_flush_or_says_why_not(
     refusal = ""
     try:
         flush_for_a_backup(monkeypatch, states, failing)
-    except Refused as error:
+    except BackupError as error:
         refusal = str(error)
     assert why in refusal
     assert bool(refusal) == bool(why)

@@ -19,6 +19,7 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.storage.files.fs import TMP_SUFFIX
+from tests.support.archive.stored import damage
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import PROFILE_TYPE, counted_marks, marked_profile, push
 
@@ -165,14 +166,65 @@ def test_a_missing_block_is_listed_who_allows_it_gets_the_rest_and_one_command_l
     assert status(cluster, "blocks")["health"] == "ok"
 
 
-def test_without_its_database_the_next_start_has_all_profiles_and_nothing_to_say(cluster: Cluster) -> None:
+def health(cluster: Cluster) -> tuple[str, list[str]]:
+    """Return the state and the kinds of its causes."""
+    verdict = json.loads(cluster.request("GET", "/api/v1/health")[1])
+    return verdict["state"], [cause["kind"] for cause in verdict["causes"]]
+
+
+def await_health(cluster: Cluster, *causes: str) -> None:
+    expected = ("degraded" if causes else "ok", list(causes))
+    wait_for(lambda: health(cluster) == expected, PATIENCE_SECONDS, f"health is {expected}")
+
+
+def test_health_shows_a_damaged_block_until_it_is_repaired(cluster: Cluster) -> None:
     marks = store(cluster, 4)
+    file = merged(cluster, 4) / "profiles.parquet"
+    good = file.read_bytes()
+    damage(file)
+    assert found(cluster, 4) == ({}, False)
+    await_health(cluster, "damaged-blocks")
+    file.write_bytes(good)
+    await_health(cluster)
+    assert found(cluster, 4) == (marks, True)
+
+
+def test_health_shows_failing_uploads_and_nothing_is_written_below_a_missing_mount(cluster: Cluster) -> None:
+    bucket = cluster.data_dir / "bucket"
+    away = bucket.rename(bucket.with_name("away"))
+    await_health(cluster, "bucket-missing")
+    assert push(cluster, marked_profile("mark-5", (FIRST_MS + 5 * DAY_MS) * 1_000_000), {"service_name": "shop"}) == 200
+    with pytest.raises(AssertionError, match="Nothing could be uploaded"):
+        cluster.manage("flush")
+    assert not bucket.exists()
+
+    with cluster.halted("beat"):
+        tenant = (away / "anonymous").rename(away.with_name("tenant"))
+        (away / "anonymous").touch()
+        away.rename(bucket)
+        wait_for(lambda: "uploads" in health(cluster)[1], PATIENCE_SECONDS, "health shows the failing uploads")
+        assert "Uploads of ingester-" in status(cluster, "bucket")["detail"]
+        (bucket / "anonymous").unlink()
+        tenant.rename(bucket / "anonymous")
+    await_health(cluster)
+    assert found(cluster, 5) == ({"mark-5": 1}, True)
+
+
+def test_a_lost_database_pauses_retention_until_the_operator_accepts_it(cluster: Cluster) -> None:
+    marks = store(cluster, 6)
     cluster.kill_everything()
     for file in cluster.data_dir.glob("phlareweb.sqlite3*"):
         file.unlink()
     (cluster.data_dir / "phlareweb.sqlite3").touch()  # empty: in place of none, tests get one that has its tables
+    cluster.environment = {**SETTINGS, "PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD": "30d"}
+    logged = len(cluster.log())
     cluster.start()
     cluster.wait_until_whole(3)
 
-    assert found(cluster, 4) == (marks, True)
-    wait_for(lambda: not troubles(cluster), PATIENCE_SECONDS, "the status is good")
+    await_health(cluster, "database-replaced")
+    wait_for(lambda: cluster.log()[logged:].count("retention_not_run") > 1, PATIENCE_SECONDS, "retention waits")
+    assert found(cluster, 6) == (marks, True)
+
+    cluster.manage("installation", "accept")
+    await_health(cluster)
+    wait_for(lambda: found(cluster, 6) == ({}, True), PATIENCE_SECONDS, "retention runs again")

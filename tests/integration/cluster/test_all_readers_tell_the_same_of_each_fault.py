@@ -34,7 +34,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.start()
     made.wait_until_whole(3)
     assert pushed(made)
-    wait_for((made.data_dir / "bucket").is_dir, PATIENCE_SECONDS, "a block is uploaded")
+    wait_for((made.data_dir / "bucket" / "anonymous").is_dir, PATIENCE_SECONDS, "a block is uploaded")
     yield made
     made.kill_everything()
 

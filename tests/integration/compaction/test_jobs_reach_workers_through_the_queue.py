@@ -20,7 +20,7 @@ from ingest import tasks
 from ingest.adapters.keys import GENERAL_QUEUE
 from ingest.compaction.rollups import Rollups
 from ingest.models import CompactionJob
-from ingest.wiring import compaction
+from ingest.wiring import catalogue, compaction, installation
 from ingest.wiring.once import override
 from tests.django.compaction.conftest import Scene, SetMerger
 from tests.integration.ring.conftest import Server
@@ -43,7 +43,8 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
     made = Scene(tmp_path)
     for number in range(3):
         made.upload(PROFILES, f"ingester-{number}")
-    monkeypatch.setattr(compaction, "blocks_bucket", lambda: made.bucket)
+    for module in (compaction, catalogue, installation):
+        monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
     monkeypatch.setattr(Rollups, "make", lambda *_: None)  # nothing can be summed in these blocks
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)
     with override(redis=client, merger=SetMerger()), override_settings(INGEST=config):
@@ -59,6 +60,9 @@ def sent(client: redis.Redis) -> list[tuple[str, Any]]:
 
 
 def test_a_round_sends_the_id_and_each_job_that_ends_the_next(scene: Scene, client: redis.Redis) -> None:
+    tasks.compact()
+    assert sent(client) == [], "not before the database is known to belong to the bucket"
+    catalogue.get_storage_maintenance().check()
     tasks.compact()
     first = sent(client)
     assert [task for task, _ in first] == [tasks.compact_job.name]

@@ -226,13 +226,14 @@ def test_every_file_gives_what_an_independent_reader_found(cluster: Cluster, cor
     compared = check(cluster, expected, files, "before sealing")
     assert compared > 2 * len(files)
 
-    bucket = cluster.data_dir / "bucket"
-    bucket.write_text("a file where the bucket should be: uploads fail until it is gone")
+    obstacle = cluster.data_dir / "bucket" / "anonymous"
+    obstacle.parent.mkdir(exist_ok=True)
+    obstacle.write_text("a file where the tenant's folder should be: uploads fail until it is gone")
     cluster.manage("flush", "--no-wait")
     wait_for(lambda: open_profiles(cluster) == 0, 60, "every head is a local block")
     assert check(cluster, expected, files, "after sealing") == compared
 
-    bucket.unlink()
+    obstacle.unlink()
     # Recordings of many years: each ingester has a block of those in order and one of those that came late.
     wait_for(lambda: len(levels(cluster)) == 6, 60, "six blocks are in the bucket")
     assert check(cluster, expected, files, "after the upload") == compared

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from ingest.administration.identity import METADATA_FOLDER
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.kept_blocks import levels
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
@@ -90,11 +91,12 @@ def test_what_is_in_s3_survives_an_outage_the_loss_of_all_local_data_and_of_the_
     wait_for(
         lambda: metric(cluster, "phlare_uploaded_blocks_total") == REPLICAS, 60, "every ingester uploads its block"
     )
-    assert len(s3.stored()) == REPLICAS * OBJECTS_A_BLOCK
+    objects = [key for key in s3.stored() if not key.startswith(f"{PREFIX}/{METADATA_FOLDER}/")]
+    assert len(objects) == REPLICAS * OBJECTS_A_BLOCK
     assert metric(cluster, "phlare_uploaded_objects_per_profile") == REPLICAS * OBJECTS_A_BLOCK / MANY_PROFILES
-    size = sum(s3.client.head_object(Bucket=BUCKET, Key=key)["ContentLength"] for key in s3.stored())
+    size = sum(s3.client.head_object(Bucket=BUCKET, Key=key)["ContentLength"] for key in objects)
     assert metric(cluster, "phlare_uploaded_bytes_per_profile") == pytest.approx(size / MANY_PROFILES)
-    assert all(key.startswith(f"{PREFIX}/anonymous/") for key in s3.stored())
+    assert all(key.startswith(f"{PREFIX}/anonymous/") for key in objects)
 
     # The store is away while more is flushed: pushes and reads go on, and nothing reaches the catalogue.
     s3.gate.shut()

@@ -62,6 +62,13 @@ def merge(
     return [folder / meta.ulid for meta in done]
 
 
+def damage(path: Path) -> None:
+    """Overwrite some bytes of a file's first page in place."""
+    with path.open("r+b") as file:
+        file.seek(40)
+        file.write(bytes(byte ^ 0xFF for byte in path.read_bytes()[40:60]))
+
+
 def queries() -> dict[str, str]:
     """Return the SQL of the documentation by the heading above it."""
     sections = re.split(r"^## ", DOCUMENT.read_text(), flags=re.MULTILINE)[1:]

@@ -82,8 +82,6 @@ def test_every_profile_is_there_once_afterwards(tmp_path: Path) -> None:
         store(marks[1:-1:2])
         run(backup, tmp_path, cluster.data_dir)
         store(marks[-1:])
-
-        run(backup, tmp_path, cluster.data_dir)  # adds to the first
         refused = subprocess.run(
             [sys.executable, str(ROOT / "manage.py"), "restore", str(tmp_path / "backup")],
             env={**clean_environment(), "PHLARE_DATA_DIR": str(cluster.data_dir)},
@@ -92,6 +90,7 @@ def test_every_profile_is_there_once_afterwards(tmp_path: Path) -> None:
         )
         assert "A server uses this installation" in refused.stderr
 
+    run(backup, tmp_path, cluster.data_dir)  # the server was killed, so the last profile is only in the WALs
     assert "0 findings" in run(restoration, tmp_path, cluster.data_dir)
     with phlareweb.open(tmp_path / "restored", service="shop", profile_type="samples") as archive:
         stacks = "samples JOIN stacks USING (block, stack_id)"

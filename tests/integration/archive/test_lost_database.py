@@ -18,10 +18,20 @@ def run(data_dir: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return manage(arguments, {**clean_environment(), "PHLARE_DATA_DIR": str(data_dir)})
 
 
-def test_a_new_database_knows_what_the_bucket_has(tmp_path: Path) -> None:
+def test_a_new_database_on_a_bucket_without_identity_finds_its_blocks_and_is_an_incident(tmp_path: Path) -> None:
     upload(tmp_path / "bucket" / "team-a", map(profile, range(3)), 1, replicas=2)
-    assert "2 blocks in the catalogue" in run(tmp_path, "migrate").stdout
+    assert "Retention, compaction and backups are paused" in run(tmp_path, "migrate").stderr
     assert run(tmp_path, "catalogue", "list").stdout.endswith("2 blocks\n")
+
+
+def test_an_upgraded_database_is_paired_with_its_bucket_without_an_incident(tmp_path: Path) -> None:
+    assert run(tmp_path, "migrate", "--skip-checks").returncode == 0
+    upload(tmp_path / "bucket" / "team-a", map(profile, range(3)), 1, replicas=2)
+    assert run(tmp_path, "catalogue", "rebuild").returncode == 0
+    assert run(tmp_path, "migrate", "--skip-checks", "ingest", "0027").returncode == 0
+    assert "generation 1" in run(tmp_path, "backup", str(tmp_path / "backup")).stdout, "also before the migration"
+    assert run(tmp_path, "migrate", "--skip-checks").stderr == ""
+    assert "generation 2" in run(tmp_path, "backup", str(tmp_path / "backup")).stdout
 
 
 def test_a_damaged_database_is_refused_with_the_commands_that_help(tmp_path: Path) -> None:
@@ -31,7 +41,7 @@ def test_a_damaged_database_is_refused_with_the_commands_that_help(tmp_path: Pat
     assert refused.returncode == 1
     assert "is damaged" in refused.stderr
     assert "Traceback" not in refused.stderr
-    aside = re.search(r"Set it aside: (.+)", refused.stderr)
+    aside = re.search(r"set it aside: (.+)", refused.stderr)
     assert aside
     subprocess.run(["sh", "-c", aside[1]], check=True)
     assert run(tmp_path, "migrate").returncode == 0

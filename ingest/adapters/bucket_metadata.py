@@ -1,0 +1,124 @@
+"""Copies in the bucket of the rows that must survive the database: deletions, and tenants' retention settings.
+
+Without the former, deleted profiles would reappear. Without the latter, an older or a new database would have blocks
+deleted by the wrong period. All functions raise BucketError and django.db.DatabaseError.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import structlog
+
+from ingest.administration.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
+from ingest.models import ProfileDeletion, Tenant
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import NotFound
+from ingest.storage.files.fs import escape_component
+
+log = structlog.get_logger(__name__)
+
+
+class _Deletion(msgspec.Struct, frozen=True):
+    tenant: str
+    selector: str
+    start_ns: int
+    end_ns: int
+    created_ms: int
+    created_by: str
+
+
+class RetentionSettings(msgspec.Struct, frozen=True):
+    """A tenant's own retention settings. None means the server's default."""
+
+    period_ns: int | None = None
+    rules: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RetentionDifference:
+    """A tenant whose retention settings in the database are not those that the bucket last recorded."""
+
+    tenant: str
+    recorded: RetentionSettings
+    current: RetentionSettings
+
+
+_DEFAULTS: Final = RetentionSettings()
+
+
+def write_deletions(bucket: Bucket) -> None:
+    """Write an object for each deletion that has none."""
+    objects = _deletion_objects()
+    if objects:
+        for key in objects.keys() - set(bucket.list(f"{DELETIONS_FOLDER}/")):
+            bucket.put(key, objects[key])
+
+
+def recover_deletions(bucket: Bucket) -> int:
+    """Add the deletions that only the bucket has and return their number. Repairs damaged objects from the database."""
+    keys = list(bucket.list(f"{DELETIONS_FOLDER}/"))
+    known = _deletion_objects()  # after the listing: a row is committed before its object is written
+    added = 0
+    for key in keys:
+        content = bucket.get(key)
+        if key in known:
+            if content != known[key]:
+                bucket.put(key, known[key])
+        elif key.endswith(f"/{_digest(content)}.json"):
+            ProfileDeletion.objects.create(**msgspec.structs.asdict(msgspec.json.decode(content, type=_Deletion)))
+            added += 1
+        else:
+            log.error("deletion_unreadable", key=key, advice="create the deletion again, then remove this object")
+    return added
+
+
+def write_retention_settings(bucket: Bucket) -> None:
+    """Record the retention settings of all tenants, unless the bucket has the same."""
+    current = _current_retention()
+    if current != _recorded_retention(bucket):
+        bucket.put(RETENTION_SETTINGS_KEY, msgspec.json.encode(current))
+
+
+def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
+    """Return the tenants whose retention settings differ from the recorded ones; none if there is no record."""
+    recorded, current = _recorded_retention(bucket), _current_retention()
+    if recorded is None:
+        return []
+    pairs = [(name, recorded.get(name, _DEFAULTS), current.get(name, _DEFAULTS)) for name in {*recorded, *current}]
+    return [RetentionDifference(*pair) for pair in sorted(pairs) if pair[1] != pair[2]]
+
+
+def _deletion_objects() -> dict[str, bytes]:
+    """Return the objects of the database's deletions by key. A key ends with the digest of the content."""
+    objects = {}
+    for row in ProfileDeletion.objects.values(*_Deletion.__struct_fields__):
+        content = msgspec.json.encode(_Deletion(**row))
+        objects[f"{DELETIONS_FOLDER}/{escape_component(row['tenant'])}/{_digest(content)}.json"] = content
+    return objects
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:32]
+
+
+def _current_retention() -> dict[str, RetentionSettings]:
+    found = {}
+    for tenant in Tenant.objects.exclude(compactor_blocks_retention_period=None, compactor_retention_rules=None):
+        limits = tenant.own_limits()
+        period_ns, rules = limits.get("compactor_blocks_retention_period_ns"), limits.get("compactor_retention_rules")
+        found[tenant.name] = RetentionSettings(
+            None if period_ns is None else int(period_ns), None if rules is None else str(rules)
+        )
+    return found
+
+
+def _recorded_retention(bucket: Bucket) -> Mapping[str, RetentionSettings] | None:
+    try:
+        return msgspec.json.decode(bucket.get(RETENTION_SETTINGS_KEY), type=dict[str, RetentionSettings])
+    except (NotFound, msgspec.DecodeError, UnicodeDecodeError):
+        return None

@@ -1,0 +1,46 @@
+"""Polls the state of the storage on a thread of its own, so that a bucket that hangs does not delay the verdict."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+
+import structlog
+
+from ingest.administration.facts import StorageFacts
+from ingest.administration.health import WAIT_SECONDS
+
+log = structlog.get_logger(__name__)
+
+
+class StorageMonitor:
+    """Calls ``poll`` until the process ends and holds its last result."""
+
+    def __init__(
+        self, poll: Callable[[], StorageFacts], period_seconds: Callable[[StorageFacts], float | None]
+    ) -> None:
+        """``period_seconds`` returns the pause after a result; None ends the polling."""
+        self._poll = poll
+        self._period_seconds = period_seconds
+        self._facts = StorageFacts()
+        self._has_polled = threading.Event()
+        threading.Thread(target=self._run, name="storage", daemon=True).start()
+
+    def facts(self) -> StorageFacts:
+        """Return the last result. The first call waits for the first poll, at most ``WAIT_SECONDS``."""
+        self._has_polled.wait(WAIT_SECONDS)
+        self._has_polled.set()
+        return self._facts
+
+    def _run(self) -> None:
+        while True:
+            try:
+                self._facts = self._poll()
+            except Exception as error:  # a service is unavailable, which its own check reports
+                log.debug("storage_not_polled", error=str(error))
+            self._has_polled.set()
+            pause_seconds = self._period_seconds(self._facts)
+            if pause_seconds is None:
+                return
+            time.sleep(pause_seconds)

@@ -1,0 +1,54 @@
+"""Checks of copied objects: by the checksums that their formats contain, and by those that a backup records."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import xxhash
+
+from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.meta import META_FILE
+from ingest.storage.block.reader import read_meta
+from ingest.storage.block.writer import footer_checksum
+
+
+def checksum(path: Path) -> str:
+    """Return the XXH3-128 of a file. Raises OSError."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, xxhash.xxh3_128).hexdigest()
+
+
+def matches(path: Path, expected: str) -> bool:
+    """Return whether a file can be read and has the expected checksum."""
+    try:
+        return checksum(path) == expected
+    except OSError:
+        return False
+
+
+def verify_parquet(path: Path) -> None:
+    """Read every page of a Parquet file, a row group at a time. Raises ValueError if it is damaged."""
+    try:
+        with pq.ParquetFile(path, page_checksum_verification=True) as file:
+            rows = sum(file.read_row_group(group, use_threads=False).num_rows for group in range(file.num_row_groups))
+            if rows != file.metadata.num_rows:
+                raise ValueError(f"it has {rows} rows instead of {file.metadata.num_rows}")
+    except (pa.ArrowException, OSError) as error:
+        raise ValueError(" ".join(str(error).split())) from error
+
+
+def verify_block(directory: Path) -> Mapping[str, str]:
+    """Verify a block's meta, footers and pages, and return the checksums of its files. Raises BlockDamaged."""
+    meta = read_meta(directory)
+    for entry in meta.files:
+        try:
+            if footer_checksum(directory / entry.path) != entry.footer_xxh64:
+                raise ValueError(f"the footer does not match {META_FILE}")
+            verify_parquet(directory / entry.path)
+        except (ValueError, OSError) as error:
+            raise BlockDamaged(meta.ulid, entry.path, str(error)) from error
+    return {name: checksum(directory / name) for name in (*(entry.path for entry in meta.files), META_FILE)}

@@ -1,0 +1,7 @@
+"""The error of backups and restores."""
+
+from __future__ import annotations
+
+
+class BackupError(Exception):
+    """A backup or a restore was refused or failed. The message names the cause and what to do."""

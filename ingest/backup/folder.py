@@ -1,0 +1,72 @@
+"""The folder of a backup.
+
+| path | holds |
+| --- | --- |
+| ``backup.json`` | see :mod:`ingest.backup.manifest` |
+| ``generations/<number>/`` | see :mod:`ingest.backup.generations` |
+| ``bucket/``, ``retired/`` | see :mod:`ingest.backup.objects` |
+| the database, ``secret_key``, ``admin_token``, ``settings.env`` | copies of the last generation's files |
+
+With these copies the folder is laid out like a data directory. Versions without generations wrote only that layout.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ingest.backup.errors import BackupError
+from ingest.backup.generations import Generation, read_generations
+from ingest.backup.manifest import Manifest, read_manifest
+
+SECRET_KEY: Final = "secret_key"
+KEY_FILES: Final = (SECRET_KEY, "admin_token")
+SETTINGS_FILE: Final = "settings.env"
+#: The name of the database's copy by the kind of database.
+DATABASE_FILES: Final = {"sqlite": "phlareweb.sqlite3", "postgresql": "database.pgdump"}
+
+
+@dataclass(frozen=True, slots=True)
+class BackupContents:
+    """What a folder contains."""
+
+    manifest: Manifest | None  #: None if the folder is empty
+    generations: Sequence[Generation]  #: oldest first
+
+    @property
+    def unindexed(self) -> Manifest | None:
+        """The last complete run if it has no generation: an earlier version made it, or its index is damaged."""
+        manifest = self.manifest
+        if manifest is None or not manifest.began_at:
+            return None
+        return None if any(one.manifest == manifest for one in self.generations) else manifest
+
+
+def read_contents(folder: Path) -> BackupContents:
+    """Read a folder. Raises BackupError if it is neither empty nor a backup."""
+    generations = read_generations(folder)
+    try:
+        return BackupContents(read_manifest(folder), generations)
+    except BackupError:
+        if not generations:
+            raise
+        return BackupContents(generations[-1].manifest, generations)
+
+
+@contextmanager
+def locked(folder: Path) -> Iterator[None]:
+    """Keep other backups and restores out of a folder. The kernel releases the lock however the process ends."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise BackupError(f"Another backup or restore is using {folder}.") from error
+        yield
+    finally:
+        os.close(descriptor)

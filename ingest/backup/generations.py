@@ -1,0 +1,88 @@
+"""Generations: one folder per complete run, with the database, the keys, the settings and an index of the objects.
+
+A generation is written under a temporary name and renamed when it is complete. It never changes afterwards.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from ingest.backup.manifest import Manifest
+from ingest.storage.files.fs import rename_durably, write_file_durably
+
+GENERATIONS_FOLDER: Final = "generations"
+_INDEX_FILE: Final = "generation.json"
+#: Retained are the newest runs, and the last run of each of the newest days that had one.
+RETAINED_RUNS: Final = 3
+RETAINED_DAYS: Final = 7
+
+
+@dataclass(frozen=True, slots=True)
+class Generation:
+    """The index of one complete run."""
+
+    number: int  #: ascending, whatever the clock does
+    manifest: Manifest
+    bucket_id: str  #: empty if the server had no identities yet
+    database_id: str
+    files: dict[str, str]  #: checksums of the files in the generation's folder, by name
+    objects: dict[str, str]  #: checksums of the bucket's objects, by key
+
+    def path(self, backup: Path) -> Path:
+        """Return its folder within a backup."""
+        return backup / GENERATIONS_FOLDER / str(self.number)
+
+
+def read_generations(backup: Path) -> list[Generation]:
+    """Return the generations whose index can be read, oldest first."""
+    found = []
+    for path in _folders(backup):
+        try:
+            generation = msgspec.json.decode((path / _INDEX_FILE).read_bytes(), type=Generation)
+        except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+            continue
+        if generation.path(backup) == path:
+            found.append(generation)
+    return sorted(found, key=lambda generation: generation.number)
+
+
+def next_number(backup: Path) -> int:
+    """Return the number of the next generation."""
+    return max((int(path.name) for path in _folders(backup)), default=0) + 1
+
+
+def commit(backup: Path, generation: Generation, draft: Path) -> None:
+    """Turn ``draft``, a folder whose files are flushed, into the generation."""
+    write_file_durably(draft / _INDEX_FILE, msgspec.json.encode(generation))
+    (backup / GENERATIONS_FOLDER).mkdir(mode=0o700, exist_ok=True)
+    rename_durably(draft, generation.path(backup))
+
+
+def retained(generations: Sequence[Generation]) -> list[Generation]:
+    """Return the generations to retain, oldest first like the argument.
+
+    The last generation of a database that was replaced never expires: no later one has its tenants, tokens and rules.
+    """
+    last_of_day = {datetime.fromisoformat(one.manifest.began_at).date(): one.number for one in generations}
+    numbers = {
+        *(one.number for one in generations[-RETAINED_RUNS:]),
+        *sorted(last_of_day.values())[-RETAINED_DAYS:],
+        *{one.database_id: one.number for one in generations}.values(),
+    }
+    return [one for one in generations if one.number in numbers]
+
+
+def remove(backup: Path, generation: Generation, trash: Path) -> None:
+    """Remove a generation. It is moved to the folder ``trash`` first, so that an interruption leaves no part of it."""
+    shutil.rmtree(generation.path(backup).rename(trash / f"expired-{generation.number}"))
+
+
+def _folders(backup: Path) -> list[Path]:
+    return [path for path in (backup / GENERATIONS_FOLDER).glob("[0-9]*") if path.name.isdecimal()]

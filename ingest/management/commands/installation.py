@@ -1,0 +1,97 @@
+"""``manage.py installation``: show whether the database and the bucket belong together, and resolve an incident."""
+
+from __future__ import annotations
+
+import shlex
+from argparse import ArgumentParser
+from collections.abc import Sequence
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.db import DatabaseError
+
+from ingest.adapters.bucket_metadata import RetentionDifference, retention_differences
+from ingest.adapters.identity_records import read_pairing
+from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.administration.identity import Incident, Pairing
+from ingest.administration.types import Actor
+from ingest.cli.output import printable
+from ingest.management.operator_name import operator_name
+from ingest.profiles.units import counted, format_duration
+from ingest.storage.files.errors import StorageError
+from ingest.wiring import installation
+
+
+class Command(BaseCommand):
+    """Shows the identities, or accepts a database or a bucket that was replaced."""
+
+    help = (
+        "Show whether the database and the bucket belong together (exit code 1 if not), or continue with both as they "
+        "are after one was lost. Retention, compaction and backups wait until then."
+    )
+    requires_system_checks = ("phlare",)  # all others load the whole web side
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        """Declare the actions."""
+        parser.add_argument("action", choices=["status", "accept"], help="what to do")
+        parser.add_argument(
+            "--force",
+            action="store_true",
+            help="accept even if retention settings differ, or the bucket belongs to another installation",
+        )
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        """Run the action."""
+        try:
+            pairing = read_pairing(blocks_bucket())
+            differences = retention_differences(blocks_bucket()) if pairing.incident else []
+            if options["action"] == "status":
+                self._status(pairing, differences)
+            else:
+                self._accept(pairing, differences, options["force"])
+        except (StorageError, DatabaseError) as error:
+            raise CommandError(f"The bucket or the database is unavailable: {printable(str(error))}") from error
+
+    def _status(self, pairing: Pairing, differences: Sequence[RetentionDifference]) -> None:
+        own, stored = pairing.database, pairing.bucket
+        self.stdout.write(f"database {own.database_id or '(no id)'}, paired with bucket {own.bucket_id or '(none)'}")
+        self.stdout.write(
+            f"bucket {stored.bucket_id}, paired with database {stored.database_id}" if stored else "bucket (no id)"
+        )
+        if pairing.incident is not None:
+            raise CommandError(f"{pairing.incident.message} {pairing.incident.advice}{_commands(differences)}")
+        if pairing.is_behind:
+            self.stdout.write("The database is an older copy. A worker recovers it from the bucket.")
+        else:
+            self.stdout.write("There is no incident.")
+
+    def _accept(self, pairing: Pairing, differences: Sequence[RetentionDifference], force: bool) -> None:
+        if pairing.incident is None:
+            self.stdout.write("There is no incident.")
+            return
+        if pairing.incident is Incident.WRONG_BUCKET and not force:
+            raise CommandError(f"{pairing.incident.message} {pairing.incident.advice} To take it over, add --force.")
+        if differences and not force:
+            raise CommandError(
+                "Retention would delete blocks by other periods than before. Apply these settings and repeat the "
+                f"command, or add --force to keep the database's.{_commands(differences)}"
+            )
+        rebuilt = installation.accept(Actor(operator_name(), "manage.py"))
+        self.stdout.write(
+            f"{counted(rebuilt.blocks, 'block')} in the catalogue, {len(rebuilt.removed)} removed. Retention, "
+            "compaction and backups resume."
+        )
+
+
+def _commands(differences: Sequence[RetentionDifference]) -> str:
+    """Return the commands that restore the recorded settings, each on a new line."""
+    settings = []
+    for one in differences:
+        period_ns, rules = one.recorded.period_ns, one.recorded.rules
+        if period_ns != one.current.period_ns:
+            period = "default" if period_ns is None else format_duration(period_ns / 1e9)
+            settings.append((one.tenant, "retention-period", period))
+        if rules != one.current.rules:
+            settings.append((one.tenant, "retention-rules", "default" if rules is None else rules))
+    lines = "".join(f"\n  manage.py tenant set {shlex.join(words)}" for words in settings)
+    return "\n".join(map(printable, lines.split("\n")))

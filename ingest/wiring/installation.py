@@ -1,0 +1,140 @@
+"""Keeps the database and the bucket consistent: pairs them, recovers the database, and resolves incidents.
+
+Unless they say otherwise, the functions raise BucketError and django.db.DatabaseError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+import structlog
+from django.conf import settings
+
+from ingest.access.types import AccessAction
+from ingest.adapters import bucket_metadata
+from ingest.adapters.catalogue_rebuild import Rebuilt, discard_interrupted_compactions, rebuild_catalogue
+from ingest.adapters.identity_records import advance_sequence, new_id, read_pairing, update_database_identity
+from ingest.adapters.orm_audit import record_access
+from ingest.adapters.orm_catalogue import OrmCatalogue
+from ingest.adapters.rollup_rebuild import rebuild_rollups
+from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.administration.identity import Incident, IncidentError, Pairing
+from ingest.administration.types import Actor
+from ingest.storage.files.bucket import Bucket
+
+log = structlog.get_logger(__name__)
+
+#: Variables that differ between the processes of one installation, by the start of their names.
+_PER_PROCESS = tuple(
+    f"PHLARE_{name}"
+    for name in (
+        "ROLE", "INSTANCE_ID", "ZONE", "DATA_DIR", "BIND", "GRPC_", "METRICS_PORT", "METRICS_BIND", "LOG_", "AGENT_",
+        "STATIC_SHARING_ENABLED", "URL", "TOKEN", "TENANT",
+    )
+)  # fmt: skip
+
+
+def shared_variables() -> list[str]:
+    """Return the names of the variables that are set for this process and describe the whole installation."""
+    return shared_names(one.name for one in settings.PHLARE_ENVIRONMENT.in_force() if one.is_set)
+
+
+def shared_names(variables: Iterable[str]) -> list[str]:
+    """Return the names of those settings that describe the whole installation. ``NAME_FILE`` counts as ``NAME``."""
+    names = {name.removesuffix("_FILE") for name in variables if name in settings.PHLARE_ENVIRONMENT.declared}
+    return sorted(name for name in names if not name.startswith(_PER_PROCESS))
+
+
+def require_own_bucket(bucket: Bucket) -> None:
+    """Raise IncidentError unless the bucket is the one whose blocks the catalogue lists."""
+    incident = read_pairing(bucket).incident
+    if incident is not None and incident.is_about_bucket:
+        raise IncidentError(incident)
+
+
+def require_consistency() -> Pairing:
+    """Synchronize the database and the bucket and return their pairing. Raises IncidentError during an incident."""
+    pairing = synchronize()
+    if pairing.incident is not None:
+        raise IncidentError(pairing.incident)
+    return pairing
+
+
+def synchronize() -> Pairing:
+    """Do whatever needs no operator, and return the pairing afterwards.
+
+    That is: recover a database that is behind, end an incident whose cause is gone, pair for the first time, and write
+    new deletions and retention settings to the bucket.
+    """
+    bucket = blocks_bucket()
+    pairing = recover_if_behind()
+    if pairing.incident is Incident.STALE_RETENTION and not bucket_metadata.retention_differences(bucket):
+        update_database_identity(has_stale_retention=False)
+        pairing = read_pairing(bucket)
+    if pairing.is_consistent and not pairing.database.bucket_id:
+        advance_sequence(bucket)
+        pairing = read_pairing(bucket)
+    if pairing.is_consistent:
+        bucket_metadata.write_retention_settings(bucket)
+    if pairing.incident is None or not pairing.incident.is_about_bucket:
+        bucket_metadata.write_deletions(bucket)
+    return pairing
+
+
+def recover_if_behind() -> Pairing:
+    """Recover a new database or an older copy from the bucket, and return the pairing afterwards."""
+    bucket = blocks_bucket()
+    pairing = read_pairing(bucket)
+    if pairing.bucket is None or not pairing.is_behind:
+        return pairing
+    rebuilt = recover_database()
+    log.warning("database_recovered", blocks=rebuilt.blocks, removed=len(rebuilt.removed), left_out=rebuilt.left_out)
+    is_stale = bool(bucket_metadata.retention_differences(bucket))
+    update_database_identity(sequence=pairing.bucket.sequence, has_stale_retention=is_stale)
+    return read_pairing(bucket)
+
+
+def recover_database() -> Rebuilt:
+    """Rebuild a database whose compaction jobs are not running, because it is new or a copy."""
+    discard_interrupted_compactions(blocks_bucket())
+    return rebuild_from_bucket(blocks_bucket())
+
+
+def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter) -> Rebuilt:
+    """Make the deletions and the catalogues of blocks and roll-ups match the bucket."""
+    bucket_metadata.recover_deletions(bucket)  # first, so that queries never see deleted profiles
+    rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress)
+    return replace(rebuilt, left_out=(*rebuilt.left_out, *rebuild_rollups(bucket)))
+
+
+def accept(actor: Actor) -> Rebuilt:
+    """End an incident: pair this database with the configured bucket as both are now."""
+    before = read_pairing(blocks_bucket())
+    rebuilt = recover_database()
+    if before.bucket is not None and before.bucket.database_id != before.database.database_id:
+        update_database_identity(is_replacement=True)
+    # A bucket that has lost its identity and blocks is a new one: backups of the old one must not be replaced by it.
+    _pair(new_id() if before.bucket is None and rebuilt.removed else "")
+    record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the incident {before.incident}")
+    return rebuilt
+
+
+def finish_restore(only_database: bool) -> Pairing:
+    """Make a restored and migrated database match the bucket, pair the two, and return the pairing."""
+    rebuilt = recover_database()
+    for note in rebuilt.left_out:
+        log.warning("block_not_listed", block=note)
+    return _pair(has_stale_retention=only_database and bool(bucket_metadata.retention_differences(blocks_bucket())))
+
+
+def _pair(bucket_id: str = "", has_stale_retention: bool = False) -> Pairing:
+    """Make the bucket belong to this database, whose catalogue must match it. ``bucket_id`` gives it a new id."""
+    bucket = blocks_bucket()
+    before = read_pairing(bucket)
+    if before.bucket is not None:
+        bucket_id = bucket_id or before.bucket.bucket_id
+        update_database_identity(sequence=max(before.bucket.sequence, before.database.sequence))
+    update_database_identity(has_stale_retention=has_stale_retention)
+    advance_sequence(bucket, bucket_id)
+    return synchronize()

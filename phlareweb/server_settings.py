@@ -1,0 +1,48 @@
+"""``settings.env`` in the data directory: the variables of the last ``up``, for commands in other shells and backups.
+
+The file can be read by a shell. It may contain credentials, so only its owner can read it.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+FILE_NAME = "settings.env"
+#: These say where the file is, or configure clients.
+_NOT_RECORDED = frozenset({"PHLARE_DATA_DIR", "PHLARE_URL", "PHLARE_TOKEN", "PHLARE_TENANT"})
+_FILE_SUFFIX = "_FILE"
+
+
+def record(data_dir: Path, variables: Mapping[str, str]) -> None:
+    """Replace the file. Paths are made absolute, because commands run in other directories. Raises OSError."""
+    lines = []
+    for name, value in sorted(variables.items()):
+        if name.startswith("PHLARE_") and name not in _NOT_RECORDED and value.strip():
+            is_path = name.endswith(("_DIR", _FILE_SUFFIX))
+            lines.append(
+                f"{name}={shlex.quote(str(Path(value.strip()).expanduser().absolute()) if is_path else value)}\n"
+            )
+    descriptor, draft = tempfile.mkstemp(prefix=f".{FILE_NAME}-", dir=data_dir)
+    with open(descriptor, "wb") as file:
+        file.write(os.fsencode("".join(lines)))
+        file.flush()
+        os.fsync(descriptor)
+    os.replace(draft, data_dir / FILE_NAME)
+
+
+def unset_in(shell: Mapping[str, str], data_dir: Path) -> dict[str, str]:
+    """Return the recorded variables that ``shell`` does not set; none if ``up`` has never run on the directory.
+
+    ``NAME`` and ``NAME_FILE`` count as one variable. Raises OSError and ValueError if the file cannot be read.
+    """
+    try:
+        text = os.fsdecode((data_dir / FILE_NAME).read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    recorded = dict(word.split("=", 1) for word in shlex.split(text))
+    given = {name.removesuffix(_FILE_SUFFIX) for name in shell}
+    return {name: value for name, value in recorded.items() if name.removesuffix(_FILE_SUFFIX) not in given}
