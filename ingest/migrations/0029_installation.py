@@ -6,7 +6,7 @@ from django.db import migrations, models
 class Migration(migrations.Migration):
 
     dependencies = [
-        ('ingest', '0027_weekly_reports'),
+        ('ingest', '0028_rollup_gauge_version'),
     ]
 
     operations = [
