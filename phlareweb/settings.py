@@ -322,9 +322,10 @@ ACCESS_ENABLED = env.env_bool("PHLARE_ACCESS_ENABLED", False)
 BIND = env.env_text("PHLARE_BIND", "127.0.0.1")
 AUTHENTICATION_BACKENDS = ["ingest.adapters.login_backend.BoundedModelBackend"]
 SSO = sso_config(env, ACCESS_ENABLED, INGEST.multitenancy_enabled)
+SSO_BACKEND = "ingest.adapters.sso_backend.SsoBackend"
 _sso_logout_url = env.env_text("PHLARE_SSO_LOGOUT_URL", "/oauth2/sign_out", unit="path")
 if SSO.trusted_proxies:
-    AUTHENTICATION_BACKENDS.append("ingest.adapters.sso_backend.SsoBackend")
+    AUTHENTICATION_BACKENDS.append(SSO_BACKEND)
     # The proxy's session has to end too, or the next request would sign the user in again.
     LOGOUT_REDIRECT_URL = _sso_logout_url
 LOGIN_URL, LOGIN_REDIRECT_URL = "login", "home"

@@ -10,7 +10,9 @@ from collections.abc import Callable
 from typing import Any
 
 from django.conf import settings
+from django.contrib.auth import BACKEND_SESSION_KEY
 from django.contrib.auth.middleware import RemoteUserMiddleware
+from django.contrib.auth.models import AnonymousUser
 from django.core.exceptions import MiddlewareNotUsed
 from django.db import DatabaseError
 from django.http import HttpRequest, HttpResponse
@@ -38,7 +40,7 @@ class SsoMiddleware(RemoteUserMiddleware):
         super().__init__(get_response)
 
     def __call__(self, request: HttpRequest) -> HttpResponse:
-        """Sign the user in or out, then pass the request on unless the named account cannot be used."""
+        """Sign the user in, then pass the request on unless the named account cannot be used."""
         try:
             rejection = self._sign_in(request)
         except DatabaseError:
@@ -51,7 +53,9 @@ class SsoMiddleware(RemoteUserMiddleware):
     def _sign_in(self, request: HttpRequest) -> Rejection | None:
         header = self._trusted_header(request)
         if not header:
-            self.process_request(request)  # ends a session that the header started
+            # Not a logout: a proxy may exempt some URLs, and each new sign-in invalidates the CSRF token of open pages.
+            if request.session.get(BACKEND_SESSION_KEY) == settings.SSO_BACKEND:
+                request.user = AnonymousUser()
             return None
         name = parse_username(header)
         if name is None:

@@ -23,7 +23,7 @@ VARIABLES = {
 @pytest.fixture
 def proxy(site: Site, settings: Any) -> Client:
     settings.SSO = sso_config(Environment(VARIABLES), access_enabled=True, multitenancy_enabled=True)
-    settings.AUTHENTICATION_BACKENDS = [*settings.AUTHENTICATION_BACKENDS, "ingest.adapters.sso_backend.SsoBackend"]
+    settings.AUTHENTICATION_BACKENDS = [*settings.AUTHENTICATION_BACKENDS, settings.SSO_BACKEND]
     return Client(REMOTE_ADDR="10.0.0.1", enforce_csrf_checks=True)
 
 
@@ -67,6 +67,14 @@ def test_the_session_follows_the_header(proxy: Client) -> None:
     assert proxy.get(TOKENS, headers=named("ada", "ops")).status_code == 200
     assert proxy.get(TOKENS, headers=named("grace")).status_code == 403
     assert proxy.get(WHOAMI).status_code == 401
+
+
+def test_a_request_without_the_header_does_not_invalidate_open_pages(proxy: Client) -> None:
+    ada = named("ada", "devs")
+    proxy.get("/alerts", headers=ada)
+    form = {"csrfmiddlewaretoken": proxy.cookies["csrftoken"].value}
+    assert proxy.get("/healthz").status_code == proxy.get(WHOAMI, headers=ada).status_code == 200
+    assert proxy.post("/accounts/logout/", form, headers=ada).status_code == 302
 
 
 def test_a_write_needs_the_csrf_token(proxy: Client) -> None:

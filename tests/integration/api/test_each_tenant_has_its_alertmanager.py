@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from tests.support.clients.scripted_server import Answer, Script, serving
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
 from tests.support.writing.remote_write import series, snappy
 
 PROGRAM = shutil.which("prometheus-alertmanager")
@@ -40,6 +40,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.start()
     try:
         made.wait_until_whole(3)
+        wait_for((made.data_dir / "alertmanager").exists, START_SECONDS, "the Alertmanagers are supervised")
         yield made
     finally:
         made.kill_everything()

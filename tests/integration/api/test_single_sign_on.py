@@ -77,7 +77,7 @@ class Authenticator(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         cookie = SimpleCookie(self.headers.get("Cookie", "")).get("_oauth2_proxy")
         session = SESSIONS.get(cookie.value) if cookie else None
-        self.send_response(200 if self.path == "/oauth2/sign_in" else 202 if session else 401)
+        self.send_response(200 if self.path.startswith("/oauth2/sign_in") else 202 if session else 401)
         for name, value in zip(("X-Auth-Request-Email", "X-Auth-Request-Groups"), session or (), strict=False):
             self.send_header(name, value)
         self.end_headers()
