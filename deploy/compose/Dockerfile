@@ -1,11 +1,18 @@
-# One image for every role; the command says which. Build it from the root of the project:
+# One image for every role. Without a command it runs the whole database on one volume, /var/lib/phlareweb.
+# Build it from the root of the project:
 #   docker build -f deploy/compose/Dockerfile -t phlareweb .
-FROM python:3.12-slim-bookworm
+FROM debian:trixie-slim
 
-# Every pin has a wheel. The order keeps the layer of the pins over changes of code.
+# postgresql-client is version 17: it backs up and restores PostgreSQL servers up to that version.
+RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
+        ca-certificates postgresql-client python3-venv tini \
+    && rm -rf /var/lib/apt/lists/*
+
+# Every pin has a wheel. Requirements come before the code, so that their layer is reused when the code changes.
+ENV PATH=/opt/venv/bin:$PATH LANG=C.UTF-8
 WORKDIR /opt/phlareweb
 COPY requirements.txt .
-RUN pip install --no-cache-dir --disable-pip-version-check -r requirements.txt
+RUN python3 -m venv /opt/venv && pip install --no-cache-dir --disable-pip-version-check -r requirements.txt
 
 COPY manage.py CHANGELOG.md ./
 COPY phlareweb phlareweb
@@ -13,27 +20,30 @@ COPY ring ring
 COPY ingest ingest
 COPY static static
 COPY templates templates
-# Whoever runs the image may not write here, so each process would compile all modules at its start.
+# The image's user cannot write here, so each process would otherwise compile all modules at its start.
 RUN python -m compileall -q phlareweb ring ingest
 
-# The kernels are compiled for the processor they meet first. One that is different compiles its own into this folder, so
-# it has to be writable.
+# Kernels are compiled below for any processor of this architecture. Compiled for the build machine's processor, they
+# would be compiled again at each start of a container on another model.
 ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
     PYTHONUNBUFFERED=1 \
     PHLARE_LOG_FORMAT=json \
     PHLARE_DATA_DIR=/var/lib/phlareweb \
     NUMBA_CACHE_DIR=/var/cache/phlareweb/kernels \
+    NUMBA_CPU_NAME=generic \
     MALLOC_ARENA_MAX=2 \
     MALLOC_MMAP_THRESHOLD_=524288 \
     MALLOC_TRIM_THRESHOLD_=4194304
-RUN useradd --system --uid 10001 --home-dir /var/lib/phlareweb phlareweb \
+RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/phlareweb --shell /usr/sbin/nologin phlareweb \
     && install -d -o phlareweb -g phlareweb -m 0700 /var/lib/phlareweb /var/cache/phlareweb
 USER 10001:10001
-# Of the data directory only the static files stay; keys are those of whoever runs the image.
+# Of the data directory only the static files stay: each installation creates its own keys.
 RUN python manage.py compile_kernels && python manage.py collect_static \
     && find /var/lib/phlareweb -mindepth 1 -maxdepth 1 ! -name static -exec rm -rf {} +
 
-# Processes end on SIGTERM: python is process 1, with no shell in between that would swallow it.
 STOPSIGNAL SIGTERM
 EXPOSE 4040 4317
-CMD ["python", "manage.py", "check"]
+# tini forwards signals and reaps the children of a process that was killed.
+ENTRYPOINT ["tini", "--"]
+# One ingester: more replicas on the same volume would not protect against its loss.
+CMD ["python", "manage.py", "up", "--bind", "0.0.0.0", "--ingesters", "1"]

@@ -1,14 +1,13 @@
 # A whole cluster of containers on one machine: what runs where on several, with the same commands and settings.
 #   cp deploy/compose/.env.example deploy/compose/.env, and fill it
 #   docker compose -f deploy/compose/compose.yaml up -d --build --wait
-# docs/deployment.md says what has to be equal everywhere and how to restart without refusing a push.
+# docs/deployment.md says what has to be equal everywhere and how to restart without rejecting a push.
 name: phlareweb
 
 x-phlareweb: &phlareweb
   image: phlareweb
-  build:
-    context: ../..
-    dockerfile: deploy/compose/Dockerfile
+  # The service migrate builds it. An image of this name in a public registry is not ours.
+  pull_policy: never
   restart: unless-stopped
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -19,7 +18,7 @@ x-phlareweb: &phlareweb
     PHLARE_DATABASE_URL: postgresql://phlare:${POSTGRES_PASSWORD:?}@postgres:5432/phlare
     PHLARE_S3_BUCKET: profiles
     PHLARE_S3_REGION: us-east-1
-    PHLARE_S3_ENDPOINT_URL: http://s3:9000
+    PHLARE_S3_ENDPOINT_URL: http://s3:8333
     PHLARE_S3_ADDRESSING_STYLE: path
     PHLARE_S3_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:?}
     PHLARE_S3_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:?}
@@ -30,7 +29,7 @@ x-phlareweb: &phlareweb
     # /metrics and the checks of ingesters, worker and beat, for containers of this network.
     PHLARE_METRICS_BIND: 0.0.0.0
     PHLARE_METRICS_PORT: "4050"
-  depends_on: &needs
+  depends_on:
     migrate: {condition: service_completed_successfully}
     redis: {condition: service_healthy}
     s3-bucket: {condition: service_completed_successfully}
@@ -82,36 +81,55 @@ services:
     volumes: ["postgres:/var/lib/postgresql/data"]
     restart: unless-stopped
     healthcheck:
-      test: [CMD, pg_isready, -U, phlare, -d, phlare]
+      # Over TCP: during the first start, a temporary server already listens on the Unix socket.
+      test: [CMD, pg_isready, -h, 127.0.0.1, -U, phlare, -d, phlare]
       interval: 5s
       timeout: 3s
 
   s3:
-    image: minio/minio:RELEASE.2025-04-22T22-12-26Z
-    command: [server, /data]
-    environment: &minio
-      MINIO_ROOT_USER: ${S3_ACCESS_KEY_ID:?}
-      MINIO_ROOT_PASSWORD: ${S3_SECRET_ACCESS_KEY:?}
-    volumes: ["s3:/data"]
+    image: chrislusf/seaweedfs:4.18
+    entrypoint: [weed]
+    # Master, filer and volume server have no authentication, so only the S3 gateway listens beyond the container.
+    command: [server, -dir=/data, -ip=127.0.0.1, -master.telemetry=false, -master.volumeSizeLimitMB=1024, -volume.max=0,
+      -volume.preStopSeconds=1, -s3, -s3.ip.bind=0.0.0.0, -s3.port=8333, -s3.port.iceberg=0]
+    environment: &s3-keys
+      AWS_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:?}
+      AWS_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:?}
+    volumes: ["seaweedfs:/data"]
     restart: unless-stopped
+    stop_grace_period: 30s
     healthcheck:
-      test: [CMD, mc, ready, local]
+      test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/healthz"]
       interval: 5s
       timeout: 3s
+      start_period: 2m
 
   s3-bucket:
-    image: minio/minio:RELEASE.2025-04-22T22-12-26Z
-    entrypoint: [sh, -c]
+    <<: *phlareweb
     command:
-      - mc alias set s3 http://s3:9000 "$$MINIO_ROOT_USER" "$$MINIO_ROOT_PASSWORD" && mc mb --ignore-existing s3/profiles
-    environment: *minio
+      - python
+      - -c
+      - |
+        import boto3
+        s3 = boto3.client("s3", endpoint_url="http://s3:8333", region_name="us-east-1")
+        if "profiles" not in [bucket["Name"] for bucket in s3.list_buckets().get("Buckets", [])]:
+            s3.create_bucket(Bucket="profiles")
+    environment: *s3-keys
     depends_on: {s3: {condition: service_healthy}}
     restart: "no"
 
+  # The only service that builds the image: several builds of one tag would race.
   migrate:
     <<: *phlareweb
+    build:
+      context: ../..
+      dockerfile: deploy/compose/Dockerfile
+    pull_policy: build
     command: [python, manage.py, migrate, --skip-checks]
-    depends_on: {postgres: {condition: service_healthy}}
+    # On an empty database it looks for blocks in the bucket.
+    depends_on:
+      postgres: {condition: service_healthy}
+      s3-bucket: {condition: service_completed_successfully}
     restart: "no"
 
   # Two web servers. Put a balancer in front, as in deploy/nginx; pushes and queries may go to either.
@@ -158,7 +176,7 @@ services:
 
 volumes:
   postgres:
-  s3:
+  seaweedfs:
   ingester-0:
   ingester-1:
   ingester-2:

@@ -71,11 +71,12 @@ for set in $sets; do
     await "Kubernetes has seen the change of $set" is_observed "$set"
 done
 # A zone that is down goes first: it may be waiting for this very change, and no other can be stopped meanwhile.
-down=() up=()
+# Strings, not arrays: before Bash 4.4, as on macOS, an empty array is an unset variable.
+down="" up=""
 for set in $sets; do
-    if [ "$(field "$set" .status.readyReplicas)" = "$(field "$set" .spec.replicas)" ]; then up+=("$set"); else down+=("$set"); fi
+    if [ "$(field "$set" .status.readyReplicas)" = "$(field "$set" .spec.replicas)" ]; then up+=" $set"; else down+=" $set"; fi
 done
-for set in "${down[@]}" "${up[@]}"; do
+for set in $down $up; do
     for other in $sets; do
         [ "$other" = "$set" ] || await "$other has caught up" has_caught_up "$other"
     done

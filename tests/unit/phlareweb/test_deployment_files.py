@@ -233,6 +233,19 @@ def test_static_files_are_collected_wherever_pages_are_served(tmp_path: Path) ->
     assert "volumes" not in web["spec"]["template"]["spec"]
 
 
+def test_one_service_builds_the_image_and_none_pulls_it() -> None:
+    ours = [one for one in COMPOSE["services"].values() if one["image"] == "phlareweb"]
+    assert [one["pull_policy"] for one in ours if "build" in one] == ["build"]
+    assert {one["pull_policy"] for one in ours if "build" not in one} == {"never"}
+
+
+def test_the_single_container_gets_the_time_to_stop_every_role() -> None:
+    _, single = yaml.safe_load_all((DEPLOY / "single" / "kubernetes.yaml").read_text(encoding="utf-8"))
+    seconds = single["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
+    assert seconds > sum(NEEDED_SECONDS.values())
+    assert f"--stop-timeout {seconds} " in (ROOT / "docs" / "deployment.md").read_text(encoding="utf-8")
+
+
 def test_images_of_others_are_pinned_by_tag() -> None:
     images = [service["image"] for service in COMPOSE["services"].values()]
     for manifest in MANIFESTS:
