@@ -5,7 +5,7 @@ The totals are therefore exact, however few samples there are. Samples only deci
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
@@ -49,7 +49,7 @@ class CallerFinder:
 
     def __init__(self) -> None:
         #: How much more often each line was seen sleeping than not. A thread that has just woken up is runnable.
-        self._sleeps: Counter[Frame] = Counter()
+        self._sleeps: defaultdict[Frame, int] = defaultdict(int)
 
     def stacks(self, candidates: Sequence[PossibleCaller]) -> list[SampleKey]:
         """Return the stacks that share a sample: one per caller, or ``[native threads]`` alone."""
@@ -71,31 +71,29 @@ class _Account:
     """The samples and the CPU time of a thread, or of a pool of short threads, that are not yet reported."""
 
     def __init__(self) -> None:
-        self.weights: Counter[SampleKey] = Counter()
-        self.counts: Counter[SampleKey] = Counter()
-        self.previous_weights: Counter[SampleKey] = Counter()
+        self.sampled: Samples = {}  #: weight and count
+        self.previous: Samples = {}
         self.unreported_ns = 0
         self.total_ns = 0
         self.has_ended = False
 
     def settle(self, samples: Samples, name: str | None, is_last: bool) -> None:
         """Move the CPU time to ``samples``. Without a new sample it waits for one, unless none can be expected."""
-        weights = self.weights
-        if not weights and self.unreported_ns < MAX_UNSAMPLED_NS:
-            if not is_last:
-                return
-            weights = self.previous_weights
-        if not self.unreported_ns:
+        is_overdue = self.unreported_ns >= MAX_UNSAMPLED_NS
+        if not self.unreported_ns or not (self.sampled or is_overdue or is_last):
             return
-        if not weights:
-            weights = Counter([((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE])
-        remaining_ns, remaining_weight = self.unreported_ns, weights.total()
-        for key, weight in weights.items():
+        sampled = self.sampled
+        if not sampled and not is_overdue:
+            sampled = {key: [weight, 0] for key, (weight, _) in self.previous.items()}
+        if not sampled:
+            sampled = {((NOT_SAMPLED,), (("thread", name),)) if name else _UNATTRIBUTED_NATIVE: [1, 0]}
+        remaining_ns, remaining_weight = self.unreported_ns, sum([weight for weight, _ in sampled.values()])
+        for key, (weight, count) in sampled.items():
             share_ns = remaining_ns * weight // remaining_weight
-            add_sample(samples, key, share_ns, self.counts[key])
+            add_sample(samples, key, share_ns, count)
             remaining_ns -= share_ns
             remaining_weight -= weight
-        self.previous_weights, self.weights, self.counts, self.unreported_ns = weights, Counter(), Counter(), 0
+        self.previous, self.sampled, self.unreported_ns = sampled, {}, 0
 
 
 class CpuAttribution:
@@ -107,16 +105,14 @@ class CpuAttribution:
 
     def add_sample(self, thread: int, key: SampleKey, weight: int) -> None:
         """Add a sample. ``weight`` is positive, in a unit that is the same for all samples of a thread."""
-        account = self._threads[thread]
-        account.weights[key] += weight
-        account.counts[key] += 1
+        add_sample(self._threads[thread].sampled, key, weight, 1)
 
     def add_native_sample(self, thread: int, keys: Sequence[SampleKey], ticks: int) -> None:
         """Add a sample of a library's thread, shared equally by ``keys``. It also represents the unknown threads."""
         for key in keys:
             weight = ticks * TICK_WEIGHT // len(keys)
             self.add_sample(thread, key, weight)
-            self._threads[UNKNOWN_THREADS].weights[key] += weight
+            add_sample(self._threads[UNKNOWN_THREADS].sampled, key, weight, 0)
 
     def add_time(self, thread: int, cpu_ns: int, has_ended: bool = False) -> None:
         """Add CPU time that the kernel counted."""
@@ -133,8 +129,8 @@ class CpuAttribution:
         for thread, account in list(self._threads.items()):
             if account.has_ended and account.total_ns < SHORT_THREAD_NS:
                 pool = self._short_threads[names.get(thread)]
-                pool.weights.update(account.weights)
-                pool.counts.update(account.counts)
+                for key, values in account.sampled.items():
+                    add_sample(pool.sampled, key, *values)
                 pool.unreported_ns += account.unreported_ns
             else:
                 account.settle(samples, names.get(thread), is_last or account.has_ended)

@@ -49,29 +49,41 @@ def _hook_flask(profiler: ProcessProfiler, module: Any) -> None:
     module.Flask.dispatch_request = dispatch_request
 
 
-def _labelling_handle(profiler: ProcessProfiler, original: Callable[..., Awaitable[None]]) -> Callable[..., Any]:
-    @wraps(original)
-    async def handle(route: Any, scope: Any, *arguments: Any, **keywords: Any) -> None:
-        # FastAPI has the full pattern of a route in an included router here.
-        included = scope["fastapi"].get("effective_route_context") if type(scope.get("fastapi")) is dict else None
-        pattern = getattr(included, "path_format", None) or getattr(route, "path", "")
-        outer = profiler.enter_labels((("route", str(pattern)),))
-        profiler.tasks.note_running_loop()
-        try:
-            await original(route, scope, *arguments, **keywords)
-        finally:
-            current.set(outer)
-
-    return handle
+async def _handle_labelled(
+    profiler: ProcessProfiler, pattern: object, handle: Callable[..., Awaitable[None]], *arguments: Any
+) -> None:
+    outer = profiler.enter_labels((("route", str(pattern)),))
+    profiler.tasks.note_running_loop()
+    try:
+        await handle(*arguments)
+    finally:
+        current.set(outer)
 
 
 def _hook_starlette(profiler: ProcessProfiler, module: Any) -> None:
-    module.Route.handle = _labelling_handle(profiler, module.Route.handle)
+    original = module.Route.handle
+
+    @wraps(original)
+    def handle(route: Any, scope: Any, receive: Any, send: Any) -> Awaitable[None]:
+        return _handle_labelled(profiler, getattr(route, "path", ""), original, route, scope, receive, send)
+
+    module.Route.handle = handle
 
 
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
-    if "handle" in vars(module.APIRoute):  # older versions inherit Starlette's
-        module.APIRoute.handle = _labelling_handle(profiler, module.APIRoute.handle)
+    if (original := vars(module.APIRoute).get("handle")) is None:  # older versions inherit Starlette's
+        return
+
+    @wraps(original)
+    def handle(route: Any, scope: Any, receive: Any, send: Any) -> Any:
+        # A route of an included router has its full pattern here. The others go on to Starlette's method.
+        details = scope.get("fastapi")
+        included = details.get("effective_route_context") if type(details) is dict else None
+        if included is None:
+            return original(route, scope, receive, send)
+        return _handle_labelled(profiler, getattr(included, "path_format", ""), original, route, scope, receive, send)
+
+    module.APIRoute.handle = handle
 
 
 def _hook_django(_profiler: ProcessProfiler, module: Any) -> None:

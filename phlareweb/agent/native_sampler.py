@@ -142,7 +142,8 @@ def _hook_signals() -> None:
 
     @wraps(set_handler)
     def signal(number: Any, handler: Any, /) -> Any:
-        if type(number) is int and 0 < number < _signal.NSIG and handler != _signal.SIG_DFL:
+        # SIGURG may be reset: it is then ignored until the sampler claims it again.
+        if type(number) is int and 0 < number < _signal.NSIG and (number, handler) != (_signal.SIGURG, _signal.SIG_DFL):
             _native.yield_signal(number)
         previous = set_handler(number, handler)
         _native.hook_sigterm()

@@ -42,6 +42,7 @@ class ProcessProfiler:
         """Sample nothing yet."""
         self._config = config
         self._channel = Channel(config)
+        self._cpu_schema = schemas.CPU._replace(period=10**9 // config.sample_rate_hz)
         self.import_hooks = ImportHooks()
         self.tasks = SuspendedTasks()
         self._sampler: StackSampler | None = None
@@ -50,7 +51,7 @@ class ProcessProfiler:
         self._attempted_pid = 0  #: the process in which a start was last attempted
         self._run: object | None = None  #: identifies the flush thread; None when not profiling
         self._started_ns = self._flushed_ns = self._gauges_ns = 0
-        atexit.register(self.stop)  # early, so that it runs last
+        atexit.register(self._at_exit)  # early, so that it runs last
         self.import_hooks.register("asyncio", self.tasks.hook_asyncio)
         self.import_hooks.register("gevent", self.tasks.hook_gevent)
 
@@ -103,12 +104,20 @@ class ProcessProfiler:
             self._thread_ended.acquire(timeout=_LOCK_SECONDS)
         self._attempted_pid = 0
 
+    def _at_exit(self) -> None:
+        """Stop, and let the flush thread end before the interpreter is finalized."""
+        was_running = self.is_running
+        self.stop()
+        if was_running:
+            with suppress(KeyboardInterrupt):
+                self._thread_ended.acquire(timeout=_LOCK_SECONDS)
+
     def _start(self) -> None:
         if self._sampler is None:
             self._channel.open()
             self._sampler = _best_sampler(self._config, self.import_hooks)
             self._install_hooks(self._sampler)
-        self._started_ns = self._flushed_ns = time.time_ns()
+        self._started_ns = self._flushed_ns = _unix_time_ns()
         self._gauges_ns = 0
         self._run = object()
         self.tasks.reset()
@@ -166,7 +175,7 @@ class ProcessProfiler:
 
     def _profiles(self, sampler: StackSampler, is_last: bool) -> list[ProcessProfile]:
         collected = sampler.collect(is_last)
-        start_ns, end_ns = self._flushed_ns, max(time.time_ns(), self._flushed_ns)
+        start_ns, end_ns = self._flushed_ns, max(_unix_time_ns(), self._flushed_ns)
         self._flushed_ns = end_ns
         wall = collected.setdefault(schemas.WALL, {})
         if self._config.clock is Clock.WALL:
@@ -178,11 +187,8 @@ class ProcessProfiler:
             self._gauges_ns = end_ns
             is_short = is_last and end_ns - self._started_ns < self._config.upload_seconds * 10**9
             collected.update(_memory_gauges(sampler, is_short))
-        period_ns = 10**9 // self._config.sample_rate_hz
         return [
-            ProcessProfile(
-                schema._replace(period=period_ns) if schema is schemas.CPU else schema, start_ns, end_ns, found
-            )
+            ProcessProfile(self._cpu_schema if schema is schemas.CPU else schema, start_ns, end_ns, found)
             for schema, found in collected.items()
             if found
         ]
@@ -190,7 +196,10 @@ class ProcessProfiler:
     def _install_hooks(self, sampler: StackSampler) -> None:
         os.register_at_fork(after_in_child=self._after_fork)
         if sys.version_info >= (3, 12):
-            os.register_at_fork(before=lambda: add_fork_filter(1 + sampler.own_threads if self.is_running else 0))
+            os.register_at_fork(
+                before=lambda: add_fork_filter(1 + sampler.own_threads) if self.is_running else None,
+                after_in_child=remove_fork_filter,
+            )
         exit_now, set_ident = os._exit, threading.Thread._set_ident  # type: ignore[attr-defined]
 
         # The children of multiprocessing, Celery and RQ end this way, without running `atexit`.
@@ -215,7 +224,6 @@ class ProcessProfiler:
         threading.Thread._set_ident = _set_ident  # type: ignore[attr-defined]
 
     def _after_fork(self) -> None:
-        remove_fork_filter()
         # `subprocess` runs these hooks for a `preexec_fn`, just before exec.
         caller = sys._getframe().f_back
         if self._run is not None and (caller is None or caller.f_globals.get("__name__") != "subprocess"):
@@ -245,6 +253,10 @@ def _memory_gauges(sampler: StackSampler, is_short_program: bool) -> SamplesBySc
         schemas.IN_USE: peak if is_short_program else sampler.heap.in_use(resident.current),
         schemas.PEAK: {key: values[:1] for key, values in peak.items()},
     }
+
+
+def _unix_time_ns() -> int:
+    return time.clock_gettime_ns(time.CLOCK_REALTIME)  # test suites often freeze `time.time`
 
 
 def _new_lock() -> Any:

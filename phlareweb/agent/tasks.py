@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from contextvars import Context
 from functools import wraps
 from types import FrameType
@@ -28,7 +29,7 @@ class SuspendedTasks:
         self._loops: WeakSet[Any] = WeakSet()
         self._greenlets: WeakSet[Any] = WeakSet()
         self._samples: Samples = {}
-        self._sampled_at_ns = time.monotonic_ns()
+        self._sampled_at_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         self._rounds = 0
 
     @property
@@ -47,21 +48,23 @@ class SuspendedTasks:
         """Label each new greenlet with its name, through gevent's own callback."""
 
         def on_spawn(greenlet: Any) -> None:
-            self._greenlets.add(greenlet)
-            if greenlet.gr_context is None:
-                context = greenlet.gr_context = Context()
-                context.run(current.set, NO_LABELS.for_task(str(vars(greenlet).get("name", "Greenlet-_"))))
+            with suppress(Exception):
+                if greenlet.gr_context is None:
+                    context = greenlet.gr_context = Context()
+                    context.run(current.set, NO_LABELS.for_task(_name_of_greenlet(greenlet)))
+                self._greenlets.add(greenlet)
 
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
     def note_running_loop(self) -> None:
         """Include the tasks of the calling thread's event loop, if it has one."""
         if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and loop not in self._loops:
-            self._loops.add(loop)
+            with suppress(TypeError):  # a loop that does not support weak references
+                self._loops.add(loop)
 
     def sample(self) -> None:
         """Add the time since the last call to the stack of each suspended task."""
-        now_ns = time.monotonic_ns()
+        now_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         elapsed_ns, self._sampled_at_ns = now_ns - self._sampled_at_ns, now_ns
         try:
             loops = [loop for loop in self._loops if loop.is_running()]
@@ -85,7 +88,7 @@ class SuspendedTasks:
     def reset(self) -> None:
         """Start again, in a new process. The parent's event loops do not run here."""
         self._loops.clear()
-        self._samples, self._sampled_at_ns = {}, time.monotonic_ns()
+        self._samples, self._sampled_at_ns = {}, time.clock_gettime_ns(time.CLOCK_MONOTONIC)
 
     def _naming(self, create_task: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(create_task)
@@ -106,13 +109,18 @@ def _inspect(task: Any) -> tuple[Stack, Context | None, str]:
     """Return the stack, context and name of a task or greenlet. The stack is empty unless it is suspended."""
     if hasattr(task, "gr_frame"):
         try:
-            return stack_of(task.gr_frame), task.gr_context, str(vars(task).get("name", "Greenlet-_"))
+            return stack_of(task.gr_frame), task.gr_context, _name_of_greenlet(task)
         except ValueError:  # it is running
             return (), None, ""
     frames: list[Frame] = [frame_of(frame) for frame in _awaiting_frames(task.get_coro())]
     # Python 3.11 has no Task.get_context.
     context = next((one for one in gc.get_referents(task) if type(one) is Context), None)
     return tuple(reversed(frames)), context, task.get_name()
+
+
+def _name_of_greenlet(greenlet: Any) -> str:
+    """Reading the property would assign the greenlet its number earlier than the program does."""
+    return str(vars(greenlet).get("name", "Greenlet-_"))
 
 
 def _awaiting_frames(coroutine: Any) -> Iterator[FrameType]:

@@ -16,7 +16,7 @@ enum {
 };
 enum { STATUS_ACTIVE = 0x10, UNICODE_ASCII = 0x40, OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
 enum { FRAME_HEADER = 80, CODE_HEADER = 200, BLOCK = 4096, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20 };
-enum { FUNCTION_SLOTS = 1 << 15, DRAINS_PER_RESET = 60 };
+enum { FUNCTION_SLOTS = 1 << 13, DRAINS_PER_RESET = 60 };
 
 struct function {
     uintptr_t code;
@@ -130,7 +130,7 @@ static uint32_t function_id(uintptr_t address, const char *code) {
     uint64_t mixed = (((name * 31 + file) * 31 + lines) * 31 + first_line) * 31 + word_at(code, OBJECT_SIZE);
     uint32_t fingerprint = (uint32_t)(mixed * 0x9E3779B97F4A7C15 >> 32);
 
-    size_t slot = (address >> 6) % FUNCTION_SLOTS;
+    size_t slot = (address * 0x9E3779B97F4A7C15 >> 32) % FUNCTION_SLOTS;
     while (functions[slot].code && functions[slot].code != address) slot = (slot + 1) % FUNCTION_SLOTS;
     if (functions[slot].code && functions[slot].fingerprint == fingerprint) return functions[slot].id;
 
