@@ -1,4 +1,4 @@
-"""Takes the pushes of an agent and writes each profile to a folder, with its labels beside it.
+"""Takes the pushes of an agent and writes each CPU profile to a folder, with its labels beside it.
 
 python capture.py 4141 <folder>      from the project's root, by its Python; ends with Ctrl-C
 """
@@ -29,7 +29,7 @@ class Capture(BaseHTTPRequestHandler):
             body = gzip.decompress(body)
         for series in push_pb2.PushRequest.FromString(body).series:
             labels = {label.name: label.value for label in series.labels}
-            for sample in series.samples:
+            for sample in series.samples if labels["__name__"] == "process_cpu" else ():
                 stem = self.folder / f"{next(_numbers):03d}"
                 stem.with_suffix(".pb.gz").write_bytes(sample.raw_profile)
                 stem.with_suffix(".json").write_text(json.dumps(labels, indent=1, sort_keys=True) + "\n")

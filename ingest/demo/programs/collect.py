@@ -2,8 +2,8 @@
 
     python -m ingest.demo.programs.collect <folder>      from the project's root
 
-``<folder>`` has ``py14 py15 go node java``, filled as docs/recordings.md says. Nothing in a profile is changed,
-with one exception, :func:`_in_nanoseconds`.
+``<folder>`` has ``py14 py15 go node java``, filled as docs/recordings.md says; where one is missing, the existing
+recordings stay. Profiles are changed only by :func:`_in_nanoseconds` and :func:`_keep_time_and_route`.
 """
 
 from __future__ import annotations
@@ -35,13 +35,14 @@ class Source:
     service: str
     name: str  #: ``__name__``
     labels: tuple[tuple[str, str], ...] = ()
+    first: int = 1  #: the number of the first file that covers a whole interval
 
 
 SOURCES = (
-    Source("python_cpu_1.4.0", "py14/{:03d}.pb.gz", "python", "pyroscope-io 1.4.0", "checkout", "process_cpu",
-           (("version", "1.4.0"),)),
-    Source("python_cpu_1.5.0", "py15/{:03d}.pb.gz", "python", "pyroscope-io 1.4.0", "checkout", "process_cpu",
-           (("version", "1.5.0"),)),
+    Source("python_cpu_1.4.0", "py14/{:03d}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
+           (("version", "1.4.0"),), first=2),
+    Source("python_cpu_1.5.0", "py15/{:03d}.pb.gz", "python", "phlareweb.agent", "checkout", "process_cpu",
+           (("version", "1.5.0"),), first=2),
     Source("go_cpu", "go/cpu-{}.pb.gz", "go", "net/http/pprof of go 1.26.8", "catalog", "process_cpu"),
     Source("go_heap", "go/heap-{}.pb.gz", "go", "godeltaprof 0.1.12", "catalog", "memory"),
     Source("node_wall", "node/wall-{}.pb.gz", "node", "@datadog/pprof 5.20.0", "storefront", "wall"),
@@ -55,17 +56,31 @@ def collect(folder: Path) -> list[dict[str, Any]]:
     described = []
     for source in SOURCES:
         for number in range(1, COUNT + 1):
-            profile = profile_pb2.Profile.FromString(_plain((folder / source.pattern.format(number)).read_bytes()))
-            if source.language == "java":
-                _in_nanoseconds(profile)
             name = f"{source.kind}_{number}"
-            (RECORDINGS / f"{name}.pb.gz").write_bytes(gzip.compress(profile.SerializeToString(), 9, mtime=0))
-            described.append(_describe(source, name, profile))
+            new, stored = folder / source.pattern.format(source.first + number - 1), RECORDINGS / f"{name}.pb.gz"
+            if new.parent.is_dir():
+                profile = _read(new)
+                if source.language == "java":
+                    _in_nanoseconds(profile)
+                elif source.language == "python":
+                    _keep_time_and_route(profile)
+                stored.write_bytes(gzip.compress(profile.SerializeToString(), 9, mtime=0))
+            described.append(_describe(source, name, _read(stored)))
     return described
 
 
-def _plain(data: bytes) -> bytes:
-    return gzip.decompress(data) if data.startswith(b"\x1f\x8b") else data
+def _read(path: Path) -> profile_pb2.Profile:
+    data = path.read_bytes()
+    return profile_pb2.Profile.FromString(gzip.decompress(data) if data.startswith(b"\x1f\x8b") else data)
+
+
+def _keep_time_and_route(profile: profile_pb2.Profile) -> None:
+    """Remove the count of samples and the label ``thread``, which would only add series to the demo."""
+    del profile.sample_type[1:]
+    for sample in profile.sample:
+        del sample.value[1:]
+        for label in [one for one in sample.label if profile.string_table[one.key] != "route"]:
+            sample.label.remove(label)
 
 
 def _in_nanoseconds(profile: profile_pb2.Profile) -> None:

@@ -1,9 +1,9 @@
 """The checkout of a web shop, as a program to be profiled: three routes, work in each, a load that comes and goes.
 
-Run by a Python that has pyroscope-io; it pushes to the address in the first argument. Version 1.5.0 forgets a cache of
-tax rates, so that its flame graph can be told from that of 1.4.0.
+It profiles itself with ``phlareweb.agent`` and pushes to the URL in the first argument. Version 1.5.0 has lost the
+cache of tax rates, so that its flame graph differs from that of 1.4.0.
 
-    python app.py http://127.0.0.1:4141 --version 1.4.0 --seconds 82
+    python app.py http://127.0.0.1:4141 --version 1.4.0 --seconds 92
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable
 from functools import cache
 
-import pyroscope  # type: ignore[import-not-found, unused-ignore]
+from phlareweb import agent
 
 #: One turn of the load, from quiet to busy and back; the shares of a core the service uses at both.
 CYCLE_SECONDS, QUIET, BUSY = 80.0, 0.1, 0.75
@@ -37,7 +37,7 @@ def serve(version: str, stop: threading.Event) -> None:
     while not stop.is_set():
         began = time.monotonic()
         route = rng.choices(("/cart", "/checkout", "/search"), (5, 3, 2))[0]
-        with pyroscope.tag_wrapper({"route": route}):
+        with agent.labelled(route=route):
             {"/cart": show_cart, "/checkout": place_order, "/search": search_products}[route](rng, tax_rate)
         worked = time.monotonic() - began
         stop.wait(worked / load_at(began - started) - worked)
@@ -126,21 +126,15 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("server")
     parser.add_argument("--version", default="1.4.0")
-    parser.add_argument("--seconds", type=float, default=82)
+    parser.add_argument("--seconds", type=float, default=92)
     arguments = parser.parse_args()
-    pyroscope.configure(
-        application_name="checkout",
-        server_address=arguments.server,
-        sample_rate=100,
-        tags={"version": arguments.version},
-    )
+    agent.start("checkout", arguments.server)
     stop = threading.Event()
     worker = threading.Thread(target=serve, args=(arguments.version, stop), name="http-worker")
     worker.start()
     time.sleep(arguments.seconds)
     stop.set()
     worker.join()
-    pyroscope.shutdown()
 
 
 if __name__ == "__main__":
