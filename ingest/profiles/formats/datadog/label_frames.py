@@ -1,4 +1,7 @@
-"""Frames that stand for labels: this project's profiler runs a request below a function named after them."""
+"""Frames that stand for labels, as ``phlareweb.agent`` sent them while it was based on ddtrace.
+
+That agent ran a request below a function named after its labels. Only programs that are not upgraded yet need this.
+"""
 
 from __future__ import annotations
 

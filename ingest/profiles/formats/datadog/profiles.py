@@ -46,7 +46,7 @@ _LABELS: Final = {
 _NOT_OF_THE_PROGRAM: Final = frozenset({"local root span id"})
 #: Labels whose values are names that may have a number.
 _NUMBERED: Final = frozenset({"thread", "task"})
-#: Labels by which the profiler of this project tells which labels a sample has.
+#: Labels by which the ddtrace-based versions of ``phlareweb.agent`` say which labels a sample has.
 _STAND_FOR_SETS: Final = frozenset({"task", "endpoint"})
 _NUMBER: Final = re.compile(r"[0-9]+")
 #: Numbers of the pprof fields Profile.sample, Sample.label and Label.num.

@@ -1,5 +1,7 @@
 """Adds the processor time that a sampler misses of short threads, where the agent says how much they took.
 
+Only ``phlareweb.agent`` did so, while it was based on ddtrace. Programs that are not upgraded yet need this.
+
 A thread's time after its last sample is in no sample, and most threads that live for less than the sampler's period are
 never sampled. So each sampled thread gets its true time, and the time of the others goes to the short ones among them:
 one that lived for a fifth of a period stands for four more of its kind.

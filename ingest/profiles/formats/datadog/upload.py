@@ -72,8 +72,8 @@ class Upload:
     labels: Mapping[str, str]  #: of the series
     own_labels: frozenset[str] | None  #: labels of samples that the program has set; None = all it does not know
     files: tuple[tuple[str, bytes], ...]  #: profiles by their names, as sent
-    #: The labels that a name of a task or endpoint stands for, from :mod:`phlareweb.agent`: its sampler knows only such
-    #: names, and numbers threads where others have spans.
+    #: The labels that a name of a task or endpoint stands for. Sent by versions of ``phlareweb.agent`` that are based
+    #: on ddtrace, whose sampler knows only such names, and numbers threads where others have spans.
     label_sets: Mapping[str, Mapping[str, str]] | None = None
     #: From that agent too: processor time and lifetime in microseconds of threads that began and ended, by name.
     short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
