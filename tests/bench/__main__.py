@@ -43,7 +43,7 @@ MODULES = (
     "compare",
     "attention",
     "first_page",
-    "programs",
+    "accuracy",
 )
 ROOT = Path(__file__).resolve().parents[2]
 _GOAL = re.compile(r"(<=|>=|<|>)? *([0-9.]+)")

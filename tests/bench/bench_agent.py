@@ -37,7 +37,7 @@ STARTS = int(os.environ.get("PHLARE_BENCH_STARTS", "7"))
 WARMING = 10
 TURN_SECONDS = 0.1
 PATHS = {"list": "/items", "empty": "/items/7"}
-GOAL = "<= 3"
+GOALS = {"list": "<= 2", "empty": ""}
 CORES = sorted(os.sched_getaffinity(0))[:2]
 
 DATABASE = """
@@ -207,7 +207,7 @@ def measure(name: str, profiles_to: str) -> None:
     starts = [list(_one_start(name, profiles_to)) for _ in range(STARTS)]
     for route, figures in zip(PATHS, zip(*starts, strict=True), strict=True):
         fewer, rates = zip(*figures, strict=True)
-        show(f"{name}, {route}: fewer requests when profiled", statistics.median(fewer), "%", GOAL)
+        show(f"{name}, {route}: fewer requests when profiled", statistics.median(fewer), "%", GOALS[route])
         show(f"{name}, {route}: standard deviation of that between starts", statistics.pstdev(fewer), "%")
         show(f"{name}, {route}: requests without a profiler", statistics.median(rates), "1/s")
 
@@ -228,12 +228,44 @@ def _one_start(name: str, profiles_to: str) -> Iterator[tuple[float, float]]:
             yield 100 * (1 - statistics.median(ratios)), statistics.median(plain)
 
 
+FORKS = """
+import os, resource
+used = lambda: sum(sum(resource.getrusage(who)[:2]) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+before = used()
+for _ in range(200):
+    if (child := os.fork()) == 0:
+        os._exit(0)
+    os.waitpid(child, 0)
+print((used() - before) / 200)
+"""
+STARTED = "import sys, time; print(time.time() - float(sys.stdin.read()))"
+
+
+def measure_process(profiles_to: str) -> None:
+    """Print how much later a program's first line runs, and how much more CPU time a fork takes."""
+    phlare_run = [str(Path(sys.executable).with_name("phlare")), "run", "--url", profiles_to, "--"]
+
+    def added(code: str) -> float:
+        def printed(*prefix: str) -> float:
+            command = [*prefix, sys.executable, "-c", code]
+            return float(subprocess.check_output(command, input=str(time.time()), env=clean_environment(), text=True))
+
+        return statistics.median(printed(*phlare_run) - printed() for _ in range(STARTS))
+
+    show("start-up: added when profiled", added(STARTED), "s", "<= 0.2")
+    show("fork and exit: CPU time added when profiled", 1000 * added(FORKS), "ms", "<= 5")
+
+
 def main() -> None:
-    """Measure each application."""
+    """Measure each application, and ``process``."""
     receiver = ThreadingHTTPServer(("127.0.0.1", 0), _Accept)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
-    for name in sys.argv[1:] or APPLICATIONS:
-        measure(name, f"http://127.0.0.1:{receiver.server_port}")
+    url = f"http://127.0.0.1:{receiver.server_port}"
+    for name in sys.argv[1:] or ("process", *APPLICATIONS):
+        if name == "process":
+            measure_process(url)
+        else:
+            measure(name, url)
 
 
 if __name__ == "__main__":

@@ -211,7 +211,7 @@ def test_without_the_variable_nothing_happens(tmp_path: Path, cluster: Cluster) 
     variables = {**environment(cluster, "shop-off"), "PHLARE_AGENT_URL": ""}
     told = subprocess.run(
         [sys.executable, "-c", "import sys, shop.wsgi; from django.conf import settings; "
-         "print(settings.MIDDLEWARE, 'pyroscope' in sys.modules)"],
+         "print(settings.MIDDLEWARE, 'phlareweb.agent._native' in sys.modules)"],
         cwd=PROJECT, env=variables, capture_output=True, text=True, timeout=60, check=True,
     )  # fmt: skip
     assert told.stdout.strip() == "['django.middleware.common.CommonMiddleware'] False"

@@ -11,6 +11,7 @@ import pytest
 
 from tests.integration.agent.accuracy import KINDS, score, true_costs
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
+from tests.integration.agent.services import shown_shares
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -31,6 +32,16 @@ def test_cpu_time_is_on_the_function_that_used_it(receiver: ProfileReceiver, kin
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
 
     assert score(true, receiver.cpu_seconds) >= MIN_SCORE, {name: receiver.cpu_seconds(name) for name in true}
+
+
+@pytest.mark.parametrize("service", ["uwsgi-threads", "uvloop", "rq"])
+def test_handlers_of_servers_and_queues_have_their_cpu_time_and_labels(
+    receiver: ProfileReceiver, service: str, tmp_path: Path
+) -> None:
+    shares = shown_shares(receiver, service, tmp_path, seconds=1, load=0.6)
+
+    del shares["validate"]  # too few samples in one second
+    assert shares == pytest.approx(dict.fromkeys(shares, 1), abs=0.35)
 
 
 def test_without_the_compiled_part_the_main_thread_is_right_and_the_limits_are_stated(

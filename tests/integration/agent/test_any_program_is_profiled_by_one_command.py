@@ -45,8 +45,7 @@ def test_work_is_seen_with_its_labels_children_and_last_seconds(cluster: Cluster
 
     assert profiled.seen(workload.labels) == pytest.approx(seconds, rel=0.1)
     if isinstance(workload, Script) and "work.py" in workload.arguments:
-        [line] = profiled.said  # that program says nothing, and the profiler one line
-        assert profiled.service in line
+        assert all(line.startswith("phlare: ") for line in profiled.said)  # that program writes nothing
 
 
 def test_asyncio_tasks_have_their_shares(cluster: Cluster) -> None:

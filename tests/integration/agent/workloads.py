@@ -24,7 +24,7 @@ PATHS = os.pathsep.join([str(PROGRAMS), str(PROGRAMS.parent / "project"), str(RO
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SECONDS = 1.0
 PYTHON = sys.executable
-#: For parts of one second: in a program that was idle, the sampler may take no more than ten samples in it by default.
+#: For parts of one second: a sample at every tick of the kernel.
 MANY_SAMPLES = {"PHLARE_AGENT_SAMPLE_RATE": "500"}
 
 

@@ -1,6 +1,7 @@
 """Programs that use a known amount of something: ``resources.py NAME``."""
 
 import asyncio
+import contextlib
 import gc
 import json
 import mmap
@@ -67,15 +68,15 @@ def generated_code():
         gc.collect()
 
 
-def raise_errors():
-    def look_up():
-        return {}["key"]
+def all_types():
+    from phlareweb import agent
 
-    for _ in range(5):
-        try:
-            look_up()
-        except KeyError:
-            time.sleep(1.1 / 4)
+    with agent.labelled(step="all"), threading.Lock():
+        kept.append(b"x" * MIB)
+        compute(0.2)
+        for _ in range(20_000):
+            with contextlib.suppress(KeyError):
+                {}["key"]
 
 
 def contend():

@@ -8,9 +8,6 @@ import threading
 import time
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 
-if "PYROSCOPE_URL" in os.environ:
-    import with_pyroscope  # noqa: F401  starts that profiler
-
 PARTS = 4
 
 

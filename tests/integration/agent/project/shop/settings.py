@@ -3,9 +3,6 @@
 import os
 from pathlib import Path
 
-if "PYROSCOPE_URL" in os.environ:
-    import with_pyroscope  # noqa: F401  starts that profiler
-
 BASE_DIR = Path(__file__).resolve().parent.parent
 SECRET_KEY = "of a test"
 ALLOWED_HOSTS = ["*"]

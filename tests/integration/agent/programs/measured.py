@@ -1,0 +1,81 @@
+"""Handlers that measure the CPU time of their own functions, behind Django, FastAPI, Celery and RQ.
+
+Each call appends one line of JSON to the file that COSTS names: the handler, and CPU seconds by function.
+"""
+
+import json
+import os
+import time
+
+
+def compute(seconds):
+    end = time.thread_time() + seconds
+    while time.thread_time() < end:
+        sorted(range(300))
+
+
+def render():
+    compute(0.009)
+
+
+def validate():
+    compute(0.003)
+
+
+def rank():
+    compute(0.006)
+
+
+def _handle(handler, *functions):
+    costs = {}
+    for function in functions:
+        start = time.thread_time()
+        function()
+        costs[function.__name__] = time.thread_time() - start
+        time.sleep(0.002)  # a query
+    with open(os.environ["COSTS"], "a", encoding="utf-8") as file:
+        file.write(json.dumps([handler, costs]) + "\n")
+    return handler
+
+
+def cart():
+    return _handle("cart", validate, render)
+
+
+def search():
+    return _handle("search", rank)
+
+
+def django_app():
+    from django.conf import settings
+    from django.core.wsgi import get_wsgi_application
+    from django.http import HttpResponse
+    from django.urls import path
+
+    settings.configure(ROOT_URLCONF=__name__, SECRET_KEY="of a test", ALLOWED_HOSTS=["*"])
+    globals()["urlpatterns"] = [
+        path("cart", lambda _request: HttpResponse(cart())),
+        path("search", lambda _request: HttpResponse(search())),
+    ]
+    return get_wsgi_application()
+
+
+def fastapi_app():
+    from fastapi import FastAPI
+
+    app = FastAPI()
+    app.get("/cart")(cart)  # in the thread pool
+
+    @app.get("/search")
+    async def search_in_loop():
+        return search()
+
+    return app
+
+
+if "BROKER" in os.environ:
+    from celery import Celery
+
+    celery = Celery("measured", broker=os.environ["BROKER"])
+    celery.task(name="measured.cart")(cart)
+    celery.task(name="measured.search")(search)

@@ -1,0 +1,121 @@
+"""Servers and queue workers under partial load, whose handlers in ``programs/measured.py`` measure themselves."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+import urllib.request
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import cycle
+from pathlib import Path
+
+import celery
+import rq
+
+from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment
+from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.queue_redis import QueueRedis
+
+#: The mean CPU time of the two handlers.
+_REQUEST_SECONDS = 0.009
+_UWSGI = ("uwsgi", "--master", "--die-on-term", "--processes", "2", "--module", "measured:django_app()")
+#: Commands in the environment's ``bin`` folder, without the address at their end.
+WEB_SERVERS = {
+    "gunicorn": ("gunicorn", "measured:django_app()", "--workers", "2", "--bind"),
+    "gunicorn-threads": ("gunicorn", "measured:django_app()", "--threads", "4", "--bind"),
+    "uwsgi": (*_UWSGI, "--http-socket"),
+    "uwsgi-threads": (*_UWSGI, "--threads", "3", "--http-socket"),
+    "uvloop": ("uvicorn", "--factory", "measured:fastapi_app", "--loop", "uvloop", "--port"),
+}
+SERVICES = (*WEB_SERVERS, "celery", "rq")
+
+Call = Callable[[str], object]
+
+
+def shown_shares(
+    receiver: ProfileReceiver, service: str, folder: Path, seconds: float, load: float
+) -> dict[str, float]:
+    """Run ``seconds`` of handlers at a share ``load`` of a core, then stop the service with SIGTERM.
+
+    Return shown divided by measured CPU time: for each function, and for each route or task.
+    """
+    costs = folder / "costs"
+    costs.touch()
+    count = round(seconds / _REQUEST_SECONDS)
+    serve = _web_server if service in WEB_SERVERS else _queue_worker
+    with serve(receiver, service, costs) as call:
+        for _, handler in zip(range(count), cycle(("cart", "search"))):
+            call(handler)
+            time.sleep(_REQUEST_SECONDS * (1 / load - 1))
+        wait_for(lambda: costs.read_bytes().count(b"\n") >= count, 200, f"{service} has done its work")
+
+    by_function: Counter[str] = Counter()
+    by_handler: Counter[str] = Counter()
+    for handler, functions in map(json.loads, costs.read_text("utf-8").splitlines()):
+        by_function.update(functions)
+        by_handler[handler] += sum(functions.values())
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.8 * by_function.total(), 30, "the CPU time arrives")
+
+    shares = {function: receiver.cpu_seconds(function) / true for function, true in by_function.items()}
+    for handler, true in by_handler.items():
+        label, value = ("route", f"/{handler}") if service in WEB_SERVERS else ("task", f"measured.{handler}")
+        shares[value] = receiver.cpu_seconds("compute", **{label: value}) / true
+    return shares
+
+
+@contextmanager
+def _running(receiver: ProfileReceiver, command: Sequence[str], costs: Path, **variables: str) -> Iterator[None]:
+    log = costs.with_name("service.log")
+    with log.open("wb") as output:
+        process = subprocess.Popen(
+            [*receiver.phlare_run(), str(Path(sys.executable).with_name(command[0])), *command[1:]],
+            cwd=PROGRAMS,
+            env=environment(COSTS=str(costs), PHLARE_AGENT_UPLOAD_SECONDS="1", **variables),
+            stdout=output,
+            stderr=subprocess.STDOUT,
+        )
+    try:
+        yield
+        process.terminate()
+        process.wait(60)
+    finally:
+        process.kill()
+        process.wait()
+
+
+@contextmanager
+def _web_server(receiver: ProfileReceiver, service: str, costs: Path) -> Iterator[Call]:
+    port = free_port()
+
+    def call(handler: str) -> None:
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/{handler}", timeout=60).close()
+
+    def responds() -> bool:
+        with suppress(OSError):
+            call("search")
+            return True
+        return False
+
+    with _running(receiver, [*WEB_SERVERS[service], str(port) if service == "uvloop" else f"127.0.0.1:{port}"], costs):
+        wait_for(responds, 120, f"{service} responds (see {costs.parent})")
+        yield call
+
+
+@contextmanager
+def _queue_worker(receiver: ProfileReceiver, service: str, costs: Path) -> Iterator[Call]:
+    with (
+        QueueRedis() as broker,
+        broker.client() as client,
+        celery.Celery(broker=broker.url, set_as_current=False) as app,
+    ):
+        if service == "rq":
+            queue = rq.Queue(connection=client)
+            with _running(receiver, ["rq", "worker", "--url", broker.url], costs):
+                yield lambda handler: queue.enqueue(f"measured.{handler}")
+        else:
+            with _running(receiver, ["celery", "-A", "measured", "worker", "-c2"], costs, BROKER=broker.url):
+                yield lambda handler: app.send_task(f"measured.{handler}")
