@@ -6,7 +6,11 @@ It runs in isolated mode without site-packages. ``phlare run`` passes its option
 from __future__ import annotations
 
 import os
+import select
 import sys
+from importlib import import_module
+
+_START_SECONDS = 0.25
 
 
 def main() -> None:
@@ -18,8 +22,8 @@ def main() -> None:
     root = os.path.abspath(os.path.join(__file__, *[os.pardir] * 4))
     os.chdir("/")
     sys.path.append(root)
-    from importlib import import_module
-
+    # The imports would compete with the start of the program, which is over when its first message arrives.
+    select.select([0], [], [], _START_SECONDS)
     import_module("phlareweb.agent.delivery.uploader").serve(sys.argv[1:])
     os._exit(0)  # a sender thread may still be blocked in a DNS lookup
 

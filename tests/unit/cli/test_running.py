@@ -1,31 +1,50 @@
-"""A program below `phlare run` is called as its people call it, and starts as it would without."""
+"""The options of `phlare run`. What it does with a program is tested in tests/integration/agent/test_launcher.py."""
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
-from pathlib import Path
+import pytest
 
-from tests.support.cluster.cluster import ROOT, clean_environment
+from ingest.cli.running import isolating_flag, run
 
 
-def run(*command: str, folder: Path = ROOT) -> subprocess.CompletedProcess[str]:
-    """Run a command below one that sends to nobody, with modules of the program in ``folder``."""
-    phlare = [sys.executable, "-m", "ingest.cli", "run", "--url", "http://127.0.0.1:1", "--service", "shop", "--"]
-    variables = {**clean_environment(), "PYTHONPATH": f"{folder}{os.pathsep}{ROOT}"}
-    return subprocess.run([*phlare, *command], capture_output=True, text=True, timeout=60, check=False, env=variables)
+@pytest.mark.parametrize(
+    ("command", "shebang", "flag"),
+    [
+        ("python -I app.py", "", "-I"),
+        ("python3.13 -X dev -uE app.py", "", "-E"),
+        ("uv run python -S -m app", "", "-S"),
+        ("/usr/bin/tool --all", "/usr/bin/python3 -sE", "-E"),
+        ("tool -I", "/usr/bin/env python3", ""),
+        ("python app.py -I", "", ""),
+        ("python -m app -E", "", ""),
+        ("python -Wignore::ImportWarning -mSimple", "", ""),
+        ("grep -I x", "", ""),
+    ],
+)
+def test_interpreter_options_that_disable_the_injection_are_found(command: str, shebang: str, flag: str) -> None:
+    assert isolating_flag(command.split(), shebang.split()) == flag
 
 
-def test_the_program_has_its_arguments_its_status_and_its_own_sitecustomize(tmp_path: Path) -> None:
-    (tmp_path / "sitecustomize.py").write_text("import builtins\nbuiltins.is_mine = True\n", "utf-8")
-    code = "import json, sys; print(json.dumps([sys.argv[1:], is_mine, 'ddtrace' in sys.modules])); sys.exit(3)"
-    done = run(sys.executable, "-c", code, "--url", "x", folder=tmp_path)
-    assert (json.loads(done.stdout), done.returncode) == ([["--url", "x"], True, True], 3), done.stderr
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--url", "http://ann:hunter2@host:port"], "--url is not valid"),
+        (["--token", "hunter2\nx"], "This is no token"),
+        (["--label", "team"], "'team' is not a label"),
+        (["-o", "/no/such/folder/x.pb.gz"], "cannot write to /no/such/folder"),
+    ],
+)
+def test_a_bad_option_is_a_usage_error_without_secrets(
+    options: list[str], message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        run(["--url", "http://127.0.0.1:1", *options, "--", "no-such-program"])
+
+    printed = capsys.readouterr().err
+    assert message in printed
+    assert "hunter2" not in printed
 
 
-def test_a_command_that_is_not_there_is_said_in_words() -> None:
-    done = run("no-such-program")
-    assert done.returncode == 1
-    assert "no-such-program: No such file or directory" in done.stderr
+def test_a_missing_command_is_named() -> None:
+    with pytest.raises(SystemExit, match="no-such-program: No such file or directory"):
+        run(["--url", "http://127.0.0.1:1", "no-such-program"])

@@ -25,6 +25,13 @@ from phlareweb.agent.delivery.program_name import program_name
         ("celery -A checkout.tasks worker -c 4", "checkout"),
         ("celery --app=checkout worker", "checkout"),
         ("pytest tests", "pytest"),
+        ("black .", "black"),
+        ("./job.py --all", "job"),
+        ("uv run job.py", "job"),
+        ("uv run --with rich --no-sync python jobs/mail.py", "mail"),
+        ("uv run -m reports.daily", "reports"),
+        ("env A=b timeout 60 poetry run black .", "black"),
+        ("opentelemetry-instrument --traces_exporter console python job.py", "job"),
     ],
 )
 def test_it_comes_from_the_command(command: str, name: str) -> None:

@@ -1,0 +1,33 @@
+"""The encoder is checked against the protobuf library."""
+
+from __future__ import annotations
+
+import gzip
+
+from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.agent.delivery.pprof import encode_push_request
+from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
+
+
+def test_protobuf_reads_what_was_encoded() -> None:
+    schema = ProfileSchema("process_cpu", (("cpu", "nanoseconds"), ("samples", "count")), ("cpu", "nanoseconds"), 10**7)
+    deep = tuple((f"größe{number % 150}", "a\udcff.py", number) for number in range(300))
+    samples = {(deep, (("route", "/a"),)): [1 << 60, 0], (deep[7:9], ()): [-1, 3]}
+
+    body = encode_push_request([({"service_name": "shop"}, ProcessProfile(schema, 10**18, 10**18 + 5, samples))])
+
+    [series] = push_pb2.PushRequest.FromString(body).series
+    assert {label.name: label.value for label in series.labels} == {"service_name": "shop", "__name__": "process_cpu"}
+    profile = profile_pb2.Profile.FromString(gzip.decompress(series.samples[0].raw_profile))
+    strings = profile.string_table
+    functions = {one.id: (strings[one.name], strings[one.filename]) for one in profile.function}
+    frames = {one.id: (*functions[one.line[0].function_id], one.line[0].line) for one in profile.location}
+    decoded = [
+        ([frames[at] for at in one.location_id], [(strings[a.key], strings[a.str]) for a in one.label], [*one.value])
+        for one in profile.sample
+    ]
+    escaped = [(name, "a\\udcff.py", line) for name, _, line in deep]
+    assert decoded == [(escaped, [("route", "/a")], [1 << 60, 0]), (escaped[7:9], [], [-1, 3])]
+    types = [(strings[one.type], strings[one.unit]) for one in (*profile.sample_type, profile.period_type)]
+    assert types == [*schema.sample_types, schema.period_type]
+    assert (profile.time_nanos, profile.duration_nanos, profile.period) == (10**18, 5, 10**7)
