@@ -14,7 +14,7 @@ OXLINT := oxlint@1.99.0
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all test-external test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector bench bench-ui soak model replay fuzz browser clean distclean
+.PHONY: help up shell fix test test-all test-external test-alone check lint kernels pictures integration profilecli clients chaos chaos-hosts collector containers bench bench-ui soak model replay fuzz browser clean distclean
 .DELETE_ON_ERROR:
 
 help:  ## List the targets
@@ -101,6 +101,9 @@ profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make pro
 
 clients: kernels  ## Run the newest release of each profiler against a real server, and write docs/versions.md
 	PHLARE_NEWEST_CLIENTS=1 $(PYTEST) tests/integration/clients/newest $(ARGS)
+
+containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed
+	PHLARE_CONTAINERS=1 $(PYTEST) tests/integration/containers $(ARGS)
 
 bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line a figure
 	@$(BIN)/python -m tests.bench $(ARGS)
