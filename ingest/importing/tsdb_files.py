@@ -35,9 +35,10 @@ _HEADER: Final = struct.Struct(">IB")
 _CONTENTS: Final = struct.Struct(">6QI")
 #: Entries of series lie at multiples of this, and are referred to by the factor.
 _ALIGNMENT: Final = 16
-#: Encodings of chunks: floats, histograms of integers, histograms of floats.
-_XOR, _HISTOGRAM, _FLOAT_HISTOGRAM = 1, 2, 3
-#: Encoding and number of samples, with which every chunk begins. Those of histograms go on with a byte of flags.
+#: Encodings of chunks. The last three can have start timestamps, which are skipped.
+_XOR, _HISTOGRAM, _FLOAT_HISTOGRAM, _XOR2, _HISTOGRAM_ST, _FLOAT_HISTOGRAM_ST = _ENCODINGS = range(1, 7)
+#: Encoding and number of samples, with which every chunk begins. Those of histograms go on with a byte of flags; with
+#: start timestamps that byte describes those, and the flags are the top two bits of the number.
 _CHUNK_HEAD: Final = 3
 _GAUGE_FLAGS: Final = 0b1100_0000
 #: Buckets of one step, some 150 bytes each while they are checked.
@@ -153,7 +154,13 @@ class _File:
     @property
     def counts(self) -> I64:
         """Samples of each."""
-        return self.data[self.starts + 1].astype(np.int64) << 8 | self.data[self.starts + 2]
+        counts: I64 = self.data[self.starts + 1].astype(np.int64) << 8 | self.data[self.starts + 2]
+        return np.where(self.encodings >= _HISTOGRAM_ST, counts & 0x3FFF, counts)
+
+    @property
+    def encodings(self) -> Bytes:
+        """Encoding of each."""
+        return self.data[self.starts]
 
     def of(self, chosen: Flags | slice) -> _File:
         """Return these of the chunks."""
@@ -177,11 +184,11 @@ class Chunks:
             places = references[chosen] & 0xFFFF_FFFF
             file = _File(path, _mapped(path, *_CHUNKS), chosen, places, _room(len(chosen)), _room(len(chosen)))
             file.check(kernels.find_entries(file.data, places, 1, file.starts, file.ends))
-            encodings = file.data[file.starts]
-            if len(unknown := np.setdiff1d(encodings, (_XOR, _HISTOGRAM, _FLOAT_HISTOGRAM))):
+            if len(unknown := np.setdiff1d(file.encodings, _ENCODINGS)):
                 raise Unreadable(f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read")
-            self._floats.append(file.of(encodings == _XOR))
-            self._histograms.append(file.of((encodings != _XOR) & (file.counts > 0)))
+            are_floats = np.isin(file.encodings, (_XOR, _XOR2))
+            self._floats.append(file.of(are_floats))
+            self._histograms.append(file.of(~are_floats & (file.counts > 0)))
 
     def floats(self) -> tuple[I64, I64, F64]:
         """Return where the floats of each chunk begin and those of the last end, their times in ms and their values."""
@@ -192,7 +199,8 @@ class Chunks:
         times_ms, bits = _room(offsets[-1]), _room(offsets[-1])
         for file in self._floats:
             starts, firsts = file.starts + _CHUNK_HEAD, offsets[file.numbers]
-            file.check(kernels.read_chunks(file.data, starts, file.ends, firsts, file.counts, times_ms, bits))
+            are_xor2 = file.encodings == _XOR2
+            file.check(kernels.read_chunks(file.data, starts, file.ends, are_xor2, firsts, file.counts, times_ms, bits))
         return offsets, times_ms, bits.view(np.float64)
 
     def histograms(self) -> Iterator[Draft]:
@@ -210,15 +218,19 @@ class Chunks:
 
 def _draft(file: _File, widths: I64) -> Draft:
     """Return the histograms of chunks with so many buckets and bounds each."""
-    counts, are_floats = file.counts, file.data[file.starts] == _FLOAT_HISTOGRAM
+    counts, are_floats = file.counts, np.isin(file.encodings, (_FLOAT_HISTOGRAM, _FLOAT_HISTOGRAM_ST))
     chunks = np.repeat(np.arange(len(counts)), counts)
     rows = np.repeat(np.arange(len(chunks)), widths[chunks])
     times_ms, bits = _room(len(chunks)), np.zeros((len(chunks), histograms.HEAD_NUMBERS), np.int64)
     cells, starts = np.zeros((len(rows), 3), np.int64), file.starts + _CHUNK_HEAD + 1
-    file.check(kernels.read_histograms(file.data, starts, file.ends, counts, are_floats, times_ms, bits, cells))
+    has_start_times = file.encodings >= _HISTOGRAM_ST
+    start_headers = np.where(has_start_times, file.data[starts - 1], 0).astype(np.int64)
+    file.check(
+        kernels.read_histograms(file.data, starts, file.ends, counts, are_floats, start_headers, times_ms, bits, cells)
+    )
     heads = bits.view(np.float64)
     # Prometheus itself trusts no flag that says whether a counter was reset: the chunk before may be another by now.
-    are_gauges = file.data[starts - 1] & _GAUGE_FLAGS == _GAUGE_FLAGS
+    are_gauges = file.data[np.where(has_start_times, file.starts + 1, starts - 1)] & _GAUGE_FLAGS == _GAUGE_FLAGS
     heads[:, histograms.HINT] = np.where(are_gauges, histograms.GAUGE, histograms.NO_HINT)[chunks]
 
     def side(kind: int) -> Side:

@@ -26,6 +26,10 @@ _COUNT_AT, _ZERO_AT, _SUM_AT, _BUCKETS_AT = range(4)
 _MAX_BUCKETS: Final = 1 << 16
 #: Bits of a number in a chunk of histograms, by how many ones precede them.
 _VARBIT_SIZES: Final = np.array([0, 3, 6, 9, 12, 18, 25, 56, 64], np.int64)
+#: Bits of the change of the time step in an XOR2 chunk, by the ones of a sample's prefix.
+_XOR2_STEP_SIZES: Final = np.array([0, 0, 13, 20, 64, 0], np.int64)
+#: How an XOR2 value differs from the baseline, by the ones of its prefix.
+_UNCHANGED, _SAME_WINDOW, _NEW_WINDOW, _IS_STALE = range(4)
 
 
 def _checksum_table() -> Any:
@@ -155,6 +159,18 @@ def _bits(data: Any, bit: int, count: int, end: int) -> int:
     return value
 
 
+@checked_kernel
+def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tuple[int, int, int]:
+    """Return the same as :func:`_flipped`, behind its control bits; a new window is read first."""
+    if is_new:
+        width = _bits(data, bit + 5, 6, end) or 64
+        trailing = 64 - _bits(data, bit, 5, end) - width
+        if trailing < 0:
+            return 0, 8 * end + 1, window
+        bit, window = bit + 11, width << 8 | trailing
+    return _bits(data, bit, window >> 8, end) << (window & 0xFF), bit + (window >> 8), window
+
+
 @inlined_kernel
 def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]:
     """Return the bits in which a float differs from the one before, the place behind them, and their window.
@@ -163,13 +179,7 @@ def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]
     """
     if not _bits(data, bit, 1, end):
         return 0, bit + 1, window
-    if _bits(data, bit + 1, 1, end):
-        width = _bits(data, bit + 7, 6, end) or 64
-        trailing = 64 - _bits(data, bit + 2, 5, end) - width
-        if trailing < 0:
-            return 0, 8 * end + 1, window
-        bit, window = bit + 11, width << 8 | trailing
-    return _bits(data, bit + 2, window >> 8, end) << (window & 0xFF), bit + 2 + (window >> 8), window
+    return _in_window(data, bit + 2, end, window, _bits(data, bit + 1, 1, end) == 1)
 
 
 @checked_kernel
@@ -201,26 +211,86 @@ def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
 
 
 @checked_kernel
-def read_chunks(
-    data: Any, starts: Any, ends: Any, firsts: Any, counts: Any, times: Any, values: Any
-) -> tuple[int, int]:
-    """Read ``counts`` samples of each XOR chunk, which begin at ``starts``, to ``firsts`` of times and values."""
-    for index in range(starts.shape[0]):
-        first, stop = firsts[index], firsts[index] + counts[index]
-        if first < stop and not _read_chunk(data, starts[index], ends[index], times[first:stop], values[first:stop]):
-            return MALFORMED, index
-    return OK, 0
+def _leading_ones(data: Any, bit: int, most: int, end: int) -> tuple[int, int]:
+    """Return the ones of a prefix that ends with a zero or after ``most`` ones, and the place behind it."""
+    prefix, ones = _bits(data, bit, most, end), 0
+    while ones < most and prefix >> (most - 1 - ones) & 1:
+        ones += 1
+    return ones, bit + min(ones + 1, most)
 
 
 @checked_kernel
 def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
-    """Return a number of a chunk of histograms, and the place behind it."""
-    prefix, ones = _bits(data, bit, 8, end), 0
-    while ones < 8 and prefix << ones & 0x80:
-        ones += 1
-    bit, size = bit + min(ones + 1, 8), _VARBIT_SIZES[ones]
+    """Return an integer of variable width, and the place behind it."""
+    ones, bit = _leading_ones(data, bit, len(_VARBIT_SIZES) - 1, end)
+    size = _VARBIT_SIZES[ones]
     value = _bits(data, bit, size, end)
     return value - (1 << size) if is_signed and 0 < size < 64 and value > 1 << (size - 1) else value, bit + size
+
+
+@checked_kernel
+def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) -> int:
+    """Return the place behind the start timestamp of a sample, if the chunk's ``header`` says that it has one.
+
+    The top bit says that the first sample has one, as a varint; the others give the sample from which on all have one.
+    """
+    if sample == 0 and header & 0x80:
+        while _bits(data, bit, 1, end):
+            bit += 8
+        return bit + 8
+    return _varbit(data, bit, end, True)[1] if 0 < header & 0x7F <= sample else bit
+
+
+@checked_kernel
+def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
+    """Like :func:`_read_chunk`, for XOR2: one prefix covers time and value; stale markers keep the baseline."""
+    header = _bits(data, 8 * at, 8, end)
+    time, at = _unsigned(data, at + 1, end)
+    time, value = _signed(time), _bits(data, 8 * at, 64, end)
+    times[0], values[0] = time, value
+    baseline = 0 if value == _STALE else value
+    bit = _skip_start_time(data, 8 * at + 64, end, header, 0)
+    step = window = 0
+    for sample in range(1, times.shape[0]):
+        if sample == 1:
+            step, at = _unsigned(data, bit >> 3, end)
+            change, bit = _leading_ones(data, 8 * at, _IS_STALE, end)
+        else:
+            control, bit = _leading_ones(data, bit, len(_XOR2_STEP_SIZES) - 1, end)
+            size = _XOR2_STEP_SIZES[control]
+            if size:
+                delta = _bits(data, bit, size, end)
+                step += delta - (1 << size) if size < 64 and delta >= 1 << (size - 1) else delta
+                change, bit = _leading_ones(data, bit + size, _IS_STALE, end)
+            elif control == 1:
+                change, bit = _SAME_WINDOW + _bits(data, bit, 1, end), bit + 1
+            else:
+                change = _IS_STALE if control else _UNCHANGED
+        if _UNCHANGED < change < _IS_STALE:
+            flipped, bit, window = _in_window(data, bit, end, window, change == _NEW_WINDOW)
+            baseline ^= flipped
+        time += step
+        times[sample], values[sample] = time, _STALE if change == _IS_STALE else baseline
+        bit = _skip_start_time(data, bit, end, header, sample)
+    return bit <= 8 * end
+
+
+@checked_kernel
+def read_chunks(
+    data: Any, starts: Any, ends: Any, are_xor2: Any, firsts: Any, counts: Any, times: Any, values: Any
+) -> tuple[int, int]:
+    """Read ``counts`` samples of each float chunk, which begin at ``starts``, to ``firsts`` of times and values."""
+    for index in range(starts.shape[0]):
+        first, stop = firsts[index], firsts[index] + counts[index]
+        if first == stop:
+            continue
+        if are_xor2[index]:
+            is_whole = _read_xor2_chunk(data, starts[index], ends[index], times[first:stop], values[first:stop])
+        else:
+            is_whole = _read_chunk(data, starts[index], ends[index], times[first:stop], values[first:stop])
+        if not is_whole:
+            return MALFORMED, index
+    return OK, 0
 
 
 @inlined_kernel
@@ -301,7 +371,15 @@ def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: boo
 
 @checked_kernel
 def read_histograms(
-    data: Any, starts: Any, ends: Any, counts: Any, are_floats: Any, times: Any, heads: Any, cells: Any
+    data: Any,
+    starts: Any,
+    ends: Any,
+    counts: Any,
+    are_floats: Any,
+    start_headers: Any,
+    times: Any,
+    heads: Any,
+    cells: Any,
 ) -> tuple[int, int]:
     """Read ``counts`` histograms of each chunk, which :func:`measure_histograms` has passed.
 
@@ -322,6 +400,7 @@ def read_histograms(
             step = step + change if sample else 0
             time = time + step if sample else change
             bit = _read_histogram(data, bit, end, sample == 0, is_float, numbers[: _BUCKETS_AT + buckets], steps)
+            bit = _skip_start_time(data, bit, end, start_headers[index], sample)
             if bit > 8 * end:
                 return MALFORMED, index
             times[row], heads[row, THRESHOLD], heads[row, SCHEMA] = time, head[THRESHOLD], head[SCHEMA]
@@ -352,7 +431,7 @@ def warm_up() -> None:
     find_symbols(data, 0, 0, none, none)
     find_entries(data, none, 0, none, none)
     read_series(data, none, none, none, none, none, none)
-    read_chunks(data, none, none, none, none, none, none)
+    read_chunks(data, none, none, np.zeros(0, np.bool_), none, none, none, none)
     measure_histograms(data, none, none, none)
     table = np.zeros((0, HEAD_NUMBERS), np.int64)
-    read_histograms(data, none, none, none, np.zeros(0, np.bool_), none, table, table)
+    read_histograms(data, none, none, none, np.zeros(0, np.bool_), none, none, table, table)
