@@ -11,7 +11,6 @@ from ingest.profiles.formats.jfr import chunk_kernels as kernels
 from ingest.profiles.formats.jfr import number_kernels as number
 from ingest.profiles.formats.jfr.damage import damaged
 from ingest.profiles.formats.jfr.event_types import (
-    DATADOG,
     DATADOG_SAMPLE_NAME,
     DATADOG_WALL_SAMPLE_NAME,
     EVENT_TYPES,
@@ -79,7 +78,6 @@ class ChunkColumns:
     sample_types: tuple[int, ...]  #: ids of the classes of execution samples
     wall_sample_types: tuple[int, ...]  #: the same of samples of wall time that have settings of their own
     ticks_per_second: int
-    has_ticks: bool  #: all durations are in ticks, and not only those of newer events
     passed_over: Mapping[str, int]  #: events with a stack that are not read, by the name of their class
 
     def text(self, position: int) -> str:
@@ -119,7 +117,6 @@ def read_chunk(data: bytes, chunk: Chunk, *, timed: bool = False) -> ChunkColumn
         sample_types=_ids_of(classes, SAMPLE_NAME, DATADOG_SAMPLE_NAME),
         wall_sample_types=_ids_of(classes, DATADOG_WALL_SAMPLE_NAME),
         ticks_per_second=chunk.ticks_per_second,
-        has_ticks=any(one.name.startswith(DATADOG) for one in classes.values()),
         passed_over=passed_over,
     )
 

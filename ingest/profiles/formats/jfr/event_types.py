@@ -172,8 +172,8 @@ EVENT_TYPES: tuple[EventType, ...] = (
     EventType("jdk.ObjectAllocationInNewTLAB", ((IN_NEW_TLAB, When.ALWAYS),), "tlabSize", has_labels=True),
     EventType("jdk.ObjectAllocationOutsideTLAB", ((OUTSIDE_TLAB, When.ALWAYS),), "allocationSize", has_labels=True),
     EventType("jdk.ObjectAllocationSample", ((ALLOC_SAMPLE, When.ALWAYS),), "weight"),
-    EventType("jdk.JavaMonitorEnter", ((MUTEX, When.ALWAYS),), "duration", has_labels=True),
-    EventType("jdk.ThreadPark", ((BLOCK, When.ALWAYS),), "duration"),
+    EventType("jdk.JavaMonitorEnter", ((MUTEX, When.ALWAYS),), "duration", is_ticks=True, has_labels=True),
+    EventType("jdk.ThreadPark", ((BLOCK, When.ALWAYS),), "duration", is_ticks=True),
     EventType("profiler.LiveObject", ((LIVE, When.ALWAYS),)),
     EventType("profiler.Malloc", ((MALLOC, When.ALWAYS),), "size"),
     EventType(CPU_TIME_SAMPLE_NAME, ((CPU, When.ALWAYS),), "samplingPeriod", is_ticks=True),
@@ -204,10 +204,6 @@ TIMED_POOLS = {
         {"javaName": Slot(chunk.FIRST, Want.TEXT), "osName": Slot(chunk.SECOND, Want.TEXT)},
     ),
 }
-
-#: How classes begin of Datadog's agent, which records with the JDK: whose durations are in ticks.
-DATADOG = "datadog."
-DURATION_FIELD = "duration"
 
 #: The event that holds one setting of the profiler, by its name and value.
 SETTING_NAME = "jdk.ActiveSetting"

@@ -17,7 +17,6 @@ from ingest.profiles.formats.jfr.chunk import SETTING, ChunkColumns, read_chunk
 from ingest.profiles.formats.jfr.event_types import (
     CPU_TIME_SAMPLE,
     DATADOG_WALL_SAMPLE,
-    DURATION_FIELD,
     EVENT_TYPES,
     SAMPLE,
     SAMPLE_NAME,
@@ -288,9 +287,7 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
     """Return the values of events, those that are ticks as nanoseconds."""
     if chunk.ticks_per_second in (0, _SECOND_NS):
         return value
-    is_ticks = np.array(
-        [one.is_ticks or (chunk.has_ticks and one.value_field == DURATION_FIELD) for one in EVENT_TYPES]
-    )[kind]
+    is_ticks = np.array([one.is_ticks for one in EVENT_TYPES])[kind]
     time_ns = np.rint(value * (_SECOND_NS / chunk.ticks_per_second))
     # What is out of range stays too large to be summed, and is refused as that.
     return np.where(is_ticks, np.clip(time_ns, -_MOST_FLOAT_NS, _MOST_FLOAT_NS).astype(np.int64), value)

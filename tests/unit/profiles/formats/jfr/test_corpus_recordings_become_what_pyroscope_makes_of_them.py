@@ -17,6 +17,7 @@ from tests.support.formats.jfr.folding import (
 )
 
 RECORDINGS = {"kafka_cpu": 1, "kafka_cpu_lock_alloc": 9}  #: and how many types of samples are in them
+TICKS_PER_SECOND = 2799998547
 
 
 def converted(path: Path) -> Sums:
@@ -39,7 +40,12 @@ def test_each_type_has_the_folded_stacks_and_totals_of_pyroscope(corpus_dir: Pat
     theirs = {kind[:3]: by_name(values.items()) for kind, values in expected(corpus_dir / "jfr", recording).items()}
 
     assert len(theirs) == RECORDINGS[recording]
-    assert {kind[:3]: by_name(values.items()) for kind, values in mine.items()} == theirs
+    shown = {kind[:3]: by_name(values.items()) for kind, values in mine.items()}
+    for kind in [kind for kind in theirs if kind[1] == "delay"]:
+        # Pyroscope takes ticks for nanoseconds; `jfr print` converts them by the rate in the header.
+        in_ns = {stack: ticks * 1e9 / TICKS_PER_SECOND for stack, ticks in theirs.pop(kind).items()}
+        assert shown.pop(kind) == pytest.approx(in_ns, rel=1e-3)
+    assert shown == theirs
 
 
 def test_a_recording_without_gzip_is_the_same(corpus_dir: Path) -> None:

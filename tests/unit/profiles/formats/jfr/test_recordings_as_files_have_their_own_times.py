@@ -135,6 +135,17 @@ def test_an_agent_that_says_no_rate_leaves_it_to_the_recording() -> None:
     assert list(sums_of(convert_jfr(data, b"", parameters, LIMITS))[CPU].values()) == [20 * MS]
 
 
+@pytest.mark.parametrize("ticks_per_second", [2_500_000_000, 1_000_000_000, 24_000_000])
+@pytest.mark.parametrize(("event", "name"), [("jdk.JavaMonitorEnter", "mutex"), ("jdk.ThreadPark", "block")])
+def test_delays_are_converted_from_ticks(event: str, name: str, ticks_per_second: int) -> None:
+    data = bytearray(write_chunk([Event(event, numbers={"duration": ticks_per_second // 4})], [STACK]))
+    struct.pack_into(">q", data, 56, ticks_per_second)
+
+    sums = sums_of(imported(bytes(data), ImportHints()).profiles)
+
+    assert list(sums[name, "delay", "nanoseconds", name, "count"].values()) == [250 * MS]
+
+
 def test_times_in_ticks_follow_the_clock_of_the_recording() -> None:
     events = [
         Event("jdk.CPUTimeSample", numbers={"samplingPeriod": 28}),
