@@ -1,144 +1,235 @@
-"""Stacks estimated from who called whom, since statistics of calls hold no stacks.
+"""Estimates stacks from a call graph, such that every function keeps its self time, total time and calls.
 
-The time of a function with its callees is known for each caller. A stack gets that part of it which is its caller's,
-of that the part of the caller's caller, and so on up to functions that nobody called. What a function did for one
-stack rather than for another with the same caller is not known: there the parts are an estimate. What each function
-took itself, and how often it was called, stays exact in sum. A function that calls itself, at once or through others,
-stands once in a stack.
+Time flows from callers to callees, one strongly connected component at a time. What arrives at a function from several
+stacks is divided among its self time and its callees in proportion: the graph does not say which caller's time went
+where, so that is the estimate. All amounts are integers and are only ever split, so the sums stay exact. Cycles are
+resolved by :mod:`ingest.profiles.formats.call_cycles`.
+
+Profilers also write graphs that do not add up, for threads, coroutines or functions that they hide. A function's own
+figures then take precedence over those of its edges: time that no callee accounts for goes to a `NOT_PROFILED` child,
+and time that no caller accounts for starts a new stack.
 """
 
 from __future__ import annotations
 
-import heapq
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
-from itertools import accumulate, pairwise
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
-#: The caller of what nobody called.
-NOBODY = -1
+from ingest.profiles.formats.call_cycles import CycleBudgets, CycleExit, CycleRoute, StepLimit, cycle_routes
+from ingest.profiles.formats.call_graph import ROUNDING_NS, FunctionStats, apportion, components
+from ingest.profiles.formats.refused import too_large
+from ingest.profiles.formats.stack_tree import MAX_NODES
+
+#: The parent of the outermost nodes.
+NO_CALLER = -1
+#: In place of a function: time of the parent that is neither its self time nor that of a known callee.
+NOT_PROFILED = -2
+_SELF = -3
+
+#: Shares below this fraction of the whole profile are not split in proportion but assigned whole.
+_RESOLUTION = 1 << 13
+#: Steps for the cycles of one file. A cycle of 3,000 functions, as in a run of pytest, takes 3 million.
+_MAX_STEPS = 20_000_000
 
 
 @dataclass(slots=True)
-class Function:
-    """Calls and times of a function."""
+class CallNode:
+    """A function at the end of one stack."""
 
+    function: int
+    parent: int  #: the index of an earlier node, or `NO_CALLER`
     calls: int = 0
-    own_ns: int = 0
-    total_ns: int = 0  #: with callees
-    callers: dict[int, tuple[int, int]] = field(default_factory=dict)  #: calls and time with callees by caller
+    self_ns: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
-    """A function as called by the one of another node, which stands before it."""
+def estimate_tree(functions: Sequence[FunctionStats], max_splits: int) -> list[CallNode]:
+    """Return the nodes of the estimated stacks, parents first. A function's total must be at least its self time.
 
-    function: int
-    caller: int  #: a node, or :data:`NOBODY`
-    calls: int
-    own_ns: int
+    There is about one stack per function and edge, plus at most `max_splits` for proportional shares.
+    """
+    return _TreeBuilder(functions, max_splits).build()
 
 
-@dataclass(frozen=True, slots=True)
-class _Place:
-    """A node with its parts of the time and of the calls of its function."""
-
-    function: int
-    caller: int
-    time_part: float
-    calls_part: float
-
-
-def estimate_tree(functions: Sequence[Function], max_nodes: int) -> Iterator[Node]:
-    """Yield nodes for every function: first where most time was spent, about ``max_nodes`` if there are more."""
-    places = _expand(functions, max_nodes)
-    _place_the_rest(functions, places)
-    of_function: dict[int, list[int]] = {}
-    for index, place in enumerate(places):
-        of_function.setdefault(place.function, []).append(index)
-    calls, own_ns = [0] * len(places), [0] * len(places)
-    for function, indexes in of_function.items():
-        known = functions[function]
-        for values, total, parts in (
-            (calls, known.calls, [places[index].calls_part for index in indexes]),
-            (own_ns, known.own_ns, [places[index].time_part for index in indexes]),
-        ):
-            for index, value in zip(indexes, _divided(total, parts), strict=True):
-                values[index] = value
-    for place, *values in zip(places, calls, own_ns, strict=True):
-        yield Node(place.function, place.caller, *values)
+def invented_ns(functions: Sequence[FunctionStats], nodes: Sequence[CallNode]) -> int:
+    """Return the time of stacks that contain a call which is not in the graph."""
+    is_invented: list[bool] = []
+    for node in nodes:
+        if node.parent == NO_CALLER:
+            is_invented.append(False)
+        else:
+            is_known = node.function == NOT_PROFILED or nodes[node.parent].function in functions[node.function].callers
+            is_invented.append(is_invented[node.parent] or not is_known)
+    return sum(node.self_ns for node, flag in zip(nodes, is_invented, strict=True) if flag)
 
 
-def _expand(functions: Sequence[Function], max_nodes: int) -> list[_Place]:
-    callees: dict[int, list[tuple[int, float, float]]] = {}
-    for function, known in enumerate(functions):
-        for caller, time_part, calls_part in _parts(function, known):
-            callees.setdefault(caller, []).append((function, time_part, calls_part))
-    places: list[_Place] = []
-    waiting: list[tuple[float, float, int, _Place]] = []
-    pushed = 0
+class _TreeBuilder:
+    def __init__(self, functions: Sequence[FunctionStats], max_splits: int) -> None:
+        self._functions = functions
+        self._splits_left = max_splits
+        self._min_share_ns = max(sum(one.self_ns for one in functions) // _RESOLUTION, 1)
+        self._steps = StepLimit(_MAX_STEPS)
+        self._nodes: list[CallNode] = []
+        self._children: dict[tuple[int, int], int] = {}
+        #: By function: the time that it is called for, by the node of the caller.
+        self._arrivals: dict[int, Counter[int]] = defaultdict(Counter)
+        self._callees: list[dict[int, int]] = [{} for _ in functions]
 
-    def push(caller: int, time_part: float, calls_part: float) -> None:
-        nonlocal pushed
-        above = set(_path(places, caller))
-        for callee, time_share, calls_share in callees.get(NOBODY if caller == NOBODY else places[caller].function, ()):
-            if callee not in above:
-                place = _Place(callee, caller, time_part * time_share, calls_part * calls_share)
-                known = functions[callee]
-                pushed += 1
-                heapq.heappush(
-                    waiting, (-place.time_part * known.total_ns, -place.calls_part * known.calls, pushed, place)
+    def build(self) -> list[CallNode]:
+        ordered = list(components(self._functions))
+        for component in ordered:
+            self._collect_edges(component)
+        for component in ordered:
+            self._add_component(component)
+        self._add_calls(function for component in ordered for function in component)
+        return self._nodes
+
+    def _collect_edges(self, component: list[int]) -> None:
+        """Index the edges into a component by caller. Those from outside bring no more than the callee's total."""
+        members = set(component)
+        for function in component:
+            stats = self._functions[function]
+            times = {caller: edge.total_ns for caller, edge in stats.callers.items() if caller != function}
+            # With several threads, cProfile of Python 3.12 and later lists callers but loses their time.
+            if (lost_ns := stats.total_ns - sum(times.values())) > ROUNDING_NS:
+                for caller in [caller for caller, time_ns in times.items() if not time_ns]:
+                    times[caller] = min(lost_ns, self._functions[caller].total_ns - self._functions[caller].self_ns)
+            times |= _capped({caller: ns for caller, ns in times.items() if caller not in members}, stats.total_ns)
+            for caller, time_ns in times.items():
+                self._callees[caller][function] = time_ns
+
+    def _add_component(self, component: list[int]) -> None:
+        budgets = self._budgets(component)
+        if len(component) == 1:
+            routes = [CycleRoute(component[0], (component[0],), *exit_) for exit_ in budgets.exits.items()]
+        else:
+            routes = cycle_routes(budgets, self._steps)
+        by_entry: dict[int, list[CycleRoute]] = defaultdict(list)
+        for route in routes:
+            if route.time_ns:
+                by_entry[route.entry].append(route)
+        for entry, its_routes in by_entry.items():
+            for parent, route, time_ns in self._match(self._arrivals.pop(entry), its_routes):
+                node = parent
+                self._steps.charge(len(route.path))
+                for function in route.path:
+                    node = self._child(node, function)
+                if route.exit.target == _SELF:
+                    self._nodes[node].self_ns += time_ns
+                elif route.exit.target != NOT_PROFILED:
+                    self._arrivals[route.exit.target][node] += time_ns
+                elif budgets.exits[route.exit] > ROUNDING_NS:
+                    self._nodes[self._child(node, NOT_PROFILED)].self_ns += time_ns
+
+    def _budgets(self, component: list[int]) -> CycleBudgets:
+        """Return the times of a component, after adding the entries and exits that make them consistent."""
+        totals = {function: self._functions[function].total_ns for function in component}
+        edges: dict[int, dict[int, int]] = {}
+        exits: Counter[CycleExit] = Counter()
+        exit_room, unexplained = dict(totals), dict(totals)
+        for function in component:
+            callees, self_ns = self._callees[function], self._functions[function].self_ns
+            edges[function] = {callee: ns for callee, ns in callees.items() if callee in totals}
+            leaving = _capped({one: ns for one, ns in callees.items() if one not in totals}, totals[function] - self_ns)
+            leaving |= {_SELF: self_ns, NOT_PROFILED: max(totals[function] - self_ns - sum(callees.values()), 0)}
+            exits.update({CycleExit(function, target): time_ns for target, time_ns in leaving.items()})
+            exit_room[function] -= sum(leaving.values())
+            for callee, time_ns in edges[function].items():
+                unexplained[callee] -= time_ns
+        entries = Counter({function: self._arrivals[function].total() for function in component})
+        whole_ns = max(exits.total(), entries.total(), *totals.values())
+        largest_first = sorted(component, key=lambda function: -totals[function])
+        for function, time_ns in _fill(whole_ns - exits.total(), ((one, exit_room[one]) for one in largest_first)):
+            exits[CycleExit(function, NOT_PROFILED)] += time_ns
+        roots = sorted(largest_first, key=lambda function: not self._uncounted_calls(function))
+        for ceilings in (unexplained, totals):
+            rooms = [(function, ceilings[function] - entries[function]) for function in roots]
+            for function, time_ns in _fill(whole_ns - entries.total(), rooms):
+                entries[function] += time_ns
+                arrivals = self._arrivals[function]
+                is_rounding = arrivals and time_ns <= ROUNDING_NS
+                arrivals[arrivals.most_common(1)[0][0] if is_rounding else NO_CALLER] += time_ns
+        callers = {function: self._functions[function].callers.keys() & totals.keys() for function in component}
+        return CycleBudgets(totals, entries, exits, edges, callers)
+
+    def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
+        """Divide the time from each calling node among the routes; both sides have the same sum.
+
+        Large shares are proportional. The rest is paired in order of size, which adds few stacks.
+        """
+        whole_ns = arrivals.total()
+        routes = sorted(routes, key=lambda route: -route.time_ns)
+        open_ns = [route.time_ns for route in routes]
+        remainders = []
+        for node, arrived_ns in arrivals.most_common():
+            left_ns = arrived_ns
+            for at, route in enumerate(routes if len(arrivals) > 1 < len(routes) else ()):
+                share_ns = arrived_ns * route.time_ns // whole_ns
+                if share_ns < self._min_share_ns or self._splits_left <= 0:
+                    break
+                self._splits_left -= 1
+                left_ns -= share_ns
+                open_ns[at] -= share_ns
+                yield node, route, share_ns
+            remainders.append((node, left_ns))
+        # What large callers have left belongs to the small routes, and what small callers have to the large ones.
+        at = len(routes) - 1
+        for node, left_ns in remainders:
+            while left_ns:
+                while not open_ns[at]:
+                    at -= 1
+                share_ns = min(left_ns, open_ns[at])
+                left_ns -= share_ns
+                open_ns[at] -= share_ns
+                yield node, routes[at], share_ns
+
+    def _add_calls(self, callers_first: Iterable[int]) -> None:
+        """Divide each function's calls among its callers as the graph does, then among stacks by self time."""
+        nodes_of: dict[int, list[int]] = defaultdict(list)
+        for index, node in enumerate(self._nodes):
+            nodes_of[node.function].append(index)
+        for function in callers_first:
+            stats = self._functions[function]
+            calls = {caller: edge.calls for caller, edge in stats.callers.items() if caller != function}
+            if not nodes_of[function]:  # it took no time
+                parents = (
+                    nodes_of[caller][0] for caller in sorted(calls, key=calls.__getitem__)[::-1] if nodes_of[caller]
                 )
+                nodes_of[function].append(self._child(next(parents, NO_CALLER), function))
+            nodes = [self._nodes[index] for index in nodes_of[function]]
+            by_caller: dict[int, list[CallNode]] = defaultdict(list)
+            for node in [node for node in nodes if node.self_ns] or nodes:
+                by_caller[NO_CALLER if node.parent == NO_CALLER else self._nodes[node.parent].function].append(node)
+            calls[NO_CALLER] = self._uncounted_calls(function)
+            shares = apportion(stats.calls, [calls.get(caller, 0) for caller in by_caller])
+            for group, share in zip(by_caller.values(), shares, strict=True):
+                for node, count in zip(group, apportion(share, [node.self_ns for node in group]), strict=True):
+                    node.calls = count
 
-    push(NOBODY, 1, 1)
-    while waiting and len(places) < max_nodes:
-        place = heapq.heappop(waiting)[-1]
-        places.append(place)
-        push(len(places) - 1, place.time_part, place.calls_part)
-    return places
+    def _uncounted_calls(self, function: int) -> int:
+        """Return how often a function was called from outside the graph."""
+        stats = self._functions[function]
+        return max(stats.calls - sum(edge.calls for edge in stats.callers.values()), 0)
 
-
-def _parts(function: int, known: Function) -> Iterator[tuple[int, float, float]]:
-    """Yield each caller of a function but itself, with its parts of the time and of the calls."""
-    callers = {caller: pair for caller, pair in known.callers.items() if caller != function}
-    outside = known.calls - sum(calls for calls, _ in known.callers.values())
-    if outside > 0 or not callers:
-        rest_ns = known.total_ns - sum(total_ns for _, total_ns in callers.values())
-        callers[NOBODY] = max(outside, 1), max(rest_ns, 0)
-    all_calls, all_ns = (sum(one) for one in zip(*callers.values(), strict=True))
-    for caller, (calls, total_ns) in callers.items():
-        calls_part = calls / all_calls if all_calls else 1 / len(callers)
-        yield caller, total_ns / all_ns if all_ns else calls_part, calls_part
-
-
-def _path(places: Sequence[_Place], place: int) -> Iterator[int]:
-    """Yield the functions from a node to its root."""
-    while place != NOBODY:
-        yield places[place].function
-        place = places[place].caller
+    def _child(self, parent: int, function: int) -> int:
+        index = self._children.setdefault((parent, function), len(self._nodes))
+        if index == len(self._nodes):
+            if index == MAX_NODES:
+                raise too_large(f"the estimated stacks have more than {MAX_NODES} different callers")
+            self._nodes.append(CallNode(function, parent))
+        return index
 
 
-def _place_the_rest(functions: Sequence[Function], places: list[_Place]) -> None:
-    """Give each function without a node one below its main caller; in a circle that nobody called one is the root."""
-    first: dict[int, int] = {}
-    for index, place in enumerate(places):
-        first.setdefault(place.function, index)
-    for function in range(len(functions)):
-        chain: dict[int, None] = {}
-        while function != NOBODY and function not in first and function not in chain:
-            chain[function] = None
-            function = max(_parts(function, functions[function]), key=lambda part: part[1:])[0]
-        above = first.get(function, NOBODY)
-        for one in reversed(chain):
-            first[one] = len(places)
-            places.append(_Place(one, above, 1, 1))
-            above = first[one]
+def _capped(times: dict[int, int], limit_ns: int) -> dict[int, int]:
+    """Return `times`, scaled down if their sum exceeds `limit_ns`."""
+    if sum(times.values()) <= limit_ns:
+        return times
+    return dict(zip(times, apportion(limit_ns, list(times.values())), strict=True))
 
 
-def _divided(total: int, parts: Sequence[float]) -> list[int]:
-    """Return whole numbers in about the ratio of ``parts`` whose sum is ``total``."""
-    whole = sum(parts)
-    if not whole:
-        parts, whole = [1] * len(parts), len(parts)
-    ends = [0, *(round(total * (end / whole)) for end in accumulate(parts))]
-    ends[-1] = total
-    return [end - begin for begin, end in pairwise(ends)]
+def _fill(amount: int, rooms: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
+    """Yield how much of `amount` each key gets when their capacities are filled in order."""
+    for key, room in rooms:
+        if (taken := min(amount, room)) > 0:
+            amount -= taken
+            yield key, taken

@@ -1,4 +1,4 @@
-"""Result of every converter of files."""
+"""The result of every file converter."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Converted:
-    """One profile of a file: a series to push with one profile."""
+    """One profile of a file, with the labels of its series."""
 
-    labels: tuple[tuple[str, str], ...]  #: what the file itself says; the sender's labels come on top
+    labels: tuple[tuple[str, str], ...]  #: from the file; the client's labels override them
     pprof: bytes  #: an uncompressed google.v1.Profile
     dropped: Mapping[str, int] = field(default_factory=dict)
-    """How much of the file is in none of its profiles, by what it is; said once, by the first of them."""
+    """Counts of skipped items by kind. Counts for the whole file are attached to its first profile."""
+    notes: tuple[str, ...] = ()
+    """Messages for the user about figures that are estimated, incomplete or easy to misread."""

@@ -24,7 +24,8 @@ from ingest.profiles.formats.text import name_of
 _REFERABLE = 0x80
 _MAX_DEPTH = 8
 _MAX_LONG_DIGITS = 16
-_KEY_PARTS = 3
+#: A function, or the marker of the sampling profiler.
+_KEY_PARTS = (3, 1)
 _END = object()
 
 
@@ -115,7 +116,7 @@ class MarshalReader:
             # Hashing anything that is nested could take for ever: values may refer to each other.
             if (
                 not isinstance(key, tuple)
-                or len(key) != _KEY_PARTS
+                or len(key) not in _KEY_PARTS
                 or not all(isinstance(one, str | int) for one in key)
             ):
                 raise self._damaged("a key is not (file, line, name)")

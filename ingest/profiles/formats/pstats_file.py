@@ -1,16 +1,19 @@
-"""Statistics of cProfile and profile, as ``Stats.dump_stats`` writes them: a marshalled dict of functions.
+"""pstats files of cProfile, profile, yappi and ``profiling.sampling``: a marshalled dict of functions.
 
-A function ``(file, line, name)`` has ``(primitive calls, calls, own seconds, total seconds, callers)``, and its callers
-are a dict from function to the four numbers of the calls from there. There are no stacks in it; what is drawn is the
-estimate of :mod:`ingest.profiles.formats.call_tree`. Such profiles carry the label ``stacks="estimated"``.
+A function ``(file, line, name)`` maps to ``(primitive calls, calls, self seconds, cumulative seconds, callers)``, and
+``callers`` maps a function to the same four numbers for the calls from there, or only to a count. The sampling profiler
+adds the key ``("__sampled__",)`` and counts samples in place of calls. The file has no stacks: they are estimated by
+:mod:`ingest.profiles.formats.call_tree`, and the profile gets the label ``stacks="estimated"``.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from typing import Any
 
-from ingest.profiles.formats.call_tree import NOBODY, Function, estimate_tree
+from ingest.profiles.formats.call_graph import CallEdge, FunctionStats
+from ingest.profiles.formats.call_tree import NO_CALLER, NOT_PROFILED, CallNode, estimate_tree, invented_ns
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
@@ -22,90 +25,113 @@ from ingest.profiles.stacks.columns import SampleType
 
 LABEL_STACKS, ESTIMATED = "stacks", "estimated"
 
-#: Pairs read of one file. References could make many of few bytes.
-_MAX_PAIRS = 1 << 18
-#: Stacks that are estimated at most. Beyond it they are far below a thousandth of the time.
-_MAX_STACKS = 1 << 13
+#: Edges per file. Marshal's references could make many out of few bytes.
+_MAX_EDGES = 1 << 18
+#: Stacks that exist only to divide time in proportion.
+_MAX_SPLITS = 1 << 13
 _MAX_SECONDS = 9e9
-_NO_FILE = "~"  #: the file of functions that are not Python
-
-#: cProfile measures time on the clock, by default.
-_TYPES = (SampleType("calls", "count"), SampleType("wall", "nanoseconds"))
+_NO_FILE = "~"  #: the file of built-in functions
+_SAMPLED = ("__sampled__",)
+_NOT_PROFILED_NAME = "(not profiled)"
+_CALLS = SampleType("calls", "count")
+#: Smaller shares of the profile are not worth a note.
+_NOTABLE = 0.0005
 
 
 def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
-    """Return the profile of calls, and of own time in nanoseconds."""
+    """Return one profile with the time in nanoseconds and, unless the file was sampled, the calls."""
     rows = MarshalReader(data).read()
     if not isinstance(rows, dict):
         raise malformed("not the statistics of a Python profiler: it is not a dict")
-    tree = StackTree(_TYPES, limits)
-    frames, functions = _functions(rows, tree)
-    # Room is left for functions that get their only stack after the others.
-    room = min(max(limits.max_profile_stacktrace_samples - len(functions), 0), _MAX_STACKS)
-    places: list[int] = []
-    for node in estimate_tree(functions, room):
-        caller = ROOT if node.caller == NOBODY else places[node.caller]
-        places.append(tree.child(caller, frames[node.function]))
-        tree.add(places[-1], node.calls, node.own_ns)
-    labels = ((LABEL_NAME, "wall"), (LABEL_STACKS, ESTIMATED))
-    return [Converted(labels, tree.pprof(time_ns=hints.moment_ns()))]
+    is_sampled = bool(rows.pop(_SAMPLED, False))
+    meaning = hints.timed("wall")
+    if meaning.sample_type.name not in ("wall", "cpu"):
+        raise malformed(f"pstats files measure time, so the type must be wall or cpu, not {hints.kind}")
+    tree = StackTree((meaning.sample_type,) if is_sampled else (_CALLS, meaning.sample_type), limits)
+    keys, functions = _call_graph(rows, is_sampled)
+    frames = {function: _frame(tree, key) for function, key in enumerate(keys)}
+    required_stacks = sum(1 + len(one.callers) for one in functions)
+    nodes = estimate_tree(functions, min((limits.max_profile_stacktrace_samples - required_stacks) // 2, _MAX_SPLITS))
+    tree_nodes = {NO_CALLER: ROOT}
+    for index, node in enumerate(nodes):
+        frame = tree.frame(_NOT_PROFILED_NAME) if node.function == NOT_PROFILED else frames[node.function]
+        tree_nodes[index] = tree.child(tree_nodes[node.parent], frame)
+        tree.add(tree_nodes[index], *((node.self_ns,) if is_sampled else (node.calls, node.self_ns)))
+    labels = ((LABEL_NAME, meaning.metric_name), (LABEL_STACKS, ESTIMATED))
+    return [Converted(labels, tree.pprof(time_ns=hints.moment_ns()), notes=_notes(functions, nodes, hints))]
 
 
-def _functions(rows: dict[Any, Any], tree: StackTree) -> tuple[list[int], list[Function]]:
-    """Return the functions of the statistics, callers among them, and the frame of each."""
-    indexes: dict[Any, int] = {}
-    frames: list[int] = []
-    functions: list[Function] = []
+def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints: ImportHints) -> tuple[str, ...]:
+    notes = ["Stacks are estimated: pstats records only callers. Each function's self and total time are the file's."]
+    if not hints.kind:
+        notes.append(
+            "pstats does not record its clock, so this is shown as wall time. For CPU time (yappi's default, "
+            "profiling.sampling --mode cpu), set the type to cpu."
+        )
+    whole_ns = sum(node.self_ns for node in nodes) or 1
+    if (share := sum(node.self_ns for node in nodes if node.function == NOT_PROFILED) / whole_ns) > _NOTABLE:
+        notes.append(
+            f"{share:.1%} of the time is shown as {_NOT_PROFILED_NAME}: the file includes it in a function's total but "
+            "names no callee for it, as yappi does for built-in functions and cProfile for programs with threads. "
+            f"The self times add up to {sum(one.self_ns for one in functions) / SECOND_NS:.3f} s."
+        )
+    if (share := invented_ns(functions, nodes) / whole_ns) > _NOTABLE:
+        notes.append(
+            f"{share:.1%} of the time is in recursive stacks where a frame was omitted or added to match the totals."
+        )
+    return tuple(notes)
 
-    def index_of(key: Any) -> int:
-        index = indexes.get(key)
-        if index is None:
-            index = indexes[key] = len(functions)
-            frames.append(_frame(tree, key))
-            functions.append(Function())
-        return index
 
-    room = _MAX_PAIRS
-    for key, row in rows.items():
-        known = functions[index_of(key)]
-        known.calls, known.own_ns, known.total_ns, callers = _row(row)
-        room -= len(callers)
-        if room < 0:
-            raise too_large(f"the statistics have more than {_MAX_PAIRS} pairs of caller and callee")
-        for caller, pair in callers.items():
-            known.callers[index_of(caller)] = _pair(pair)
-    return frames, functions
+def _call_graph(rows: dict[Any, Any], is_sampled: bool) -> tuple[list[Any], list[FunctionStats]]:
+    """Return the key and the figures of each function. A caller without a row gets the time of its callees."""
+    indexes = {key: index for index, key in enumerate(rows)}
+    functions = [FunctionStats() for _ in rows]
+    edges_left = _MAX_EDGES
+    for index, row in enumerate(rows.values()):
+        stats = functions[index]
+        stats.calls, stats.self_ns, stats.total_ns, callers = _row(row)
+        edges_left -= len(callers)
+        if edges_left < 0:
+            raise too_large(f"the statistics have more than {_MAX_EDGES} pairs of caller and callee")
+        for key, numbers in callers.items():
+            caller = indexes.setdefault(key, len(functions))
+            if caller == len(functions):
+                functions.append(FunctionStats())
+            edge = stats.callers[caller] = _edge(numbers, stats)
+            if caller >= len(rows):
+                functions[caller].total_ns += min(edge.total_ns, stats.total_ns)
+        if is_sampled:
+            stats.calls = 0
+    return list(indexes), functions
 
 
 def _frame(tree: StackTree, function: Any) -> int:
     match function:
         case (str() as filename, int() as line, str() as name):
-            if filename == _NO_FILE:
-                filename = ""
-            return tree.frame(name, filename, line, line)
+            return tree.frame(name, "" if filename == _NO_FILE else filename, line, line)
     raise malformed("the statistics have a function that is not (file, line, name)")
 
 
 def _row(row: Any) -> tuple[int, int, int, dict[Any, Any]]:
-    """Return calls, own nanoseconds, nanoseconds with callees, and callers of a function."""
+    """Return the calls, self time, total time and callers of a function."""
     match row:
         case (int(), int() as calls, int() | float() as own, int() | float() as total, dict() as callers):
-            return max(calls, 0), _ns(own), _ns(total), callers
+            return max(calls, 0), _ns(own), max(_ns(own), _ns(total)), callers
     raise malformed("the statistics have a function without its five numbers")
 
 
-def _pair(pair: Any) -> tuple[int, int]:
-    """Return calls and nanoseconds with callees of a pair; the older profiler does not measure pairs."""
-    match pair:
+def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
+    """Return an edge. If the file has only a count of calls or samples, each stands for an equal part of the time."""
+    match numbers:
         case (int() as calls, int(), int() | float(), int() | float() as total):
-            return max(calls, 0), _ns(total)
-        case int() as calls:
-            return max(calls, 0), 0
+            return CallEdge(max(calls, 0), _ns(total))
+        case int() as count:
+            return CallEdge(max(count, 0), callee.total_ns * max(count, 0) // max(callee.calls, 1))
     raise malformed("the statistics have a caller without its four numbers")
 
 
 def _ns(seconds: float) -> int:
-    """Return nanoseconds; a clock that went backwards took no time."""
+    """Return nanoseconds; a clock that went backwards counts as 0."""
     if not math.isfinite(seconds) or seconds > _MAX_SECONDS:
         raise malformed("the statistics have a time that is out of range")
     return max(round(seconds * SECOND_NS), 0)

@@ -39,3 +39,13 @@ def frames_of(converted: Converted) -> set[tuple[str, str, int]]:
         for one in profile.location
         for line in one.line
     }
+
+
+def self_and_total(stacks: Counter[str]) -> tuple[Counter[str], Counter[str]]:
+    """Return the self and the total value of each function of folded stacks; recursion counts once."""
+    own, total = Counter[str](), Counter[str]()
+    for stack, value in stacks.items():
+        names = stack.split(";")
+        own[names[-1]] += value
+        total.update(dict.fromkeys(names, value))
+    return own, total

@@ -5,6 +5,8 @@ from __future__ import annotations
 import cProfile
 import marshal
 import pstats
+from collections import Counter
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -12,12 +14,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
 from ingest.profiles.formats.refused import Refused
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import only, refused
-from tests.support.formats.reading import folded, frames_of
+from tests.support.formats.reading import folded, frames_of, self_and_total, types_of
 
 F, G, H = ("a.py", 1, "f"), ("b.py", 2, "g"), ("~", 0, "<built-in method x>")
 
@@ -100,22 +103,138 @@ def test_time_is_divided_as_that_of_the_callers_was() -> None:
     assert sum(folded(one, 0).values()) == 14
 
 
-def test_functions_that_call_each_other_stand_once_in_a_stack() -> None:
-    one = only(stats(f=(1, 9, 1.0, 3.0, {G: (9, 1, 1.0, 2.0)}), g=(1, 9, 2.0, 3.0, {F: (9, 1, 2.0, 2.0)})))
-    assert folded(one, 1) in ({"f": 10**9, "f;g": 2 * 10**9}, {"g": 2 * 10**9, "g;f": 10**9})
-
-
 def test_many_stacks_of_few_functions_are_bounded() -> None:
     """Each of 30 layers calls both functions of the next: 2**30 stacks."""
     layer = [[("a.py", depth, f"{side}{depth}") for side in "lr"] for depth in range(30)]
     rows = {
-        function: (2, 2, 1.0, 30.0 - depth, dict.fromkeys(layer[depth - 1], (1, 1, 0.5, 1.0)) if depth else {})
+        function: (
+            2,
+            2,
+            1.0,
+            30.0 - depth,
+            dict.fromkeys(layer[depth - 1] if depth else (), (1, 1, 0.5, 15 - depth / 2)),
+        )
         for depth, functions in enumerate(layer)
         for function in functions
     }
-    one = only(marshal.dumps(rows), limits=Limits(max_profile_stacktrace_samples=500))
-    assert sum(folded(one, 1).values()) == 60 * 10**9
-    assert len(folded(one, 1)) <= 500
+    stacks = folded(only(marshal.dumps(rows), limits=Limits(max_profile_stacktrace_samples=500)), 1)
+    assert self_and_total(stacks)[1] == {name: row[3] * 10**9 for (_, _, name), row in rows.items()}
+    assert len(stacks) <= 500
+
+
+def pstats_of(stacks: dict[str, int], *, sampled: bool = False) -> bytes:
+    """Return the statistics that a profiler writes for folded stacks with milliseconds."""
+    own, total = self_and_total(Counter(stacks))
+    edges: dict[str, Counter[str]] = {name: Counter() for name in total}
+    for stack, value in stacks.items():
+        pairs = list(pairwise(stack.split(";")))
+        for caller, callee in pairs if sampled else set(pairs):
+            edges[callee][caller] += value
+    rows: dict[Any, Any] = {("__sampled__",): True} if sampled else {}
+    for name, callers in edges.items():
+        by_key = {("a.py", 1, one): ms if sampled else (1, 1, 0.0, ms / 1000) for one, ms in callers.items()}
+        calls = total[name] if sampled else len(callers) + any(stack.split(";")[0] == name for stack in stacks)
+        rows["a.py", 1, name] = (own[name] if sampled else calls, calls, own[name] / 1000, total[name] / 1000, by_key)
+    return marshal.dumps(rows)
+
+
+def in_ns(stacks: dict[str, int]) -> Counter[str]:
+    return +Counter({stack: ms * 10**6 for stack, ms in stacks.items()})
+
+
+@pytest.mark.parametrize("sampled", [False, True])
+@pytest.mark.parametrize(
+    "stacks",
+    [
+        pytest.param({"main;wrapper;view": 15, "main;wrapper;view;wrapper;query": 70}, id="shared decorator"),
+        pytest.param(
+            {"get;inner;auth;sleep": 20, "get;inner;auth;inner;gzip": 3, "get;inner;auth;inner;gzip;inner;view": 40},
+            id="middleware",
+        ),
+        pytest.param({"main;price": 7, "main;wait": 3, "thread;wait": 5}, id="two roots"),
+    ],
+)
+def test_stacks_that_the_figures_determine_are_recovered(stacks: dict[str, int], sampled: bool) -> None:
+    one = only(pstats_of(stacks, sampled=sampled))
+    assert +folded(one, -1) == in_ns(stacks)
+    assert types_of(one) == [("calls", "count"), ("wall", "nanoseconds")][sampled:]
+
+
+random_stacks = st.dictionaries(
+    st.lists(st.sampled_from("abcdefgh"), min_size=1, max_size=10).map(";".join),
+    st.integers(1, 999),
+    min_size=1,
+    max_size=15,
+)
+
+
+@given(random_stacks, st.booleans())
+def test_any_program_keeps_the_self_and_total_time_of_every_function(stacks: dict[str, int], sampled: bool) -> None:
+    estimated = +folded(only(pstats_of(stacks, sampled=sampled)), -1)
+    assert self_and_total(estimated) == self_and_total(in_ns(stacks))
+
+
+milliseconds = st.integers(0, 99)
+random_graphs = st.dictionaries(
+    st.sampled_from("abcdef"),
+    st.tuples(st.integers(1, 9), milliseconds, milliseconds, st.dictionaries(st.sampled_from("abcdef"), milliseconds)),
+    min_size=1,
+)
+
+
+@given(random_graphs)
+def test_figures_that_contradict_their_edges_are_kept_too(
+    graph: dict[str, tuple[int, int, int, dict[str, int]]],
+) -> None:
+    rows = {
+        ("a.py", 1, name): (
+            calls,
+            calls,
+            own / 1000,
+            (own + below) / 1000,
+            {("a.py", 1, one): (1, 1, 0.0, ms / 1000) for one, ms in callers.items()},
+        )
+        for name, (calls, own, below, callers) in graph.items()
+    }
+    one = only(marshal.dumps(rows))
+    (calls, _), (own, total) = self_and_total(folded(one, 0)), self_and_total(folded(one, 1))
+    for name, (its_calls, own_ms, below_ms, _) in graph.items():
+        assert (calls[name], own[name]) == (its_calls, own_ms * 10**6)
+        assert total[name] == pytest.approx((own_ms + below_ms) * 10**6, abs=1000)
+
+
+@pytest.mark.parametrize(
+    ("rows", "expected"),
+    [
+        (
+            {"f": (1, 1, 0.0, 0.5, {}), "g": (1, 1, 0.1, 0.5, {F: (1, 1, 0.1, 0.5)})},
+            {"f;g": 100, "f;g;(not profiled)": 400},
+        ),
+        (
+            {"f": (1, 1, 0.1, 0.7, {}), "g": (1, 1, 0.2, 0.2, {F: (1, 1, 0.2, 0.2)})},
+            {"f": 100, "f;g": 200, "f;(not profiled)": 400},
+        ),
+        ({"f": (1, 1, 0.0, 0.3, {})}, {"f;(not profiled)": 300}),
+    ],
+)
+def test_time_in_hidden_callees_is_shown_and_reported(rows: dict[str, Any], expected: dict[str, int]) -> None:
+    one = only(stats(**rows))
+    assert +folded(one, 1) == in_ns(expected)
+    assert "(not profiled)" in one.notes[-1]
+
+
+def test_a_caller_whose_time_was_lost_still_contains_its_callee() -> None:
+    one = only(stats(f=(1, 1, 0.1, 0.5, {}), g=(1, 1, 0.4, 0.4, {F: (0, 0, 0.0, 0.0)})))
+    assert +folded(one, 1) == in_ns({"f": 100, "f;g": 400})
+
+
+def test_the_type_says_which_clock_was_used() -> None:
+    data = pstats_of({"main": 5})
+    one = only(data, ImportHints("cpu"))
+    assert (dict(one.labels)["__name__"], types_of(one)[1]) == ("process_cpu", ("cpu", "nanoseconds"))
+    assert not any("clock" in note for note in one.notes)
+    assert any("clock" in note for note in only(data).notes)
+    assert "wall or cpu" in refused(data, ImportHints("alloc_space")).message
 
 
 def stats(**rows: Any) -> bytes:
@@ -123,7 +242,7 @@ def stats(**rows: Any) -> bytes:
 
 
 def test_calls_of_a_function_by_itself_are_its_own() -> None:
-    data = stats(f=(1, 1, 0.5, 2.0, {}), g=(3, 4, 1.5, 1.5, {F: (3, 3, 1.0, 1.0), G: (1, 1, 0.25, 0.25)}))
+    data = stats(f=(1, 1, 0.5, 2.0, {}), g=(3, 4, 1.5, 1.5, {F: (3, 3, 1.25, 1.5), G: (1, 1, 0.25, 0.25)}))
     one = only(data)
     assert folded(one, 0) == {"f": 1, "f;g": 4}
     assert folded(one, 1) == {"f": 500_000_000, "f;g": 1_500_000_000}

@@ -1,0 +1,248 @@
+"""Decomposes the time in a cycle of a call graph into stacks.
+
+Shared decorators, middleware, imports and mutual recursion make functions call each other. For such a strongly
+connected component the graph says how much time enters at each function, how much leaves from it (as self time, or into
+a callee outside), and for how long each function and each edge is on the stack. Those figures are budgets:
+
+1. Calls are placed level by level, the largest first, which nests them no deeper than the budgets require. A re-entrant
+   function that is already on the stack costs nothing, so a stack can return to it and continue with its callees.
+2. Exits fill the time that calls have left open; what does not fit takes the shortest path to its exit.
+3. A function whose total is still off is inserted into or removed from stacks. This makes every total exact, and is the
+   only step that can produce a call which the graph does not have.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
+from typing import NamedTuple
+
+from ingest.profiles.formats.call_graph import ROUNDING_NS
+from ingest.profiles.formats.refused import too_large
+
+
+class CycleExit(NamedTuple):
+    """Where time leaves a component."""
+
+    function: int
+    target: int  #: a callee outside the component, or a negative marker for time that ends in `function`
+
+
+@dataclass(slots=True)
+class CycleRoute:
+    """A part of a stack that leads through a component."""
+
+    entry: int
+    path: tuple[int, ...]  #: ends with the function of `exit`
+    exit: CycleExit
+    time_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class CycleBudgets:
+    """The times of one component, in nanoseconds.
+
+    Entries and exits have the same sum. A function's total is at least its exits and at most that sum.
+    """
+
+    totals: dict[int, int]
+    entries: dict[int, int]
+    exits: dict[CycleExit, int]
+    edges: dict[int, dict[int, int]]  #: by caller and callee
+    callers: dict[int, set[int]]
+
+
+class StepLimit:
+    """Bounds the work for one file, which would otherwise be quadratic in its size."""
+
+    def __init__(self, steps: int) -> None:
+        self._left = steps
+
+    def charge(self, steps: int) -> None:
+        """Count steps; raises Refused beyond the limit."""
+        self._left -= steps
+        if self._left < 0:
+            raise too_large("too many functions call each other to estimate stacks; profile a smaller part")
+
+
+def cycle_routes(budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
+    """Return routes that add up to every entry, every exit and the total of every function."""
+    reentrant = _reentrant(budgets)
+    gaps = _CallPlacer(budgets, reentrant, limit).place()
+    routes = _fill_with_exits(gaps, budgets, limit)
+    _correct_totals(routes, budgets, limit)
+    return routes
+
+
+def _reentrant(budgets: CycleBudgets) -> set[int]:
+    """Return the functions that occur more than once in a stack: the times of their callees overlap."""
+    outgoing = {function: sum(callees.values()) for function, callees in budgets.edges.items()}
+    for (function, _), time_ns in budgets.exits.items():
+        outgoing[function] += time_ns
+    return {function for function, total_ns in budgets.totals.items() if outgoing[function] > total_ns + ROUNDING_NS}
+
+
+@dataclass(slots=True)
+class _Gap:
+    """Time of a stack that has not been passed on to a callee or an exit."""
+
+    path: tuple[int, ...]
+    time_ns: int
+    #: The functions from which the stack can continue, each with the frames that lead from its end back to there.
+    returns: dict[int, tuple[int, ...]] = field(default_factory=dict)
+
+
+class _CallPlacer:
+    """Spends the budgets of the functions and edges inside a component."""
+
+    def __init__(self, budgets: CycleBudgets, reentrant: set[int], limit: StepLimit) -> None:
+        self._budgets, self._reentrant, self._limit = budgets, reentrant, limit
+        self._unplaced = {one: total_ns - budgets.entries[one] for one, total_ns in budgets.totals.items()}
+        #: By caller: a heap of its edges as (negated remaining time, callee).
+        self._calls = {
+            caller: sorted((-time_ns, callee) for callee, time_ns in callees.items() if time_ns)
+            for caller, callees in budgets.edges.items()
+        }
+
+    def place(self) -> list[_Gap]:
+        """Return the stacks that have time left for exits."""
+        entries = sorted(self._budgets.entries.items(), key=lambda entry: -entry[1])
+        queue = deque(_Gap((entry,), time_ns) for entry, time_ns in entries if time_ns)
+        gaps = []
+        while queue:
+            gap = queue.popleft()
+            queue.extend(self._callees(gap))
+            if gap.time_ns:
+                gaps.append(gap)
+        return gaps
+
+    def _callees(self, gap: _Gap) -> Iterator[_Gap]:
+        """Pass a gap's time on to the largest calls that it can reach."""
+        on_stack = set(gap.path)
+        gap.returns = self._returns(gap.path[-1], on_stack & self._reentrant)
+        self._limit.charge(len(gap.path))
+        skipped = []
+        while gap.time_ns and (callers := [one for one in gap.returns if self._calls[one]]):
+            self._limit.charge(len(gap.returns))
+            caller = min(callers, key=lambda one: self._calls[one][0])
+            negated_ns, callee = heapq.heappop(self._calls[caller])
+            edge_ns = -negated_ns
+            if callee in on_stack and (caller in self._reentrant or callee not in self._reentrant):
+                skipped.append((caller, (negated_ns, callee)))
+                continue
+            if caller in self._reentrant:  # otherwise the edge is exact, and its time has nowhere else to go
+                edge_ns = max(min(edge_ns, self._unplaced[callee]), 0)
+            time_ns = min(edge_ns, gap.time_ns)
+            if edge_ns > time_ns:
+                heapq.heappush(self._calls[caller], (time_ns - edge_ns, callee))
+            if callee not in on_stack:
+                self._unplaced[callee] -= time_ns
+            if time_ns:
+                gap.time_ns -= time_ns
+                yield _Gap((*gap.path, *gap.returns[caller], callee), time_ns)
+        for caller, call in skipped:
+            heapq.heappush(self._calls[caller], call)
+
+    def _returns(self, leaf: int, candidates: set[int]) -> dict[int, tuple[int, ...]]:
+        """Return the shortest path from `leaf` to each of the re-entrant `candidates` that it reaches through them."""
+        returns: dict[int, tuple[int, ...]] = {leaf: ()}
+        queue = deque([leaf] if leaf in candidates else [])
+        while queue:
+            caller = queue.popleft()
+            for callee in sorted((self._budgets.edges[caller].keys() & candidates) - returns.keys()):
+                returns[callee] = (*returns[caller], callee)
+                queue.append(callee)
+        return returns
+
+
+def _fill_with_exits(gaps: list[_Gap], budgets: CycleBudgets, limit: StepLimit) -> list[CycleRoute]:
+    """Return routes that pair all time of the gaps with all time of the exits."""
+    open_exits: dict[int, dict[CycleExit, int]] = {function: {} for function in budgets.totals}
+    for exit_, time_ns in budgets.exits.items():
+        if time_ns:
+            open_exits[exit_.function][exit_] = time_ns
+    routes = []
+
+    def fill(gap: _Gap, function: int, frames: tuple[int, ...]) -> None:
+        exits = open_exits[function]
+        while exits and gap.time_ns:
+            exit_, left_ns = exits.popitem()
+            time_ns = min(left_ns, gap.time_ns)
+            routes.append(CycleRoute(gap.path[0], gap.path + frames, exit_, time_ns))
+            gap.time_ns -= time_ns
+            if left_ns > time_ns:
+                exits[exit_] = left_ns - time_ns
+
+    # The most constrained go first: gaps that reach few functions, and functions that are on few stacks.
+    for gap in sorted(gaps, key=lambda gap: len(gap.returns)):
+        for function in sorted(gap.returns, key=budgets.totals.__getitem__):
+            fill(gap, function, gap.returns[function])
+    unfilled = [gap for gap in gaps if gap.time_ns]
+    for function, exits in open_exits.items():
+        if exits:
+            limit.charge(len(budgets.totals) + len(unfilled))
+            steps = _steps_towards(function, budgets.callers)
+            unfilled.sort(key=lambda gap: -steps[gap.path[-1]][0])
+        while exits:
+            frames = [unfilled[-1].path[-1]]
+            while frames[-1] != function:
+                frames.append(steps[frames[-1]][1])
+            fill(unfilled[-1], function, tuple(frames[1:]))
+            if not unfilled[-1].time_ns:
+                unfilled.pop()
+    return routes
+
+
+def _steps_towards(end: int, callers: dict[int, set[int]]) -> dict[int, tuple[int, int]]:
+    """Return each function's distance to `end`, and its next callee on a shortest path there."""
+    steps = {end: (0, end)}
+    queue = deque([end])
+    while queue:
+        callee = queue.popleft()
+        for caller in callers[callee]:
+            if caller not in steps:
+                steps[caller] = (steps[callee][0] + 1, callee)
+                queue.append(caller)
+    return steps
+
+
+def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: StepLimit) -> None:
+    """Edit and split routes until each function is on them for exactly its total. No edit affects another function."""
+    missing = dict(budgets.totals)
+    for route in routes:
+        for function in set(route.path):
+            missing[function] -= route.time_ns
+    for function, missing_ns in missing.items():
+        if not missing_ns:
+            continue
+        limit.charge(len(routes) // 8)
+        if missing_ns > 0:
+            chosen = [route for route in routes if function not in route.path]
+            chosen.sort(key=lambda route: budgets.callers[function].isdisjoint(route.path))
+        else:
+            chosen = [route for route in routes if function in route.path and route.exit.function != function]
+        left_ns = abs(missing_ns)
+        for route in chosen:
+            if route.time_ns > left_ns:
+                routes.append(replace(route, time_ns=route.time_ns - left_ns))
+                route.time_ns = left_ns
+            if missing_ns > 0:
+                route.path = _with_function(route.path, function, budgets.edges)
+            else:
+                route.path = tuple(one for one in route.path if one != function)
+            left_ns -= route.time_ns
+            if not left_ns:
+                break
+
+
+def _with_function(path: tuple[int, ...], function: int, edges: dict[int, dict[int, int]]) -> tuple[int, ...]:
+    """Return `path` with `function` inserted where that invents the fewest calls."""
+    for at, (caller, callee) in enumerate(pairwise(path), 1):
+        if function in edges[caller] and callee in edges[function]:
+            return (*path[:at], function, *path[at:])
+    callers = [at for at, one in enumerate(path) if function in edges[one]]
+    at = next((at for at in callers if path[at] in edges[function]), callers[0] if callers else 0)
+    return (*path[: at + 1], function, *path[at:])
