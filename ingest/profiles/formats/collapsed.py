@@ -17,12 +17,17 @@ from ingest.profiles.limits import Limits
 _COMMENT = b"#"
 #: The thread with which Python's sampling profiler begins each stack.
 _THREAD = re.compile(rb"^tid:[0-9]{1,20}(?=[; \t]|$)", re.MULTILINE)
+#: The frame with which ``py-spy --subprocesses`` begins a stack. Its command line is not escaped.
+_PROCESS = re.compile(rb'(?:^|(?<=;))process [0-9]+:".*?(?:"(?=;| [0-9]+\r?$)|\Z)', re.MULTILINE | re.DOTALL)
+_WITHOUT_SEPARATORS = bytes.maketrans(b"\r\n;", b"  ,")
 #: What is left of a line with two counts.
 _COUNTED = re.compile(rb"[^;]*;.*[ \t][0-9]+", re.DOTALL)
 
 
 def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
     """Return the profile of stacks that end in a count of samples."""
+    if data.startswith(b"process "):
+        data = _PROCESS.sub(_as_one_frame, data)
     meaning = hints.counted()
     tree = StackTree((meaning.sample_type,), limits)
     stacks = ThreadStacks(tree, _THREAD, data, as_written)
@@ -38,3 +43,8 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
     tree.read_names(layout_of)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
     return [Converted(((LABEL_NAME, meaning.metric_name),), pprof)]
+
+
+def _as_one_frame(process: re.Match[bytes]) -> bytes:
+    """Return a process frame without line breaks and semicolons; unchanged if its quote is never closed."""
+    return process[0].translate(_WITHOUT_SEPARATORS) if process[0].endswith(b'"') else process[0]

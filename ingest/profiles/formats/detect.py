@@ -8,11 +8,12 @@ from typing import TypeVar
 
 import msgspec
 
-from ingest.profiles.formats.foreign import describe
-from ingest.profiles.formats.json_file import fault_of
+from ingest.profiles.formats.foreign import RECORD_PYTHON_STACKS, describe
+from ingest.profiles.formats.json_file import closed_array, fault_of
 from ingest.profiles.formats.memray import TITLE_LINES, is_memray_header
 from ingest.profiles.formats.otlp.decode import decode_request
 from ingest.profiles.formats.perf_script import SAMPLE_LINE
+from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.formats.text import LOOKED_AT_BYTES, is_text
@@ -31,6 +32,8 @@ class FileFormat(StrEnum):
     AUSTIN = "austin"
     SPEEDSCOPE = "speedscope"
     PSTATS = "pstats"
+    PYTHON_BINARY = "python_binary"
+    PYTHON_JSONL = "python_jsonl"
     MEMRAY_CSV = "memray_csv"
     MEMRAY_JSON = "memray_json"
     PYINSTRUMENT = "pyinstrument"
@@ -48,6 +51,7 @@ _BRACKETED_LINE = re.compile(rb"\s*[\[{]+[^\s\[{\"0-9\]}-](?:[^\n]*\S)?\s+[0-9]{
 _AUSTIN_LINE = re.compile(rb"^(?:# austin: |P[0-9]+;T[0-9a-fx:]+[; ])", re.MULTILINE)
 #: A marshalled dict, referable or not, whose first key is a tuple or which is empty.
 _PSTATS = re.compile(rb"[{\xfb][()\xa8\xa90]")
+_PYTHON_JSONL = re.compile(rb'\s*\{"type": ?"meta"[^\n]*"sample_interval_usec"')
 #: Lines before the first that says what text is: comments and titles.
 _LINES_LOOKED_AT = 100
 
@@ -71,6 +75,7 @@ class _Keys(msgspec.Struct):
     shared: msgspec.Raw = msgspec.Raw(b"")
     meta: msgspec.Raw = msgspec.Raw(b"")
     total_num_allocations: msgspec.Raw = msgspec.Raw(b"")
+    elapsed_time_sec: msgspec.Raw = msgspec.Raw(b"")
     trace_events: msgspec.Raw = msgspec.field(default=msgspec.Raw(b""), name="traceEvents")
 
 
@@ -92,6 +97,8 @@ def detect(data: bytes) -> FileFormat:
         raise malformed("the file is empty")
     if data.startswith(b"FLR\x00"):
         return FileFormat.JFR
+    if data[:4] in BYTE_ORDERS and not is_text(data):
+        return FileFormat.PYTHON_BINARY
     if _PSTATS.match(data):
         return FileFormat.PSTATS
     if what := describe(data):
@@ -108,6 +115,8 @@ def detect(data: bytes) -> FileFormat:
 
 def _detect_text(data: bytes) -> FileFormat:
     head = data[:LOOKED_AT_BYTES]
+    if _PYTHON_JSONL.match(head):
+        return FileFormat.PYTHON_JSONL
     if head.lstrip()[:1] in (b"{", b"[") and not _BRACKETED_LINE.match(head):
         return _detect_json(data)
     if _AUSTIN_LINE.match(head):
@@ -124,7 +133,7 @@ def _detect_text(data: bytes) -> FileFormat:
 
 def _detect_json(data: bytes) -> FileFormat:
     if data.lstrip()[:1] == b"[":
-        events = _decoded(data, list[msgspec.Raw])
+        events = _decoded(closed_array(data), list[msgspec.Raw])
         if events and _decoded(bytes(events[0]), _Event).ph:
             return FileFormat.CHROME_TRACE
         raise _unknown()
@@ -149,6 +158,10 @@ def _detect_json(data: bytes) -> FileFormat:
         return _detect_gecko(bytes(keys.meta))
     if keys.total_num_allocations:
         raise malformed("the file is a summary of memray without stacks; export them with memray transform csv")
+    if keys.elapsed_time_sec:
+        raise malformed(
+            f"the file is a report of Scalene, with shares per line and not samples; {RECORD_PYTHON_STACKS}"
+        )
     if keys.root_frame:
         raise malformed("the file is a report of pyinstrument; save a session with pyinstrument -r pyisession")
     if keys.snapshot:

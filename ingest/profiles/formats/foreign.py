@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+RECORD_PYTHON_STACKS = "record stacks with phlare run, py-spy record or python -m profiling.sampling run --binary"
 _OF_MEMRAY = "a recording of memray; export it with memray transform csv"
 _OF_GPERFTOOLS = "of gperftools; convert it with pprof -proto PROGRAM FILE > profile.pb.gz"
 _BY_SPEEDSCOPE = "open it in speedscope, which exports a file that can be read"
@@ -46,6 +47,10 @@ _PATTERNS = tuple(
     for pattern, what in (
         # Its first words are 0, 3, 0 and the period, each as wide as an address.
         (rb"\x00{8}\x03\x00{15}|\x00{4}\x03\x00{7}[^\x00]", f"a CPU profile {_OF_GPERFTOOLS}"),
+        (
+            rb"(?s)\x80[\x02-\x05].{0,20}line_profiler",
+            f"an .lprof of line_profiler, without callers; {RECORD_PYTHON_STACKS}",
+        ),
         (rb"go 1\.[0-9]+ trace\x00", "an execution trace of Go; fetch /debug/pprof/profile"),
         (rb"heap_v2/[0-9]+\s", "a heap profile of jemalloc; convert it with jeprof --collapsed PROGRAM FILE"),
         (rb"heap profile:[^\n]*@ heap/[0-9]+\s", _GO_TEXT),

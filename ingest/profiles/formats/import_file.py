@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ingest.profiles.formats.austin import convert_austin
 from ingest.profiles.formats.collapsed import convert_collapsed
@@ -16,9 +17,10 @@ from ingest.profiles.formats.jfr.convert import convert_jfr_file
 from ingest.profiles.formats.memray import convert_memray_csv, convert_memray_json
 from ingest.profiles.formats.otlp.convert import convert_otlp
 from ingest.profiles.formats.perf_script import convert_perf_script
-from ingest.profiles.formats.pprof_upload import convert_pprof
+from ingest.profiles.formats.pprof_file import convert_pprof_file
 from ingest.profiles.formats.pstats_file import convert_pstats
 from ingest.profiles.formats.pyinstrument import convert_pyinstrument
+from ingest.profiles.formats.python_sampler import convert_python_binary, convert_python_jsonl
 from ingest.profiles.formats.refused import Refused, malformed
 from ingest.profiles.formats.speedscope import convert_speedscope_file
 from ingest.profiles.formats.text import is_text, utf8_file
@@ -40,7 +42,12 @@ class ImportedFile:
     @property
     def dropped(self) -> dict[str, int]:
         """Counts of the parts of the file that are in none of the profiles, by their kind."""
-        return {what: count for one in self.profiles for what, count in one.dropped.items()}
+        return dict(sum((Counter(one.dropped) for one in self.profiles), Counter[str]()))
+
+    @property
+    def notes(self) -> list[str]:
+        """The distinct notes of all profiles."""
+        return list(dict.fromkeys(note for one in self.profiles for note in one.notes))
 
 
 def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = "") -> ImportedFile | Rejection:
@@ -81,8 +88,8 @@ def named_format(name: str) -> FileFormat:
 
 
 def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
-    (one,) = convert_pprof(data, b"", "", hints.moment_ns(), limits)
-    return [Converted(one.labels, with_time(one.pprof, hints.time_ns) if hints.time_ns else one.pprof)]
+    one = convert_pprof_file(data, limits, hints.now_ns)
+    return [replace(one, pprof=with_time(one.pprof, hints.time_ns)) if hints.time_ns else one]
 
 
 def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
@@ -97,7 +104,7 @@ def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
     return [Converted(one.labels, with_time(one.pprof, hints.time_ns)) for one in request.profiles]
 
 
-_BINARY = frozenset({FileFormat.PPROF, FileFormat.PSTATS, FileFormat.JFR, FileFormat.OTLP})
+_BINARY = frozenset({FileFormat.PPROF, FileFormat.PSTATS, FileFormat.PYTHON_BINARY, FileFormat.JFR, FileFormat.OTLP})
 _CONVERTERS: dict[FileFormat, Callable[[bytes, ImportHints, Limits], list[Converted]]] = {
     FileFormat.PPROF: _pprof,
     FileFormat.COLLAPSED: convert_collapsed,
@@ -105,6 +112,8 @@ _CONVERTERS: dict[FileFormat, Callable[[bytes, ImportHints, Limits], list[Conver
     FileFormat.AUSTIN: convert_austin,
     FileFormat.SPEEDSCOPE: convert_speedscope_file,
     FileFormat.PSTATS: convert_pstats,
+    FileFormat.PYTHON_BINARY: convert_python_binary,
+    FileFormat.PYTHON_JSONL: convert_python_jsonl,
     FileFormat.MEMRAY_CSV: convert_memray_csv,
     FileFormat.MEMRAY_JSON: convert_memray_json,
     FileFormat.PYINSTRUMENT: convert_pyinstrument,

@@ -43,6 +43,7 @@ class Inspected:
     graphs: list[InspectedGraph]
     left_out: int  #: graphs beyond the bound
     dropped: dict[str, int]  #: how much is in no graph: by what it is, or by the rule of pushing that leaves it out
+    notes: list[str]
     may_have_times: bool
 
 
@@ -67,7 +68,7 @@ def inspect_file(
         graphs += drawn
         if prepared.groups:
             left_out += len(prepared.groups[0].sample_types) - len(drawn)
-    return Inspected(imported.format, graphs, left_out, dict(dropped), may_have_times(imported))
+    return Inspected(imported.format, graphs, left_out, dict(dropped), imported.notes, may_have_times(imported))
 
 
 def _prepare(converted: Converted, limits: Limits, now_ns: int) -> Prepared | Rejection:

@@ -28,6 +28,12 @@ def decode_json(data: bytes, shape: type[Shape]) -> Shape:
         raise malformed("the JSON is nested too deep") from None
 
 
+def closed_array(data: bytes) -> bytes:
+    """Return a JSON array of objects with its closing bracket, which the trace event format allows to be missing."""
+    body = data.rstrip().removesuffix(b"]").rstrip().removesuffix(b",").rstrip()
+    return body + b"]" if body.endswith(b"}") else data
+
+
 def fault_of(data: bytes, error: Exception) -> str:
     """Return why JSON could not be read; half of a surrogate pair has its own words, since parsers have wrong ones."""
     half = next((found for found in _ESCAPES.finditer(data) if found[1]), None)

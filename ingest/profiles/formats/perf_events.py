@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+#: Events whose period is in nanoseconds.
+CLOCK_EVENTS = ("cpu_clock", "task_clock")
 #: Events that stand for processor time, by which of them does when a recording has several.
-_CPU_EVENTS = ("cpu_clock", "task_clock", "cycles", "cpu_cycles", "ref_cycles", "ibs_op")
+_CPU_EVENTS = (*CLOCK_EVENTS, "cycles", "cpu_cycles", "ref_cycles", "ibs_op")
 _MODIFIERS = re.compile(r":[ukhpPGHSDWIeb]*$")
 _WITH_UNIT = re.compile(r"([^/]+)/([^/,]*)[^/]*/\w*")
 _NO_NAME = re.compile(r"[^A-Za-z0-9]+")

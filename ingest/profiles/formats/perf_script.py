@@ -1,4 +1,4 @@
-"""Output of ``perf script`` with stacks: a line for each sample, and its frames below it, from the leaf.
+"""Output of ``perf script``: a line for each sample, followed by its frames from the leaf if it has a call graph.
 
 ::
 
@@ -6,7 +6,10 @@
             55d0a1c3 cart::total+0x21 (/srv/shop)
             7f1c0a10 [unknown] (/usr/lib/libc.so.6)
 
-Each sample counts once and stands below the name of its program, as FlameGraph's stackcollapse-perf.pl has it.
+Without a call graph the only frame ends the sample's line. The program's name is the root of each stack, as in
+FlameGraph's stackcollapse-perf.pl. The number before the event is the period: how many events the sample stands for.
+``perf report`` weights samples by it. That matters when perf adjusts the period to reach a frequency, its default for
+hardware events; if all periods are equal, counting samples gives the same shares.
 """
 
 from __future__ import annotations
@@ -14,11 +17,13 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.perf_events import counted_by, cpu_event_of
+from ingest.profiles.formats.kinds import Meaning
+from ingest.profiles.formats.perf_events import CLOCK_EVENTS, counted_by, cpu_event_of
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks, add_moments
@@ -31,7 +36,7 @@ LABEL_EVENT = "event"
 #: Program, thread or process/thread, processor, time, period, event. perf prints at most 16 bytes of the program.
 SAMPLE_LINE = re.compile(
     rb"[ \t]*(\S.{0,40}?)[ \t]+(-?[0-9]+(?:/[0-9]+)?)[ \t]+(?:\[[0-9]+\][ \t]+)?([0-9]+\.[0-9]+):[ \t]+"
-    rb"(?:[0-9]+[ \t]+)?(\S+?):(?:[ \t]|$)"
+    rb"(?:([0-9]{1,19})[ \t]+)?(\S+?):(?:[ \t]|$)"
 )
 #: Address, function if any, and binary. Looks first whether a line ends in a binary, and for the end of a function only
 #: where no blank is: otherwise the time would grow with the square of the line.
@@ -40,38 +45,82 @@ _FRAME = re.compile(r"(?=.*\)\Z)[0-9a-f]+(?:[ \t]++(.*?[^ \t])(?:\+0x[0-9a-f]+)?
 _SOURCE_LINE = re.compile(r".+:[0-9]+|.+\[[0-9a-f]+\]|.+\+0x[0-9a-f]+")
 _SHOWN_CHARS = 100
 _MAX_SECONDS_DIGITS = 10
-_SAMPLES = SampleType("samples", "count")
+_SAMPLES, _EVENTS = SampleType("samples", "count"), SampleType("events", "count")
 _UNKNOWN, _INLINED = "[unknown]", "inlined"
+
+
+@dataclass(slots=True)
+class _Sample:
+    program: str
+    thread: str
+    seconds: str
+    period: int  #: 1 if the output has no periods
+    event: str
+    rest: str  #: of the sample's line
+    frames: list[str] = field(default_factory=list)  #: leaf first
 
 
 def convert_perf_script(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[Converted]:
-    """Return the profile of samples; one for each event, with its name as a label, when there are several.
+    """Return a profile for each event, with the event's name as a label when there are several.
 
-    Events that are no processor time have a type of their own, so that nobody adds them to it. What ``hints`` say is
-    about processor time, or about the only event.
+    Events other than CPU time get a type of their own, so that queries do not add them to it. ``hints`` apply to CPU
+    time, or to the only event.
     """
     trees: dict[str, StackTree] = {}
+    periods: dict[str, set[int]] = defaultdict(set)
     moments: dict[str, dict[tuple[str, str], list[tuple[int, int]]]] = defaultdict(lambda: defaultdict(list))
-    for (program, thread, seconds, event), leaf_first in _samples(data):
-        tree = trees.get(event)
+    for sample in _samples(data):
+        tree = trees.get(sample.event)
         if tree is None:
-            tree = trees[event] = StackTree((_SAMPLES,), limits)
-        node = tree.named_child(ROOT, program)
-        for text in reversed(leaf_first):
+            tree = trees[sample.event] = StackTree((_SAMPLES, _EVENTS), limits)
+        node = tree.named_child(ROOT, sample.program)
+        if not sample.frames and _FRAME.fullmatch(sample.rest):
+            sample.frames.append(sample.rest)
+        for text in reversed(sample.frames):
             node = tree.child(node, tree.frame(*_place(text)))
-        tree.add(node, 1)
+        tree.add(node, 1, sample.period)
+        periods[counted_by(sample.event)].add(sample.period)
         if tracks is not None:
-            moments[event][program, thread].append((_nanoseconds(seconds), node))
+            moments[sample.event][sample.program, sample.thread].append((_nanoseconds(sample.seconds), node))
     if tracks is not None:
         _add_tracks(tracks, trees, moments)
     cpu_event = cpu_event_of(trees)
-    is_said = bool(hints.kind) and len(trees) == 1
-    return [
-        _converted(event, tree, hints, is_said or counted_by(event) == cpu_event, len(trees) > 1)
-        for event, tree in trees.items()
-    ]
+    profiles = []
+    for event, tree in trees.items():
+        counter = counted_by(event)
+        follows_hints = counter == cpu_event or (bool(hints.kind) and len(trees) == 1)
+        labels = ((LABEL_EVENT, event),) if len(trees) > 1 else ()
+        for meaning, column in _measures(counter, hints if follows_hints else None, len(periods[counter]) > 1):
+            pprof = tree.column(column, meaning.sample_type, meaning.factor).pprof(
+                meaning.period_type, meaning.period, hints.moment_ns()
+            )
+            notes = (_periods_note(meaning.sample_type),) if column else ()
+            profiles.append(Converted(((LABEL_NAME, meaning.metric_name), *labels), pprof, notes=notes))
+    return profiles
+
+
+def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> list[tuple[Meaning, int]]:
+    """Return the profile types of one event, each with its column: 0 for samples, 1 for the sum of their periods."""
+    counted = hints.counted() if hints else replace(ImportHints().counted(), metric_name=counter)
+    if not periods_differ:
+        return [(counted, 0)]
+    if hints and counter in CLOCK_EVENTS:
+        return [(hints.timed("cpu"), 1)]
+    weighted = replace(
+        ImportHints().counted(), metric_name=counted.metric_name, sample_type=SampleType(counter, "count")
+    )
+    if hints and not hints.sample_rate:
+        return [(weighted, 1)]  # pages and `phlare top` choose a CPU type by default, so only the right one is stored
+    return [(weighted, 1), (counted, 0)]
+
+
+def _periods_note(weighted: SampleType) -> str:
+    return (
+        f"The samples have different periods. The type {weighted.name} is weighted by them, as in perf report; a count "
+        "of samples can rank functions differently."
+    )
 
 
 def _add_tracks(
@@ -93,33 +142,24 @@ def _nanoseconds(seconds: str) -> int:
     return int(whole + fraction[:9].ljust(9, "0"))
 
 
-def _converted(event: str, tree: StackTree, hints: ImportHints, is_meant: bool, has_others: bool) -> Converted:
-    """Return the profile of one event; ``is_meant`` by what the hints say."""
-    meaning = hints.counted() if is_meant else ImportHints().counted()
-    name = meaning.metric_name if is_meant else counted_by(event)
-    tree.stand_for(meaning.sample_type, meaning.factor)
-    labels = ((LABEL_NAME, name), *([(LABEL_EVENT, event)] if has_others else []))
-    return Converted(labels, tree.pprof(meaning.period_type, meaning.period, hints.moment_ns()))
-
-
-def _samples(data: bytes) -> Iterator[tuple[list[str], list[str]]]:
-    """Yield program, thread, time and event of each sample, and the lines of its frames."""
-    head: list[str] = []
-    frames: list[str] = []
+def _samples(data: bytes) -> Iterator[_Sample]:
+    sample: _Sample | None = None
     for number, line in lines_of(data):
         if line.startswith(b"#"):
             continue
         text = line.decode()
-        if _FRAME.fullmatch(text) and head:
-            frames.append(text)
-        elif found := SAMPLE_LINE.match(line):
-            if head:
-                yield head, frames
-            head, frames = [part.decode() for part in found.groups()], []
-        elif not head or not _SOURCE_LINE.fullmatch(text):
+        # Samples are tried first: the line of a program such as dd or cc1 also reads as an address and a function.
+        if found := (b": " in line or b":\t" in line) and SAMPLE_LINE.match(line):
+            if sample:
+                yield sample
+            program, thread, seconds, period, event = (part.decode() for part in found.groups(b"1"))
+            sample = _Sample(program, thread, seconds, int(period), event, line[found.end() :].decode().strip())
+        elif sample and _FRAME.fullmatch(text):
+            sample.frames.append(text)
+        elif not sample or not _SOURCE_LINE.fullmatch(text):
             raise malformed(f"line {number} is neither a sample nor a frame of perf script: {text[:_SHOWN_CHARS]!r}")
-    if head:
-        yield head, frames
+    if sample:
+        yield sample
 
 
 def _place(text: str) -> tuple[str, str]:

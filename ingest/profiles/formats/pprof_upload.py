@@ -46,24 +46,20 @@ def convert_pprof(data: bytes, type_config: bytes, spy_name: str, from_ns: int, 
     if isinstance(decoded, Rejection):
         raise Refused(decoded)
     configured = decode_json(type_config, dict[str, _TypeConfig]) if type_config else {}
-    name = _name_of(decoded, {key: one.display_name for key, one in configured.items() if one.display_name})
+    name = profile_name(decoded, {key: one.display_name for key, one in configured.items() if one.display_name})
     if spy_name in _SPIES_NAMED_BY_FILE:
         plain = with_function_names(plain, decoded, _pyspy_name if spy_name == _PYSPY else _file_and_name)
-    if 0 <= int(decoded.header[wire.TIME_NANOS]) < _YEAR_NS:
+    if lacks_time(decoded):
         plain = with_time(plain, from_ns)
     return [Converted(((LABEL_NAME, name),), plain)]
 
 
-def inferred_name(data: bytes, limits: Limits) -> str | Rejection:
-    """Return the name for a pprof message, gzipped or not, or why it cannot be read."""
-    try:
-        decoded = decode_pprof(read_pprof(data, limits))
-        return decoded if isinstance(decoded, Rejection) else _name_of(decoded, {})
-    except Refused as refused:
-        return refused.rejection
+def lacks_time(decoded: Decoded) -> bool:
+    """Return whether a profile has no time, or one in 1970 because its agent used another unit."""
+    return 0 <= int(decoded.header[wire.TIME_NANOS]) < _YEAR_NS
 
 
-def _name_of(decoded: Decoded, display_names: Mapping[str, str]) -> str:
+def profile_name(decoded: Decoded, display_names: Mapping[str, str]) -> str:
     """Return the name for a profile; what its sender says of it comes first."""
     types = sample_types_of(decoded)
     is_block = not display_names and is_block_profile(decoded)

@@ -6,8 +6,9 @@ would be the same series at the same time, where equal ones are taken for a repe
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 import msgspec
@@ -22,6 +23,7 @@ from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import SECOND_NS, Limits
+from ingest.profiles.stacks.columns import SampleType
 
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 LABEL_PROFILE_NAME = "profile_name"
@@ -30,6 +32,16 @@ _UNIT_NS = {"seconds": SECOND_NS, "milliseconds": 1_000_000, "microseconds": 1_0
 _OTHER_UNITS = ("none", "bytes")
 #: Beyond this no unit makes an int64 of a number.
 _MAX_NUMBER = 1e19
+
+#: The format has no field for what a profile measures, so exporters such as austin2speedscope put it into the name.
+#: "CPU profile" is no evidence: pyinstrument gives that name to wall time.
+_TIME_MEASURE = re.compile(r"(cpu|wall)(?:[ -]clock)?(?: time\b.*)?", re.IGNORECASE)
+_BYTE_MEASURES = (
+    (re.compile(r"\b(?:dealloc|free)", re.IGNORECASE), "freed_space"),
+    (re.compile(r"\balloc", re.IGNORECASE), "alloc_space"),
+    (re.compile(r"\b(?:in[ _-]?use|live\b|retained)", re.IGNORECASE), "inuse_space"),
+)
+_THREAD = re.compile(r"(?:process|thread)\b", re.IGNORECASE)
 
 Number = int | float
 
@@ -83,20 +95,25 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
     """
     file = _read(data)
     several = len(file.profiles) > 1
-    return _convert(file, lambda unit: _meaning(unit, app, sample_rate, several=several), from_ns, limits)
+
+    def meaning(unit: str) -> Meaning:
+        return _meaning(unit, app, sample_rate, several=several)
+
+    return _convert(file, meaning, from_ns, limits, is_type_given=True)
 
 
 def convert_speedscope_file(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[Converted]:
-    """Return the profiles of a file that a person brings: all of them count what was said, or what their unit says."""
+    """Return the profiles of a file that a person brings: each counts what its name, the hints or its unit says."""
 
     def meaning(unit: str) -> Meaning:
         if unit == "bytes":
             return ImportHints(hints.kind).counted("bytes")
         return hints.timed("wall") if _known(unit) in _UNIT_NS else hints.counted()
 
-    return _convert(_read(data), meaning, hints.moment_ns(), limits, tracks)
+    file = _read(data)
+    return _convert(file, meaning, hints.moment_ns(), limits, tracks, is_type_given=bool(hints.kind))
 
 
 def _read(data: bytes) -> _File:
@@ -107,14 +124,25 @@ def _read(data: bytes) -> _File:
 
 
 def _convert(
-    file: _File, meaning_of_unit: Callable[[str], Meaning], from_ns: int, limits: Limits, tracks: Tracks | None = None
+    file: _File,
+    meaning_of_unit: Callable[[str], Meaning],
+    from_ns: int,
+    limits: Limits,
+    tracks: Tracks | None = None,
+    *,
+    is_type_given: bool,
 ) -> list[Converted]:
+    """Return the profiles of a file. A type from the client cannot merge measures that the file keeps apart."""
+    follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
         key = (profile.name, profile.unit)
         part = parts.get(key)
         if part is None:
-            part = parts[key] = _part(meaning_of_unit(profile.unit), file.shared.frames, limits)
+            meaning = meaning_of_unit(profile.unit)
+            if follows_names and (measure := _measure(profile)):
+                meaning = _measuring(meaning, measure)
+            part = parts[key] = _part(meaning, file.shared.frames, limits)
         track = None
         if tracks is not None and profile.unit in _UNIT_NS:
             track = tracks.track(profile.name, part.tree, ROOT)
@@ -125,7 +153,36 @@ def _convert(
             _read_samples(profile, part, track)
         else:
             raise malformed(f"the profile {profile.name[:100]!r} is neither evented nor sampled")
-    return [_converted(key[0], part, from_ns) for key, part in parts.items()]
+    notes = _notes(parts)
+    return [replace(_converted(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
+
+
+def _measure(profile: _Profile) -> str:
+    """Return the sample type that a profile's name states, or an empty string."""
+    if profile.unit == "bytes":
+        return next((measure for pattern, measure in _BYTE_MEASURES if pattern.search(profile.name)), "")
+    found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in _UNIT_NS else None
+    return found[1].lower() if found else ""
+
+
+def _measuring(meaning: Meaning, measure: str) -> Meaning:
+    if measure in ("cpu", "wall"):
+        return replace(time_meaning_of(f".{measure}", meaning.period), service=meaning.service)
+    return replace(meaning_of(".bytes", 0), service=meaning.service, sample_type=SampleType(measure, "bytes"))
+
+
+def _notes(parts: dict[tuple[str, str], _Part]) -> tuple[str, ...]:
+    """Return a warning if profiles share a type although their names are not just those of different threads."""
+    names: dict[SampleType, set[str]] = {}
+    for (name, _), part in parts.items():
+        if not _THREAD.match(name):
+            names.setdefault(part.meaning.sample_type, set()).add(re.sub(r"[0-9]+", "", name))
+    if all(len(distinct) == 1 for distinct in names.values()):
+        return ()
+    return (
+        "Several profiles of this file have the same type, so queries add them up. If they measure different things, "
+        f"select one with the label {LABEL_PROFILE_NAME}.",
+    )
 
 
 def _known(unit: str) -> str:

@@ -1,12 +1,14 @@
 """Stacks as a tree: equal stacks are summed while a file is read, so that memory follows what differs.
 
 A node is a number, the root is 0. A stack is the path from the root to a node. The bounds are those a profile has
-anyway, applied before it is built: deeper frames are cut on the leaf side as pushing would cut them.
+anyway, applied before it is built: deeper frames are cut on the leaf side. One frame beyond the depth limit is
+retained, so that the distributor cuts and counts the stack as it does for any pprof profile.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from copy import copy
 
 from ingest.profiles.formats.refused import Refused, malformed, too_large
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
@@ -69,7 +71,7 @@ class StackTree:
         found = self._children.get(key)
         if found is None:
             depth = self._depths[node] + 1
-            if depth > self._limits.max_profile_stacktrace_depth:
+            if depth > self._limits.max_profile_stacktrace_depth + 1:
                 return node
             found = len(self._parents)
             if found > MAX_NODES:
@@ -113,11 +115,13 @@ class StackTree:
             if sums[index] > MAX_VALUE:
                 raise malformed("the values of the file are above the range of 64 bits")
 
-    def stand_for(self, sample_type: SampleType, factor: int) -> None:
-        """Make ``factor`` of another type of each value, in a tree of one value a stack."""
-        counted, self._types, self._values = self._values, (sample_type,), {}
-        for node, (value,) in counted.items():
-            self.add(node, value * factor)
+    def column(self, index: int, sample_type: SampleType, factor: int) -> StackTree:
+        """Return a tree with only one of the values, times ``factor``. It shares its frames and nodes with this one."""
+        tree = copy(self)
+        tree._types, tree._values = (sample_type,), {}
+        for node, values in self._values.items():
+            tree.add(node, values[index] * factor)
+        return tree
 
     def pprof(
         self, period_type: SampleType = _NO_TYPE, period: int = 0, time_ns: int = 0, duration_ns: int = 0

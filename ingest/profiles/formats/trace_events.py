@@ -1,16 +1,21 @@
-"""Trace events that say when functions began and ended, as py-spy's ``chrometrace``, viztracer and Hermes write them.
+"""Trace events with the begin and end of calls, as py-spy's ``chrometrace``, viztracer, PyTorch and Hermes write them.
 
-Each thread has spans inside each other: complete events (``X``) with a duration, or pairs of begin and end (``B``,
-``E``). What a span does not pass on to those inside it is the time of its own function. Older versions of Hermes have
-``samples`` instead, each with a frame that leads to its callers, and lasting until the next of its thread.
+A span is a complete event (``X``) or a pair of begin and end (``B``, ``E``). At any time, a thread's stack consists of
+its open spans, the longest outermost. For nested spans that is the call stack. It also keeps the total of spans that
+overlap, such as PyTorch's ``record_function``, which begins inside ``__enter__`` and ends inside ``__exit__``.
+
+Older versions of Hermes have ``samples`` instead. Each names a frame that leads to its callers, and lasts until the
+next sample of its thread.
 
 Described at https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU.
 """
 
 from __future__ import annotations
 
+import heapq
 import re
-from collections import defaultdict
+from bisect import bisect_left
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
@@ -25,6 +30,14 @@ from ingest.profiles.formats.tracks import Track
 _MICROSECOND_NS = 1000
 #: Beyond this no time in microseconds is an int64 of nanoseconds.
 _MAX_US = 9e15
+_MAX_NS = 1 << 63
+#: Spans that overlap by up to this much were nested or consecutive before their times were rounded.
+_ROUNDING_NS = 1000
+#: Frames per span that overlaps may move to another caller; beyond it the events are not calls.
+_MAX_MOVES_PER_SPAN = 100
+#: PyTorch's span around the whole recording.
+_BOOKKEEPING = "Trace"
+_ASYNC_BEGINS = ("b", "S")
 _UNNAMED = "(unnamed)"
 _JS_PLACE = re.compile(r"(.*)\((.+):([0-9]{1,9}):[0-9]+\)")
 
@@ -46,6 +59,7 @@ class SpanEvent(msgspec.Struct):
 
     ph: str = ""
     name: str = ""
+    cat: str = ""
     pid: int | str = 0
     tid: int | str = 0
     ts: _Time = 0
@@ -76,30 +90,86 @@ class _Span(NamedTuple):
     frame: int
 
 
-def spans_of(events: Iterable[SpanEvent], tree: StackTree) -> dict[Thread, list[_Span]]:
-    """Return the spans of each thread, in the order in which they begin, the outer ones first.
+def spans_of(events: Iterable[SpanEvent], tree: StackTree, skipped: Counter[str]) -> dict[Thread, list[_Span]]:
+    """Return the spans of each thread by their start, the outer ones first, and count in `skipped` what has none.
 
-    A span that nothing ends lasts as long as its thread has events; an end without a begin is none.
+    A span without an end lasts until the last event of its thread.
     """
     of_thread: dict[Thread, list[SpanEvent]] = defaultdict(list)
     for event in events:
-        if event.ph in ("B", "E", "X"):
+        if event.ph in _ASYNC_BEGINS:
+            skipped["async_spans"] += 1
+        elif event.ph == "X" and event.cat == _BOOKKEEPING:
+            skipped["profiler_spans"] += 1
+        elif event.ph in ("B", "E", "X"):
             of_thread[event.pid, event.tid].append(event)
-    found = {thread: _matched(those, tree) for thread, those in of_thread.items()}
+    found = {thread: _matched(those, tree, skipped) for thread, those in of_thread.items()}
     return {thread: spans for thread, spans in found.items() if spans}
 
 
 def add_spans(tree: StackTree, root: int, spans: Sequence[_Span], track: Track | None = None) -> None:
-    """Add the own time of the spans of a thread below ``root``."""
-    open_: list[tuple[int, int]] = []  # end and node
-    now_ns = 0
+    """Add the self time of a thread's spans below ``root``."""
+    stack = _SpanStack(tree, root, track, _MAX_MOVES_PER_SPAN * len(spans))
     for span in spans:
-        now_ns = _advance(tree, open_, now_ns, span.start_ns, track)
-        # One that ends after its caller, by rounding or because it was cut, ends with it.
-        end_ns = min(span.end_ns, open_[-1][0]) if open_ else span.end_ns
-        open_.append((end_ns, tree.child(open_[-1][1] if open_ else root, span.frame)))
-    if spans:
-        _advance(tree, open_, now_ns, max(span.end_ns for span in spans), track)
+        stack.open(span)
+    stack.advance(max((span.end_ns for span in spans), default=0))
+
+
+class _SpanStack:
+    """The open spans of a thread while time advances."""
+
+    def __init__(self, tree: StackTree, root: int, track: Track | None, max_moves: int) -> None:
+        self._tree, self._track, self._moves_left = tree, track, max_moves
+        self._now_ns = -_MAX_NS
+        self._opened = 0
+        #: Negated duration, serial number, end and frame of each span. Sorted, so the outermost is first.
+        self._open: list[tuple[int, int, int, int]] = []
+        self._nodes = [root]  #: the root, then the node of each open span
+        self._ends: list[tuple[int, int, tuple[int, int, int, int]]] = []  #: a heap; inner spans end first
+
+    def open(self, span: _Span) -> None:
+        """Advance to the start of a span and put it on the stack."""
+        self.advance(span.start_ns)
+        end_ns = span.end_ns
+        while self._ends and (other_end_ns := self._ends[0][0]) < end_ns:
+            overlap_ns, overhang_ns = other_end_ns - self._now_ns, end_ns - other_end_ns
+            if min(overlap_ns, overhang_ns) > _ROUNDING_NS:
+                break
+            if overhang_ns <= overlap_ns:
+                end_ns = other_end_ns
+            else:
+                self.advance(other_end_ns)
+        self._opened += 1
+        entry = (self._now_ns - end_ns, self._opened, end_ns, span.frame)
+        at = bisect_left(self._open, entry)
+        self._open.insert(at, entry)
+        heapq.heappush(self._ends, (end_ns, -self._opened, entry))
+        self._rebuild(at)
+
+    def advance(self, until_ns: int) -> None:
+        """Charge the time until then to the innermost spans, and close those that end."""
+        while self._ends and self._ends[0][0] <= until_ns:
+            end_ns, _, entry = heapq.heappop(self._ends)
+            self._charge(end_ns)
+            at = bisect_left(self._open, entry)
+            del self._open[at]
+            self._rebuild(at)
+        self._charge(until_ns)
+
+    def _charge(self, until_ns: int) -> None:
+        if until_ns > self._now_ns:
+            if self._open:
+                _add(self._tree, self._nodes[-1], self._now_ns, until_ns, self._track)
+            self._now_ns = until_ns
+
+    def _rebuild(self, first: int) -> None:
+        """Find the nodes of the open spans from position `first` on."""
+        self._moves_left -= len(self._open) - first
+        if self._moves_left < 0:
+            raise malformed("the spans of a thread overlap too often to be calls")
+        del self._nodes[first + 1 :]
+        for *_, frame in self._open[first:]:
+            self._nodes.append(self._tree.child(self._nodes[-1], frame))
 
 
 def add_samples_of_frames(
@@ -140,18 +210,7 @@ def _add(tree: StackTree, node: int, start_ns: int, end_ns: int, track: Track | 
         track.add(node, start_ns, end_ns)
 
 
-def _advance(tree: StackTree, open_: list[tuple[int, int]], now_ns: int, until_ns: int, track: Track | None) -> int:
-    """Add the time up to a moment to the functions that run, and close those that end by then."""
-    while open_ and open_[-1][0] <= until_ns:
-        end_ns, node = open_.pop()
-        _add(tree, node, now_ns, max(end_ns, now_ns), track)
-        now_ns = max(now_ns, end_ns)
-    if open_:
-        _add(tree, open_[-1][1], now_ns, until_ns, track)
-    return until_ns
-
-
-def _matched(events: list[SpanEvent], tree: StackTree) -> list[_Span]:
+def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) -> list[_Span]:
     """Return the spans of the events of one thread."""
     moments = [_ns(event.ts) for event in events]
     in_order = sorted(range(len(events)), key=moments.__getitem__)
@@ -169,21 +228,23 @@ def _matched(events: list[SpanEvent], tree: StackTree) -> list[_Span]:
         elif event.ph == "B":
             open_.append((len(found), start_ns, event.name))
             found.append(_Span(start_ns, start_ns, _frame(event, tree)))
-        else:
-            _close(open_, found, event.name, start_ns)
+        elif not _close(open_, found, event.name, start_ns):
+            skipped["ends_without_begin"] += 1
     for place, _, _ in open_:
         found[place] = found[place]._replace(end_ns=last_ns)
+        skipped["missing_ends"] += 1
     return [found[at] for at in sorted(range(len(found)), key=lambda at: (found[at].start_ns, -found[at].end_ns, at))]
 
 
-def _close(open_: list[tuple[int, int, str]], found: list[_Span], name: str, end_ns: int) -> None:
-    """End the innermost span of this name, or the innermost at all when the end has no name."""
+def _close(open_: list[tuple[int, int, str]], found: list[_Span], name: str, end_ns: int) -> bool:
+    """End the innermost span of this name, or the innermost of all if `name` is empty. Returns whether there is one."""
     for back in range(len(open_) - 1, -1, -1):
         place, _, opened = open_[back]
         if not name or name == opened:
             found[place] = found[place]._replace(end_ns=end_ns)
             del open_[back]
-            return
+            return True
+    return False
 
 
 def _frame(event: SpanEvent, tree: StackTree) -> int:

@@ -26,6 +26,11 @@ def with_time(data: bytes, time_ns: int) -> bytes:
     return data + scalar_fields(time_ns, 0, 0)
 
 
+def has_field(raw: U8, number: int) -> bool:
+    """Return whether a well-formed message has a field with this number."""
+    return bool(rewrite_kernels.copy_without(raw, number, np.empty(len(raw), np.uint8)) < len(raw))
+
+
 def with_function_names(data: bytes, decoded: Decoded, rename: Callable[[str, str], str]) -> bytes:
     """Return the message with ``rename(name, filename)`` as the name of each function.
 

@@ -11,13 +11,14 @@ its time is whole, and are counted as dropped.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 
 import msgspec
 
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.json_file import decode_json
+from ingest.profiles.formats.json_file import closed_array, decode_json
 from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.trace_events import (
@@ -45,13 +46,17 @@ _MAX_START_US = 9e15
 
 class _Event(SpanEvent):
     id: int | str = ""
-    cat: str = ""
+
+
+class _Viztracer(msgspec.Struct):
+    overflow: bool = False
 
 
 class _Trace(msgspec.Struct, rename="camel"):
     trace_events: list[_Event]
     samples: msgspec.Raw = msgspec.Raw(b"[]")
     stack_frames: msgspec.Raw = msgspec.Raw(b"{}")
+    viztracer: _Viztracer = msgspec.field(default_factory=_Viztracer, name="viztracer_metadata")
 
 
 class _CpuProfile(msgspec.Struct, rename="camel"):
@@ -91,19 +96,31 @@ def convert_chrome_trace(
 ) -> list[Converted]:
     """Return the profile of time on the clock; threads are frames at the root when there are several."""
     is_list = data.lstrip()[:1] == b"["
-    trace = _Trace(decode_json(data, list[_Event])) if is_list else decode_json(data, _Trace)
+    trace = _Trace(decode_json(closed_array(data), list[_Event])) if is_list else decode_json(data, _Trace)
     meaning = hints.timed("wall")
     tree = StackTree((meaning.sample_type,), limits)
     dropped = _add_profiles(trace, tree, tracks)
     if dropped is None:
-        if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks):
+        dropped = Counter()
+        if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks, dropped):
             raise malformed("the recording of Chrome has no CPU profile; record one with JavaScript samples enabled")
-        dropped = {}
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
-    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof, dropped)]
+    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof, dict(dropped), _notes(trace, dropped))]
 
 
-def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> dict[str, int] | None:
+def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:
+    notes = []
+    if trace.viztracer.overflow:
+        notes.append(
+            "viztracer's buffer overflowed and lost the earliest calls: their time is missing, or is shown as self "
+            "time of their callers. Record with a larger --tracer_entries."
+        )
+    if dropped["missing_ends"]:
+        notes.append("Calls that had not ended when the recording stopped last until the last event of their thread.")
+    return tuple(notes)
+
+
+def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> Counter[str] | None:
     """Add the CPU profiles of V8 and return what is missing in them; None when there are none."""
     threads = [one for one in _threads(trace.trace_events) if one.samples]
     if not threads:
@@ -114,10 +131,10 @@ def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> dict
         missing = _missing_nodes(one)
         missing_count += len(missing)
         add_samples(tree, root, [*one.nodes, *missing], one.samples, one.deltas_us, track, one.start_ns)
-    return {_DROPPED_NODES: missing_count} if missing_count else {}
+    return +Counter({_DROPPED_NODES: missing_count})
 
 
-def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> bool:
+def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None, skipped: Counter[str]) -> bool:
     """Add the calls that other programs write as trace events, and return whether there was any."""
     if samples := decode_json(bytes(trace.samples), list[StackSample]):
         threads = list(dict.fromkeys((one.pid, one.tid) for one in samples))
@@ -126,7 +143,7 @@ def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> bool:
         root_of = {thread: root for thread, (root, _) in roots.items()}
         add_samples_of_frames(tree, root_of, samples, frames, {thread: track for thread, (_, track) in roots.items()})
         return True
-    spans = spans_of(trace.trace_events, tree)
+    spans = spans_of(trace.trace_events, tree, skipped)
     for (root, track), those in zip(_roots(trace, tree, list(spans), tracks), spans.values(), strict=True):
         add_spans(tree, root, those, track)
     return bool(spans)

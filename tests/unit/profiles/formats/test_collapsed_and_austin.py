@@ -148,3 +148,16 @@ def test_what_is_no_stack_is_refused(data: bytes, named: str, says: str) -> None
     rejection = refused(data, named=named)
     assert rejection.reason is Reason.MALFORMED_PROFILE
     assert says in rejection.message
+
+
+@pytest.mark.parametrize(
+    ("command", "shown"),
+    [
+        ("python -c import job\njob.run()", "python -c import job job.run()"),
+        ("python -c import job; job.run()", "python -c import job, job.run()"),
+        ("python -c n = 3\n\nrun(n)", "python -c n = 3  run(n)"),
+    ],
+)
+def test_the_command_line_of_a_py_spy_process_is_one_frame(command: str, shown: str) -> None:
+    data = f'process 1:"app";process 2:"{command}";run (job.py:3) 9\nprocess 1:"app";main (app.py:2) 4\n'
+    assert folded(only(data.encode())) == {f'process 1:"app";process 2:"{shown}";run': 9, 'process 1:"app";main': 4}

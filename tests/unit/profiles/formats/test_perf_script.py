@@ -102,3 +102,36 @@ def test_a_line_that_is_no_frame_is_refused_soon_however_long(unread: bytes) -> 
 
 def test_a_frame_without_a_function_is_one_of_its_binary() -> None:
     assert folded(only(b"shop 1 5.25: cycles: \n\t1f  (/lib/libc.so.6)\n\t2f g (/a)\n")) == {"shop;g;[libc.so.6]": 1}
+
+
+def with_periods(event: str, *samples: tuple[str, int]) -> bytes:
+    return "".join(
+        f"shop 7 1.5: {period} {event}:\n\t1f {name}+0x2 (/srv/shop)\n\n" for name, period in samples
+    ).encode()
+
+
+@pytest.mark.parametrize(
+    ("event", "name", "weighted"),
+    [
+        ("cycles:P", "process_cpu", ("cycles", "count")),
+        ("page-faults", "page_faults", ("page_faults", "count")),
+        ("task-clock", "process_cpu", ("cpu", "nanoseconds")),
+    ],
+)
+def test_samples_are_weighted_by_periods_that_differ(event: str, name: str, weighted: tuple[str, str]) -> None:
+    first = imported(with_periods(event, ("wake", 10), ("wake", 20), ("total", 9_000))).profiles[0]
+    assert (dict(first.labels)["__name__"], types_of(first)) == (name, [weighted])
+    assert folded(first) == {"shop;wake": 30, "shop;total": 9_000}
+    assert "perf report" in first.notes[0]
+
+
+def test_a_sample_rate_gives_time_beside_the_weighted_events() -> None:
+    _, timed = imported(with_periods("cycles", ("wake", 10), ("total", 90)), ImportHints(sample_rate=100)).profiles
+    assert (types_of(timed), folded(timed).total()) == ([("cpu", "nanoseconds")], 20_000_000)
+
+
+@pytest.mark.parametrize("program", ["shop", "dd", "Web Content"])
+def test_without_call_graphs_the_function_is_on_the_line_of_the_sample(program: str) -> None:
+    ends = ["55d0 total+0x21 (/srv/shop)"] * 2 + ["7f1c malloc+0x4 (/lib/libc.so.6)", "7f20 [unknown] (/lib/libm.so)"]
+    data = "".join(f"{program:>16}  4711 81.01:   10000 cpu-clock:      {end}\n" for end in ends)
+    assert folded(only(data.encode())) == {f"{program};total": 2, f"{program};malloc": 1, f"{program};[libm.so]": 1}

@@ -11,10 +11,12 @@ from hypothesis import strategies as st
 
 from ingest.profiles.formats.convert import convert_body
 from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, parse_parameters
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason, Rejection
+from tests.support.formats.importing import imported
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 
 FRAMES = [{"name": name} for name in "abcd"]
@@ -169,7 +171,7 @@ def test_deep_events_cost_no_more_than_their_number():
     events += [{"type": "C", "frame": 0, "at": depth + n} for n in range(depth)]
     (one,) = converted(file(evented("", events=events, endValue=2 * depth)), rate="0")
     stacks = folded(one)
-    assert len(stacks) == 1000
+    assert len(stacks) == 1001
     assert sum(stacks.values()) == 2 * depth - 1
 
 
@@ -203,3 +205,42 @@ def test_events_and_samples_of_the_same_calls_are_the_same_profile(roots: list):
     (first,) = converted(file(evented("", events=events, endValue=at)))
     (second,) = converted(file(sampled(samples=samples, weights=weights, unit="none", endValue=at)))
     assert folded(first) == folded(second)
+
+
+def measured(name: str, unit: str, weight: int) -> dict[str, Any]:
+    return sampled(name=name, unit=unit, samples=[[0]], weights=[weight])
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        (
+            "CPU time profile for 1:0:1",
+            "Wall time profile for 1:0:1",
+            "Memory allocation profile",
+            "Memory deallocation profile",
+        ),
+        ("cpu", "wall", "alloc_space", "freed"),
+        ("CPU Time", "Wall-clock time (main)", "Allocated bytes", "Bytes freed"),
+    ],
+)
+def test_the_measures_of_a_file_stay_separate_types(names: tuple[str, ...]):
+    body = file(*map(measured, names, ("microseconds", "milliseconds", "bytes", "bytes"), (7, 9, 640, 64)))
+    expected = [
+        ("process_cpu", [("cpu", "nanoseconds")], 7_000),
+        ("wall", [("wall", "nanoseconds")], 9_000_000),
+        ("memory", [("alloc_space", "bytes")], 640),
+        ("memory", [("freed_space", "bytes")], 64),
+    ]
+    for profiles in (imported(body).profiles, imported(body, ImportHints("cpu")).profiles, converted(body)):
+        assert [(dict(one.labels)["__name__"], types_of(one), folded(one)["a"]) for one in profiles] == expected
+
+
+@pytest.mark.parametrize(
+    ("names", "warns"),
+    [(('Thread 1 "cpu"', 'Thread 2 "pool"'), False), (("worker 1", "worker 2"), False), (("user", "real"), True)],
+)
+def test_profiles_that_may_measure_different_things_get_a_note(names: tuple[str, str], warns: bool):
+    result = imported(file(*(measured(name, "seconds", 1) for name in names)))
+    assert [types_of(one) for one in result.profiles] == [[("wall", "nanoseconds")]] * 2
+    assert any("profile_name" in note for note in result.notes) == warns

@@ -6,9 +6,11 @@ import json
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from tests.support.formats.importing import only, refused
-from tests.support.formats.reading import folded, frames_of
+from tests.support.formats.reading import folded, frames_of, self_and_total
 
 
 def event(ph: str, name: str, ts: float | str, **more: Any) -> dict[str, Any]:
@@ -30,7 +32,10 @@ CALLS = {"main": 2_000, "main;total": 8_000}
         pytest.param([*PAIRS, event("E", "main", 11), event("C", "memory", 5)], CALLS, id="an end too many, a counter"),
         pytest.param([*PAIRS[:2], event("E", "total", 9)], {"main": 1_000, "main;total": 8_000}, id="an end missing"),
         pytest.param(
-            [MAIN, event("X", "total", 1, dur=20)], {"main": 1_000, "main;total": 9_000}, id="longer than its caller"
+            [MAIN, event("X", "total", 1, dur=9.5)], {"main": 1_000, "main;total": 9_000}, id="ends late by rounding"
+        ),
+        pytest.param(
+            [MAIN, event("X", "next", 9.5, dur=5.5)], {"main": 10_000, "next": 5_000}, id="begins early by rounding"
         ),
         pytest.param([MAIN, event("X", "total", 0, dur=10)], {"main;total": 10_000}, id="as long as its caller"),
         pytest.param([MAIN, TOTAL, event("X", "main", 30, dur=1)], CALLS | {"main": 3_000}, id="a pause between calls"),
@@ -89,3 +94,85 @@ def test_a_sample_of_hermes_lasts_until_the_next() -> None:
 )
 def test_what_is_refused(data: bytes, says: str) -> None:
     assert says in refused(data).message
+
+
+@pytest.mark.parametrize(
+    ("spans", "expected"),
+    [
+        pytest.param(
+            {"step": (0, 900), "enter": (10, 30), "region": (20, 820), "op": (30, 810), "exit": (810, 840)},
+            {
+                "step": 70,
+                "step;enter": 10,
+                "step;region;enter": 10,
+                "step;region;op": 780,
+                "step;region;exit": 10,
+                "step;exit": 20,
+            },
+            id="record_function",
+        ),
+        pytest.param(
+            {"enter": (0, 20), "region": (10, 500)},
+            {"enter": 10, "region;enter": 10, "region": 480},
+            id="begins in a call",
+        ),
+        pytest.param(
+            {"region": (0, 500), "exit": (490, 520)},
+            {"region": 490, "region;exit": 10, "exit": 20},
+            id="ends in a call",
+        ),
+    ],
+)
+def test_a_region_that_overlaps_calls_contains_them(
+    spans: dict[str, tuple[int, int]], expected: dict[str, int]
+) -> None:
+    events = [event("X", name, start, dur=end - start) for name, (start, end) in spans.items()]
+    assert folded(only(json.dumps(events).encode())) == {stack: 1000 * us for stack, us in expected.items()}
+
+
+@given(st.lists(st.tuples(st.integers(0, 30), st.integers(1, 30)), min_size=1, max_size=12))
+def test_every_span_keeps_its_duration_however_spans_overlap(spans: list[tuple[int, int]]) -> None:
+    events = [event("X", f"f{at}", 10 * start, dur=10 * length) for at, (start, length) in enumerate(spans)]
+    stacks = folded(only(json.dumps(events).encode()))
+    assert self_and_total(stacks)[1] == {one["name"]: 1000 * one["dur"] for one in events}
+    assert stacks.total() == 10_000 * len({tick for start, length in spans for tick in range(start, start + length)})
+
+
+def test_spans_that_all_overlap_are_rejected() -> None:
+    events = [event("X", "f", 10 * at, dur=100_000) for at in range(1000)]
+    assert "overlap too often" in refused(json.dumps(events).encode()).message
+
+
+@pytest.mark.parametrize(
+    ("extra", "dropped"),
+    [
+        (
+            event("X", "PyTorch Profiler (0)", 0, dur=50, cat="Trace", pid="Spans", tid="PyTorch Profiler"),
+            "profiler_spans",
+        ),
+        (event("X", "PyTorch Profiler (1)", 0, dur=50, cat="Trace"), "profiler_spans"),
+        (event("b", "request", 0, id=1), "async_spans"),
+        (event("E", "lost", 3), "ends_without_begin"),
+    ],
+)
+def test_events_that_are_not_calls_are_skipped_and_counted(extra: dict[str, Any], dropped: str) -> None:
+    one = only(json.dumps([MAIN, TOTAL, extra]).encode())
+    assert (folded(one), one.dropped) == (CALLS, {dropped: 1})
+
+
+@pytest.mark.parametrize("end", ["", ",\n", "\r\n", ",\n]"])
+def test_the_closing_bracket_of_the_array_may_be_missing(end: str) -> None:
+    assert folded(only((json.dumps(PAIRS)[:-1] + end).encode())) == CALLS
+
+
+@pytest.mark.parametrize(
+    ("trace", "says"),
+    [
+        ({"traceEvents": PAIRS, "viztracer_metadata": {"overflow": True}}, ["lost the earliest calls"]),
+        ({"traceEvents": PAIRS, "viztracer_metadata": {"overflow": False}}, []),
+        ({"traceEvents": PAIRS[:3]}, ["had not ended"]),
+    ],
+)
+def test_an_incomplete_recording_gets_a_note(trace: dict[str, Any], says: list[str]) -> None:
+    notes = only(json.dumps(trace).encode()).notes
+    assert all(part in note for part, note in zip(says, notes, strict=True))

@@ -1,0 +1,220 @@
+"""The ``--binary`` and ``--jsonl`` outputs of Python 3.15's ``profiling.sampling``.
+
+The binary format is described in CPython's ``InternalDocs/profiling_binary_format.md``: a header, samples (optionally
+zstd), a string table, a frame table, optional statistics and a footer. Each sample encodes its stack relative to the
+previous one of its thread. JSONL has only the self and cumulative samples of each frame, without stacks or callers.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+
+import msgspec
+
+from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.folded import lines_of
+from ingest.profiles.formats.hints import ImportHints
+from ingest.profiles.formats.json_file import decode_json
+from ingest.profiles.formats.kinds import Meaning
+from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.text import name_of
+from ingest.profiles.formats.unpack import unpack
+from ingest.profiles.labels.labels import LABEL_NAME
+from ingest.profiles.limits import SECOND_NS, Limits
+
+#: The magic number of the binary format, and the byte order that it indicates.
+BYTE_ORDERS = {b"HCAT": "<", b"TACH": ">"}
+
+_HEADER, _HEADER_BYTES = "4xI12xQ12xQQII", 64  # version, interval, offsets of both tables, compression, configuration
+_FOOTER, _FOOTER_BYTES = "IIQ16x", 32  # strings, frames, file size
+_STATISTICS, _STATISTICS_BYTES = "8xd24x8s8x", 56  # measured rate, signature
+_BINARY_VERSION, _JSONL_VERSION = 1, 0
+_ZSTD = 1
+_REPEAT, _FULL, _SUFFIX, _POP_PUSH = range(4)
+_THREAD_BYTES = 12
+#: By the low three bits of the configuration.
+_MODES = {2: "cpu", 3: "gil", 5: "exception"}
+#: The profiler starts the program from this file, and leaves its frames out of all reports.
+_LAUNCHER = "_sync_coordinator.py"
+_MAX_INTERVAL_US = 3_600_000_000
+#: A measured sample rate below this share of the requested one is reported.
+_LOW_RATE = 0.95
+
+
+class _ByteReader:
+    """Reads consecutive values from bytes; raises Refused at their end."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._position = 0
+
+    def __bool__(self) -> bool:
+        return self._position < len(self._data)
+
+    def take(self, count: int) -> bytes:
+        start, self._position = self._position, self._position + count
+        if self._position > len(self._data):
+            raise malformed("a record is cut off")
+        return self._data[start : self._position]
+
+    def varint(self) -> int:
+        value = 0
+        for shift in range(0, 64, 7):
+            (byte,) = self.take(1)
+            value |= (byte & 0x7F) << shift
+            if byte < 0x80:
+                return value
+        raise malformed("a number is longer than 64 bits")
+
+    def index(self, size: int) -> int:
+        index = self.varint()
+        if index >= size:
+            raise malformed(f"index {index} is outside its table of {size} entries")
+        return index
+
+
+def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+    """Return the profile of all threads together, as the profiler's own reports show them."""
+    order = BYTE_ORDERS.get(data[:4])
+    if order is None or len(data) < _HEADER_BYTES + _FOOTER_BYTES:
+        raise malformed("the file has no complete header of profiling.sampling --binary")
+    version, interval_us, strings_at, frames_at, compression, configuration = struct.unpack_from(order + _HEADER, data)
+    string_count, frame_count, size = struct.unpack(order + _FOOTER, data[-_FOOTER_BYTES:])
+    if version != _BINARY_VERSION or compression > _ZSTD:
+        raise malformed(
+            f"version {version} with compression {compression} is not supported; convert the file with "
+            "python -m profiling.sampling replay --collapsed"
+        )
+    if size != len(data):
+        raise malformed("the file is cut off, or was still being written")
+    mode = _MODES.get(configuration & 7, "wall")
+    meaning = _meaning(mode, interval_us, hints)
+    tree = StackTree((meaning.sample_type,), limits)
+    table = _ByteReader(data[strings_at:frames_at])
+    strings = [name_of(table.take(table.varint())) for _ in range(string_count)]
+    table = _ByteReader(data[frames_at:-_FOOTER_BYTES])
+    frames = [_binary_frame(table, strings, tree) for _ in range(frame_count)]
+    samples = data[_HEADER_BYTES:strings_at]
+    for node, count in _binary_samples(_ByteReader(unpack(samples, limits) if compression else samples), frames, tree):
+        if node != ROOT:
+            tree.add(node, count * meaning.factor)
+    converted = _converted(tree, meaning, mode, hints)
+    rate, signature = struct.unpack_from(order + _STATISTICS, data, len(data) - _FOOTER_BYTES - _STATISTICS_BYTES)
+    if signature == b"TACHSTAT" and 0 < (share := rate * interval_us * 1000 / SECOND_NS) < _LOW_RATE:
+        note = f"The profiler took only {share:.0%} of the requested samples, so times are too low by that factor."
+        converted = replace(converted, notes=(*converted.notes, note))
+    return [converted]
+
+
+def _binary_frame(table: _ByteReader, strings: list[str], tree: StackTree) -> int | None:
+    """Read one entry of the frame table. Returns None for a frame of the profiler itself."""
+    filename, name = strings[table.index(len(strings))], strings[table.index(len(strings))]
+    zigzag_line, _end_line, _column, _end_column = (table.varint() for _ in range(4))
+    table.take(1)  # opcode
+    line = 0 if zigzag_line & 1 else zigzag_line >> 1
+    return None if filename.endswith(_LAUNCHER) else tree.frame(name, filename, line)
+
+
+def _binary_samples(samples: _ByteReader, frames: list[int | None], tree: StackTree) -> Iterator[tuple[int, int]]:
+    """Yield the node and the number of samples of each record."""
+    stacks: dict[bytes, list[int]] = {}  # by thread: the root, then the node at each frame of its last sample
+    while samples:
+        stack = stacks.setdefault(samples.take(_THREAD_BYTES), [ROOT])
+        (encoding,) = samples.take(1)
+        if encoding > _POP_PUSH:
+            raise malformed(f"a sample has the unknown encoding {encoding}")
+        count = samples.varint() if encoding == _REPEAT else 1
+        for _ in range(count):
+            samples.varint()  # time
+            samples.take(1)  # thread status
+        if encoding != _REPEAT:
+            operand = 0 if encoding == _FULL else samples.index(len(stack))
+            del stack[len(stack) - operand if encoding == _POP_PUSH else operand + 1 :]
+            leaf_first = [frames[samples.index(len(frames))] for _ in range(samples.varint())]
+            for frame in reversed(leaf_first):
+                stack.append(stack[-1] if frame is None else tree.child(stack[-1], frame))
+        yield stack[-1], count
+
+
+class _JsonlString(msgspec.Struct):
+    str_id: int
+    value: str
+
+
+class _JsonlFrame(msgspec.Struct):
+    frame_id: int
+    path_str_id: int
+    func_str_id: int
+    line: int = 0
+
+
+class _JsonlCount(msgspec.Struct):
+    frame_id: int
+    self_samples: int = msgspec.field(name="self")
+
+
+class _JsonlHead(msgspec.Struct):
+    type: str
+    v: int
+
+
+class _JsonlRecord(msgspec.Struct):
+    """The fields of all known record types."""
+
+    sample_interval_usec: int = 0
+    mode: str = "wall"
+    strings: list[_JsonlString] = []
+    frames: list[_JsonlFrame] = []
+    entries: list[_JsonlCount] = []
+
+
+def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+    """Return a flat profile: each frame with its self time."""
+    records: dict[str, list[_JsonlRecord]] = {
+        name: [] for name in ("meta", "string_table", "frame_table", "agg", "end")
+    }
+    for number, line in lines_of(data):
+        head = decode_json(line, _JsonlHead)
+        if head.type in records:  # the format requires readers to skip other types
+            if head.v != _JSONL_VERSION:
+                raise malformed(f"line {number} has schema version {head.v}; only {_JSONL_VERSION} is supported")
+            records[head.type].append(decode_json(line, _JsonlRecord))
+    if len(records["meta"]) != 1:
+        raise malformed(f"the file has {len(records['meta'])} runs; upload one run per file")
+    if not records["end"]:
+        raise malformed("the file is cut off: it has no end record")
+    (meta,) = records["meta"]
+    meaning = _meaning(meta.mode, meta.sample_interval_usec, hints)
+    tree = StackTree((meaning.sample_type,), limits)
+    strings = {one.str_id: one.value for record in records["string_table"] for one in record.strings}
+    frames = {one.frame_id: one for record in records["frame_table"] for one in record.frames}
+    samples = Counter[int]()
+    for entry in (entry for record in records["agg"] for entry in record.entries):
+        samples[entry.frame_id] += entry.self_samples
+    for frame_id, count in samples.items():
+        frame = frames.get(frame_id)
+        if frame is None or not {frame.func_str_id, frame.path_str_id} <= strings.keys():
+            raise malformed(f"frame {frame_id} or one of its names is not defined")
+        node = tree.child(ROOT, tree.frame(strings[frame.func_str_id], strings[frame.path_str_id], frame.line))
+        tree.add(node, count * meaning.factor)
+    converted = _converted(tree, meaning, meta.mode, hints)
+    note = "JSONL has no stacks, so only self time is shown. For totals and a flame graph, record with --binary."
+    return [replace(converted, notes=(*converted.notes, note))]
+
+
+def _meaning(mode: str, interval_us: int, hints: ImportHints) -> Meaning:
+    if not 0 < interval_us <= _MAX_INTERVAL_US:
+        raise malformed(f"the sample interval of {interval_us} microseconds is out of range")
+    meaning = hints.timed("cpu" if mode in ("cpu", "gil") else "wall", interval_us * 1000)
+    return replace(meaning, factor=interval_us * 1000) if meaning.sample_type.unit == "nanoseconds" else meaning
+
+
+def _converted(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> Converted:
+    condition = {"gil": "held the GIL", "exception": "handled an exception"}.get(mode)
+    notes = (f"Recorded with --mode {mode}: only time in which a thread {condition} is included.",) if condition else ()
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
+    return Converted(((LABEL_NAME, meaning.metric_name),), pprof, notes=notes)

@@ -1,0 +1,90 @@
+"""Uploaded pprof files: time units, drop_frames and keep_frames, and counters since the start of the process."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from ingest.api.proto import profile_pb2
+from tests.support.formats.importing import only, refused
+from tests.support.formats.reading import folded, frames_of, profile_of, types_of
+from tests.support.profiles.pprof_model import Profile, Sample
+
+GO_HEAP = (("alloc_objects", "count"), ("alloc_space", "bytes"), ("inuse_objects", "count"), ("inuse_space", "bytes"))
+GO_MUTEX = (("contentions", "count"), ("delay", "nanoseconds"))
+
+
+def sample(stack: str, *values: int) -> Sample:
+    return Sample(tuple((name, "a.cc", 3) for name in stack.split(";")), values, (("route", "/cart"),))
+
+
+@pytest.mark.parametrize(
+    ("unit", "factor"), [("microseconds", 10**3), ("ms", 10**6), ("Seconds", 10**9), ("s", 10**9), ("ns", 1)]
+)
+def test_times_become_nanoseconds(unit: str, factor: int) -> None:
+    profile = Profile([sample("main;work", 5, 250)], (("samples", "count"), ("cpu", unit)), ("cpu", unit), period=50)
+    one = only(profile.encode(Random(unit)))
+    message = profile_of(one)
+    assert types_of(one) == [("samples", "count"), ("cpu", "nanoseconds")]
+    assert (folded(one, 0), folded(one, 1)) == ({"main;work": 5}, {"main;work": 250 * factor})
+    assert (message.string_table[message.period_type.unit], message.period) == ("nanoseconds", 50 * factor)
+    assert (message.time_nanos, message.duration_nanos) == (profile.time_ns, profile.duration_ns)
+    assert [message.string_table[label.str] for label in message.sample[0].label] == ["/cart"]
+    assert frames_of(one) == {("main", "a.cc", 3), ("work", "a.cc", 3)}
+
+
+def test_a_time_beyond_64_bits_is_rejected() -> None:
+    assert "64 bits" in refused(Profile([sample("main", 1 << 40)], (("cpu", "seconds"),)).encode()).message
+
+
+def with_filters(stacks: list[str], drop: str, keep: str = "") -> profile_pb2.Profile:
+    message = profile_pb2.Profile.FromString(Profile([sample(stack, 10) for stack in stacks]).encode(Random(drop)))
+    message.drop_frames, message.keep_frames = len(message.string_table), len(message.string_table) + 1
+    message.string_table.extend([drop, keep])
+    return message
+
+
+@pytest.mark.parametrize(
+    ("stack", "drop", "keep", "expected"),
+    [
+        ("main;load;malloc;grow;mmap", "malloc|mmap", "", "main;load"),
+        ("main;tc_new;tc_grow", "tc_.*", "tc_new", "main;tc_new"),
+        ("start;main;start;inner", "start", "", "start;main"),
+        ("main;operator new(unsigned long);grow", "operator new", "", "main"),
+        ("main;my_malloc", "malloc", "", "main;my_malloc"),
+    ],
+)
+def test_dropped_frames_give_their_value_to_the_caller(stack: str, drop: str, keep: str, expected: str) -> None:
+    one = only(with_filters([stack, "other"], drop, keep).SerializeToString())
+    assert folded(one) == {expected: 10, "other": 10}
+    assert one.dropped == ({} if stack == expected else {"stack_ends_in_drop_frames": 1})
+
+
+def test_an_inlined_function_is_dropped_without_the_function_around_it() -> None:
+    message = with_filters(["main;load;grow", "main;malloc"], "malloc")
+    ids = {message.string_table[one.name]: one.id for one in message.function}
+    (load,) = (one for one in message.location if one.line[0].function_id == ids["load"])
+    load.line.insert(0, profile_pb2.Line(function_id=ids["malloc"]))
+    assert folded(only(message.SerializeToString())) == {"main;load": 10, "main": 10}
+
+
+def test_an_invalid_expression_is_rejected() -> None:
+    assert "not a regular expression" in refused(with_filters(["main"], "(").SerializeToString()).message
+
+
+@pytest.mark.parametrize(
+    ("types", "leaf", "endpoint"),
+    [
+        (GO_HEAP, "main.fill", "allocs"),
+        (GO_MUTEX, "sync.(*Mutex).Unlock", "mutex"),
+        (GO_MUTEX, "runtime.selectgo", "block"),
+    ],
+)
+def test_counters_since_process_start_get_a_warning(
+    types: tuple[tuple[str, str], ...], leaf: str, endpoint: str
+) -> None:
+    samples = [sample(leaf, *[7] * len(types))]
+    (note,) = only(Profile(samples, types, duration_ns=0).encode()).notes
+    assert f"/debug/pprof/{endpoint}?seconds=" in note
+    assert only(Profile(samples, types, duration_ns=30 * 10**9).encode()).notes == ()
