@@ -21,6 +21,7 @@ inside, see :func:`new_name`. A Redis of ``PHLARE_QUEUE_REDIS_URLS`` has queues 
 | ``phlare:series:<tenant>`` | hash | numbers of active series in this window and the one before | three windows |
 | ``phlare:series:<tenant>:<window>:<set>`` | set | 64-bit numbers of series active in a window | three windows |
 | ``phlare:written:<tenant>`` | sorted set | times of its last writes of metrics | ten minutes after its last query |
+| ``phlare:upload:<tenant>:<digest>`` | string | when (ns) an upload first arrived | half an hour at most |
 | ``phlare:inbox:<tenant>`` | hash | rows of the push inbox, with their counts | a day after the last push |
 | ``phlare:inbox:<tenant>:well`` | sorted set | the order of its rows of pushes that went well | likewise |
 | ``phlare:inbox:<tenant>:trouble`` | sorted set | the order of the others | likewise |
@@ -182,6 +183,11 @@ def write_times_key(tenant: str) -> str:
 def totals_key(tenant: str, name: str) -> str:
     """The running total of a series whose samples come as deltas."""
     return f"{_PREFIX}phlare:total:{tenant}:{name}"
+
+
+def upload_key(tenant: str, digest: str) -> str:
+    """Key of the time at which an upload first arrived."""
+    return f"{_PREFIX}phlare:upload:{tenant}:{digest}"
 
 
 def replica_key(tenant: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -32,6 +33,7 @@ class Pushed:
     reason: str = ""
     message: str = ""
     dropped: dict[str, int] = field(default_factory=dict)  #: what of the file is in no profile
+    notes: list[str] = field(default_factory=list)
 
 
 @click.command()
@@ -55,7 +57,8 @@ def push(
 ) -> None:
     """Store FILES of any known format: pprof, JFR, collapsed stacks, speedscope, pstats and more; - is standard input.
 
-    A rejected file does not affect the others. Pushing a file again does not store it twice.
+    A rejected file does not affect the others. Retries never store a file twice, nor does pushing it again within 30
+    minutes. To store equal content as a new measurement, pass --time now.
     """
     said = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
     parameters = [*[(name, value) for name, value in said.items() if value], *map(label, labels)]
@@ -79,7 +82,9 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
         return Pushed(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
-    return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body)))
+    # The server evaluates a relative time anew for each request, unless a key shows that the request is a retry.
+    headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
+    return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers)))
 
 
 def verdict(file: str, answer: Answer) -> Pushed:
@@ -103,6 +108,7 @@ def verdict(file: str, answer: Answer) -> Pushed:
         str(first.get("reason", "")),
         str(first.get("message", "")),
         dict(document.get("dropped", {})),
+        list(document.get("notes", [])),
     )
 
 
@@ -130,6 +136,8 @@ def _show(one: Pushed) -> None:
     if one.reason:
         parts.append(f"{one.reason}: {one.message}")
     tqdm.write(printable(f"{one.file}: {'; '.join(parts)}"), file=sys.stderr if one.reason else sys.stdout)
+    for note in one.notes:
+        tqdm.write(printable(f"{one.file}: note: {note}"), file=sys.stderr)
 
 
 def _document(one: Pushed) -> dict[str, Any]:

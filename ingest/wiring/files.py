@@ -11,8 +11,11 @@ from django.conf import settings
 
 from ingest.adapters.body_room import BodyRoom
 from ingest.adapters.reader_processes import ReaderLimits, ReaderProcesses
+from ingest.adapters.upload_times import RedisUploadTimes
+from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.once import once
+from ingest.wiring.processes import get_redis
 
 T = TypeVar("T")
 
@@ -20,7 +23,8 @@ T = TypeVar("T")
 LARGE_BYTES = 512 << 10
 #: Text is about so many times as long as its gzip.
 _GZIP_RATIO = 12
-_GZIP_MAGIC = b"\x1f\x8b"
+#: gzip, and the binary format of Python's profiler, which compresses its samples.
+_COMPRESSED_MAGIC = (b"\x1f\x8b", *BYTE_ORDERS)
 #: Bodies below this never wait: agents send some that are larger than most.
 _WITHOUT_ROOM_BYTES = 4 << 20
 #: Of large bodies in a web process at once; each is there twice while it is received.
@@ -34,9 +38,14 @@ def get_readers() -> ReaderProcesses:
     return once("readers", lambda: ReaderProcesses(Path(settings.BASE_DIR), ReaderLimits()))
 
 
+def get_upload_times() -> RedisUploadTimes:
+    """Return the record of when recent uploads first arrived."""
+    return once("upload_times", lambda: RedisUploadTimes(get_redis()))
+
+
 def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
     """Return ``function(data, *arguments)``, for those that :mod:`ingest.adapters.file_reader` answers."""
-    if len(data) * (_GZIP_RATIO if data.startswith(_GZIP_MAGIC) else 1) < LARGE_BYTES:
+    if len(data) * (_GZIP_RATIO if data.startswith(_COMPRESSED_MAGIC) else 1) < LARGE_BYTES:
         return function(data, *arguments)
     return get_readers().call(function, data, *arguments)
 

@@ -107,7 +107,8 @@ function drawFiles() {
     element('div', { class: 'controls' }, letter(at), element('span', { class: 'file-name' }, one.file.name), element('span', { class: 'dim' }, factsOf(one)),
       element('span', { class: 'push file-actions' }, one.answer ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
         element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'))),
-    one.error ? wrong(one) : one.answer && negativeText(one.answer) ? noticeElement(['warn', negativeText(one.answer)]) : null,
+    one.error ? wrong(one) : null,
+    ...(one.answer ? [negativeText(one.answer), ...one.answer.notes] : []).filter(Boolean).map((note) => noticeElement(['warn', note])),
     one.saved ?? null)));
 }
 
@@ -215,7 +216,9 @@ function openSaveDialog(one) {
 async function save(one, service, now) {
   try {
     const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
-    const answer = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers: { 'Content-Type': 'application/octet-stream' } });
+    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // saving again after an error counts once
+    const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
+    const answer = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
     const stored = answer.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
     const refused = answer.rejected.map(({ message }) => message).join(' ');
     const link = withParameters($('pages').dataset.explore, { query: queryOf(service), type: one.answer.profiles[0].profile_type });

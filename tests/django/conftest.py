@@ -13,12 +13,15 @@ from django.test import Client
 from ingest.wiring import processes
 from tests.support.site.described import problems_of
 from tests.support.site.health import FixedHealth
+from tests.support.site.upload_times import MemoryUploadTimes
 
 
 @pytest.fixture(autouse=True)
 def _all_is_well() -> Iterator[None]:
     """The process has served for an hour, and looks for no services: there are none."""
-    with processes.override(health_watch=FixedHealth(), started_seconds=time.monotonic() - 3600):
+    with processes.override(
+        health_watch=FixedHealth(), started_seconds=time.monotonic() - 3600, upload_times=MemoryUploadTimes()
+    ):
         yield
 
 

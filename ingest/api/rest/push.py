@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from django.http import HttpResponse
@@ -18,7 +20,9 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.spellings import labels_beside_pprof
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.profiles.formats.pprof_upload import inferred_name
+from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.pprof_file import convert_pprof_file
+from ingest.profiles.formats.refused import Refused as FileRefused
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
 
@@ -59,8 +63,8 @@ class PushView(ApiView):
 
         Answers 200 once the profile is durable on a quorum of ingesters. A profile whose samples carry labels is split;
         when some splits are refused and others stored the answer is 200 and `rejected` says what was left out. 4xx
-        means that nothing was stored and nothing will be by trying again; 503 means that trying again may help, and
-        never stores anything twice.
+        means that nothing was stored and nothing will be by trying again; 503 means that trying again may help. A
+        profile that has a timestamp is never stored twice; send one without it to `/api/v1/upload`.
         """
         tenant = self.tenant()
         limits = processes.get_limits(tenant)
@@ -79,17 +83,20 @@ class PushView(ApiView):
         if isinstance(labels, Rejection):
             refuse_unread(origin, labels)
             raise Refused(labels)
-        if _NAME not in labels:
-            name = inferred_name(raw, limits)
-            if isinstance(name, Rejection):
-                refuse_unread(origin, name)
-                raise Refused(name)
-            labels[_NAME] = name
-        return push_answer(store(origin, [RawSeries(tuple(labels.items()), (raw,))]))
+        try:
+            converted = convert_pprof_file(raw, limits)
+        except FileRefused as refused:
+            if _NAME not in labels:
+                refuse_unread(origin, refused.rejection)
+                raise Refused(refused.rejection) from None
+            # With a name, the distributor can record a rejection under the labels of the series.
+            converted = Converted((), raw, notes=(f"The profile is stored as sent: {refused.rejection.message}",))
+        series = RawSeries(tuple({**dict(converted.labels), **labels}.items()), (converted.pprof,))
+        return push_answer(store(origin, [series]), converted.dropped, converted.notes)
 
 
-def push_answer(result: PushResult, **more: str | dict[str, int]) -> HttpResponse:
-    """Return the answer that reports a push of one file, with ``more`` about it when it is a success."""
+def push_answer(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:
+    """Return the answer that reports a push of one file, with what its converter reported if it is a success."""
     if result.request_rejection is not None:
         later = {} if result.retry_after_seconds is None else {"retry_after_seconds": result.retry_after_seconds}
         return refusal(result.request_rejection, push_id=result.push_id, **later)
@@ -109,9 +116,21 @@ def push_answer(result: PushResult, **more: str | dict[str, int]) -> HttpRespons
                 if item.outcome is Outcome.REJECTED
             ],
             "empty": all(item.outcome is Outcome.EMPTY for item in result.items),
+            "dropped": dict(Counter(dropped) + _dropped_by(result)),
+            "notes": list(notes),
             **more,
         }
     )
+
+
+def _dropped_by(result: PushResult) -> Counter[str]:
+    """Return the counts of what the distributor skipped or truncated, by kind.
+
+    Samples whose values are all 0 are not counted: no figure changes without them.
+    """
+    dropped = sum((Counter(item.dropped) for item in result.items), Counter[str]())
+    del dropped["zero_samples"]
+    return dropped
 
 
 def _failure(item: ItemResult, result: PushResult) -> HttpResponse:

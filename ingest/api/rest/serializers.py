@@ -308,6 +308,9 @@ class RejectedAnswer(serializers.Serializer):
     message = serializers.CharField()
 
 
+NOTES_HELP = "Messages about figures that are estimated, incomplete or easy to misread."
+
+
 class PushAnswer(serializers.Serializer):
     """Result of a push."""
 
@@ -315,6 +318,10 @@ class PushAnswer(serializers.Serializer):
     stored = StoredAnswer(many=True)
     rejected = RejectedAnswer(many=True, help_text="Parts that were rejected while the rest was stored.")
     empty = serializers.BooleanField(help_text="Accepted, but no sample had a value, so nothing was stored.")
+    dropped = serializers.DictField(
+        child=serializers.IntegerField(), help_text="Counts of what was skipped or truncated, by kind."
+    )
+    notes = serializers.ListField(child=serializers.CharField(), help_text=NOTES_HELP)
 
 
 class ProfileTypeAnswer(serializers.Serializer):

@@ -25,6 +25,7 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
 from ingest.api.rest.push import push_answer
 from ingest.api.rest.spellings import understood
+from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
@@ -98,9 +99,6 @@ class UploadAnswer(shapes.PushAnswer):
     """Result of an upload."""
 
     format = serializers.CharField(help_text="The format the file was read as.")
-    dropped = serializers.DictField(
-        child=serializers.IntegerField(), help_text="How much of the file is in no profile, by what it is."
-    )
 
 
 class InspectedGraphAnswer(serializers.Serializer):
@@ -126,6 +124,7 @@ class InspectAnswer(serializers.Serializer):
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="How much was dropped, by reason or what it is."
     )
+    notes = serializers.ListField(child=serializers.CharField(), help_text=shapes.NOTES_HELP)
 
 
 class ThreadAnswer(serializers.Serializer):
@@ -160,6 +159,7 @@ class _Brought:
     hints: ImportHints
     query: dict[str, Any]
     labels: dict[str, str]  #: what was said and is no parameter
+    notes: tuple[str, ...]
 
 
 class _FileView(ApiView):
@@ -194,13 +194,17 @@ class _FileView(ApiView):
         checked = serializer(data=said)
         checked.is_valid(raise_exception=True)
         query = checked.validated_data
-        now_ns = time.time_ns()
+        now_ns, notes = self.clock(tenant, data, said, limits)
         moment_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
         if moment_ns is None:
             self.refuse(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
         hints = ImportHints(query["type"], query["sample_rate"], moment_ns, now_ns)
         labels = {name: value for name, value in said.items() if name not in checked.fields}
-        return _Brought(tenant, limits, data, hints, query, labels)
+        return _Brought(tenant, limits, data, hints, query, labels, notes)
+
+    def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
+        """Return the time that stands for "now" in this request."""
+        return UploadClock(time.time_ns())
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
         """End the request."""
@@ -225,6 +229,11 @@ class UploadView(_FileView):
                 {"type": "object", "additionalProperties": {"type": "string"}},
                 description="Every other parameter or form field is a label and comes before what the file says.",
             ),
+            OpenApiParameter(
+                IDEMPOTENCY_KEY,
+                location=OpenApiParameter.HEADER,
+                description="Any text that is the same in all attempts of one upload and differs between uploads.",
+            ),
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},
         responses={200: UploadAnswer, **_ERRORS, 503: shapes.ErrorAnswer},
@@ -233,9 +242,14 @@ class UploadView(_FileView):
         """Store the profiles of a file in any known format, gzipped or not, as the body or as a form's part `file`.
 
         pprof, collapsed stacks (py-spy, austin, Python's own sampling profiler), the text of perf script, speedscope,
-        pstats, memray's CSV and gprof2dot JSON, sessions of pyinstrument, V8's CPU and heap profiles, Chrome's
+        pstats, the binary and JSONL files of Python's profiler,
+        memray's CSV and gprof2dot JSON, sessions of pyinstrument, V8's CPU and heap profiles, Chrome's
         Performance recordings, the Firefox Profiler, JFR, OTLP. Old profiles are refused as when pushed; `time` stores
         them at another time.
+
+        Repeating an upload within 30 minutes stores it once, also if the file has no timestamp. To store equal content
+        as a new measurement, pass `time=now` or a new `Idempotency-Key`. A relative `time` needs that header to be
+        safe to retry.
         """
         with self.brought(request, FileQuery) as brought:
             return self._keep(brought)
@@ -250,7 +264,12 @@ class UploadView(_FileView):
             RawSeries(tuple({**dict(one.labels), **brought.labels}.items()), (one.pprof,)) for one in imported.profiles
         ]
         result = store(self._origin(brought.tenant), series)
-        return push_answer(result, format=imported.format.value, dropped=imported.dropped)
+        return push_answer(result, imported.dropped, [*brought.notes, *imported.notes], format=imported.format.value)
+
+    def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
+        """Return the time of the first attempt if this request repeats an upload."""
+        key = self.request.headers.get(IDEMPOTENCY_KEY, "")
+        return upload_clock(tenant, data, parameters, key, limits, time.time_ns())
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Record the refusal like that of a push, and end the request."""
@@ -316,6 +335,7 @@ def _inspected(brought: _Brought) -> HttpResponse:
         "profiles": [_graph(one) for one in inspected.graphs],
         "left_out": inspected.left_out,
         "dropped": inspected.dropped,
+        "notes": inspected.notes,
     }
     return json_response(document)
 

@@ -5,13 +5,19 @@ from __future__ import annotations
 import dataclasses
 import gzip
 import json
+from pathlib import Path
 
 import pytest
+import redis
 from django.conf import settings as current
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
+from ingest.adapters.upload_times import RedisUploadTimes
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
+from ingest.wiring import processes
 from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import BOUNDARY, FORM, form
 from tests.support.formats.importing import recording
@@ -49,6 +55,50 @@ def test_both_answers_say_what_of_a_file_is_in_no_profile(site: Site) -> None:
         response = site.post(address, data, "application/octet-stream")
         assert response.status_code == 200, response.content
         assert response.json()["dropped"] == {"test.NotRead": 2}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_repeat"),
+    [
+        (("", ""), ("", ""), True),
+        (("a=1&b=2", ""), ("b=2&a=1", ""), True),
+        (("time=now", "k1"), ("time=now", "k1"), True),
+        (("time=5m ago", "k1"), ("time=5m ago", "k1"), True),
+        (("time=now", ""), ("time=now", ""), False),
+        (("", "k1"), ("", "k2"), False),
+        (("service_name=a", ""), ("service_name=b", ""), False),
+    ],
+)
+def test_a_repeated_upload_gets_the_time_of_the_first(
+    site: Site, first: tuple[str, str], second: tuple[str, str], is_repeat: bool
+) -> None:
+    for query, key in (first, second):
+        site.post(f"api/v1/upload?{query}", b"a;b 3\n", "", **{"Idempotency-Key": key})
+    one, other = (row.raw for row in site.distributor.rows)
+    assert (one == other) == is_repeat
+
+
+def test_an_upload_warns_when_a_repeat_cannot_be_recognised(site: Site, tmp_path: Path) -> None:
+    unavailable = RedisUploadTimes(redis.Redis(unix_socket_path=str(tmp_path / "none"), retry=Retry(NoBackoff(), 0)))
+    with processes.override(upload_times=unavailable):
+        response = site.post("api/v1/upload", b"a;b 3\n", "")
+    assert len(site.distributor.rows) == 1
+    assert "may store the file again" in response.json()["notes"][0]
+
+
+def test_an_upload_reports_what_the_distributor_truncated(site: Site) -> None:
+    dropped = {"truncated_stacks": 2, "zero_samples": 9}
+    site.distributor.script = [ItemResult(0, 0, Outcome.STORED, profile_ids=("id",), dropped=dropped)]
+    assert site.post("api/v1/upload", b"a;b 3\n", "").json()["dropped"] == {"truncated_stacks": 2}
+
+
+@pytest.mark.parametrize(
+    ("depth", "dropped"), [(1000, {}), (1001, {"truncated_stacks": 1}), (5000, {"truncated_stacks": 1})]
+)
+def test_inspect_reports_stacks_beyond_the_depth_limit(site: Site, depth: int, dropped: dict[str, int]) -> None:
+    stack = ";".join(f"f{level}" for level in range(depth))
+    response = site.post("api/v1/inspect", f"{stack} 3\nmain 1\n", "").json()
+    assert (response["dropped"], response["profiles"][0]["total"]) == (dropped, 4)
 
 
 def field(name: str, value: str) -> bytes:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from threading import Thread
+from typing import Any
 
 import pytest
 
@@ -26,16 +29,61 @@ def total(phlare: Run, service: str) -> int:
     return int(json.loads(ended.stdout)["total"]) if ended.returncode == 0 else 0
 
 
-def test_a_file_of_stacks_is_stored_once_however_often_it_is_pushed(phlare: Run, stacks: Path) -> None:
-    pushes = [
-        phlare("push", str(stacks), "--service", "cli-stacks", "--type", "cpu", "--sample-rate", "100",
-               "-l", "region=eu", "--time", "now-5m", "--json")
-    ]  # fmt: skip
+def push(phlare: Run, file: Path, service: str, *options: str) -> dict[str, Any]:
+    ended = phlare("push", str(file), "--service", service, "--json", *options)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    [result] = json.loads(ended.stdout)["files"]
+    return result
 
-    assert pushes[0].returncode == 0, pushes[0].stdout + pushes[0].stderr
-    [told] = json.loads(pushes[0].stdout)["files"]
-    assert (told["stored"], told["format"], told["reason"]) == (1, "collapsed", "")
+
+def test_options_say_what_a_file_of_stacks_counts(phlare: Run, stacks: Path) -> None:
+    options = ("--type", "cpu", "--sample-rate", "100", "-l", "region=eu", "--time", "now-5m")
+    result = push(phlare, stacks, "cli-stacks", *options)
+
+    assert (result["stored"], result["format"], result["reason"]) == (1, "collapsed", "")
     wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "its samples are there")
+
+
+def test_a_file_pushed_again_counts_once_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
+    first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
+
+    assert first["notes"] == []
+    assert "counts once" in again["notes"][0]
+    wait_for(lambda: total(phlare, "cli-again") == 15, 90, "the file counts once")
+
+    push(phlare, stacks, "cli-again", "--time", "now")
+    push(phlare, stacks, "cli-again", "--time", "now")
+
+    wait_for(lambda: total(phlare, "cli-again") == 45, 90, "both new measurements count")
+
+
+@pytest.mark.parametrize("options", [(), ("--time", "now")])
+def test_a_retry_after_a_lost_response_counts_once(
+    cluster: Cluster, phlare: Run, stacks: Path, options: tuple[str, ...]
+) -> None:
+    profile_ids = []
+
+    class Proxy(BaseHTTPRequestHandler):
+        """Forwards each upload, and replaces the first two responses with 504."""
+
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            forwarded = {name: value for name, value in self.headers.items() if name != "Host"}
+            _, response, _ = cluster.request("POST", self.path, body, forwarded)
+            profile_ids.append(json.loads(response)["stored"][0]["profile_ids"])
+            self.send_response(200 if len(profile_ids) > 2 else 504)
+            self.send_header("Retry-After", "0")
+            self.end_headers()
+            self.wfile.write(response)
+
+    service = f"cli-retry-{len(options)}"
+    with HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+        push(phlare, stacks, service, "--url", f"http://127.0.0.1:{proxy.server_port}", *options)
+        proxy.shutdown()
+
+    assert profile_ids == [profile_ids[0]] * 3
+    wait_for(lambda: total(phlare, service) == 15, 90, "the file counts once")
 
 
 def test_standard_input_is_a_file_too(phlare: Run) -> None:

@@ -16,6 +16,7 @@ from django.core.wsgi import get_wsgi_application  # noqa: E402
 
 from ingest.wiring import processes  # noqa: E402
 from tests.support.site.fakes import MemoryDistributor, MemoryQuerier, default_settings  # noqa: E402
+from tests.support.site.upload_times import MemoryUploadTimes  # noqa: E402
 
 _now_ms = time.time_ns() // 1_000_000
 _distributor = MemoryDistributor(_now_ms)
@@ -25,6 +26,7 @@ _parts.enter_context(
         distributor=_distributor,
         querier=MemoryQuerier(_distributor.rows, _now_ms),
         tenant_settings=default_settings(),
+        upload_times=MemoryUploadTimes(),
     )
 )
 application = get_wsgi_application()

@@ -1,0 +1,47 @@
+"""Decides what "now" means for an upload, so that a repeated upload gets the timestamp of the first and counts once."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ingest.profiles.limits import MINUTE_NS, Limits
+from ingest.profiles.units import shown_ns
+from ingest.wiring.files import get_upload_times
+
+IDEMPOTENCY_KEY = "Idempotency-Key"
+_MAX_WINDOW_NS = 30 * MINUTE_NS
+
+
+class UploadClock(NamedTuple):
+    """The time to use in place of the current time, and what the client should know about it."""
+
+    now_ns: int
+    notes: tuple[str, ...] = ()
+
+
+def upload_clock(
+    tenant: str, data: bytes, parameters: Mapping[str, str], idempotency_key: str, limits: Limits, now_ns: int
+) -> UploadClock:
+    """Return the time at which an upload with the same content, parameters and key first arrived.
+
+    With a `time` parameter and no key, the client has stated when it measured, so `time=now` is always a new profile.
+    """
+    if parameters.get("time") and not idempotency_key:
+        return UploadClock(now_ns)
+    digest = hashlib.sha256(json.dumps([idempotency_key, sorted(parameters.items())]).encode())
+    digest.update(data)
+    # The first attempt's time must still be inside the ingestion window when the last repeat arrives.
+    window_ns = min(_MAX_WINDOW_NS, limits.reject_older_than_ns // 2 or _MAX_WINDOW_NS)
+    first_ns = get_upload_times().first_arrival_ns(tenant, digest.hexdigest(), now_ns, max(window_ns // 1_000_000, 1))
+    if first_ns is None:
+        return UploadClock(now_ns, ("Redis is unavailable: repeating this upload may store the file again.",))
+    if first_ns == now_ns or idempotency_key:
+        return UploadClock(first_ns)
+    note = (
+        f"The same file was uploaded at {shown_ns(first_ns)} UTC and counts once. To store it as a new measurement, "
+        "pass time=now (phlare push --time now)."
+    )
+    return UploadClock(first_ns, (note,))
