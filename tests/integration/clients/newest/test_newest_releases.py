@@ -9,7 +9,6 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 import time
 import zipfile
@@ -17,94 +16,21 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import urlencode
 
 import pytest
 
+from tests.integration.clients.newest.desk import HERE, Desk
 from tests.support.clients.answers import Program
-from tests.support.clients.toolchains import QUICK_GO, java_classes, require
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.clients.toolchains import require
+from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-HERE = Path(__file__).parent
 PAGE = ROOT / "docs" / "versions.md"
 #: How profile types begin; their periods differ.
 CPU, WALL, IN_USE = "process_cpu:cpu:nanoseconds:", "wall:wall:nanoseconds:", "memory:inuse_space:bytes:"
-SECONDS = 3
 #: Profilers estimate from a few hundred samples. A wrong unit or interval is off by a factor of two at least.
 TOLERANCE = 0.2
-
-
-@dataclass
-class Desk:
-    """An empty folder with the programs, in which one profiler is installed and run."""
-
-    folder: Path
-    cluster: Cluster
-    service: str
-    version: str = ""
-
-    @property
-    def url(self) -> str:
-        return f"http://127.0.0.1:{self.cluster.port}"
-
-    @property
-    def to_pyroscope(self) -> dict[str, str]:
-        return {"PYROSCOPE_SERVER_ADDRESS": self.url, "PYROSCOPE_APPLICATION_NAME": self.service}
-
-    @property
-    def to_datadog(self) -> dict[str, str]:
-        return {
-            "DD_TRACE_AGENT_URL": self.url,
-            "DD_SERVICE": self.service,
-            "DD_PROFILING_ENABLED": "true",
-            "DD_INSTRUMENTATION_TELEMETRY_ENABLED": "false",
-            "DD_CRASHTRACKING_ENABLED": "false",
-        }
-
-    def run(self, *command: str, **variables: str) -> str:
-        environment = {**clean_environment(), "BURN_SECONDS": str(SECONDS), **variables}
-        done = subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"{' '.join(command)}: {(done.stdout + done.stderr)[-2000:]}"
-        return done.stdout.strip()
-
-    def pip(self, package: str, *more: str) -> None:
-        self.run(sys.executable, "-m", "venv", "--without-pip", ".")
-        self.run(sys.executable, "-m", "pip", "--python=bin/python", "install", "--no-compile", package, *more)
-        self.version = self.run("bin/python", "-c", f"import importlib.metadata as m; print(m.version({package!r}))")
-
-    def npm(self, package: str) -> None:
-        """Install the newest release that runs on this Node; one that does not would do nothing, without a word."""
-        self.run(require("npm"), "install", "--prefix=.", "--no-audit", "--no-fund", package)
-        self.version = json.loads((self.folder / "node_modules" / package / "package.json").read_bytes())["version"]
-
-    def maven(self, artifact: str) -> Path:
-        self.run(
-            require("mvn"), "-q", "-B", "-U", "dependency:copy", f"-Dartifact={artifact}:RELEASE", "-DoutputDirectory=."
-        )
-        (jar,) = self.folder.glob("*.jar")
-        self.version = jar.stem.removeprefix(f"{artifact.partition(':')[2]}-")
-        return jar
-
-    def go(self, source: str, module: str = "") -> None:
-        for other in self.folder.glob("with_*.go"):
-            if other.name != source:
-                other.unlink()
-        go = require("go")
-        self.run(go, "mod", "init", "burn")
-        self.run(go, "get", ".")
-        self.run(go, "build", ".", **QUICK_GO)
-        asked = ("list", "-m", "-f", "{{.Version}}", module) if module else ("env", "GOVERSION")
-        self.version = self.run(go, *asked).lstrip("gov")
-
-    def java(self, *options: str, **variables: str) -> None:
-        self.run(require("java"), *options, "-cp", str(java_classes(HERE / "Burn.java")), "Burn", **variables)
-
-    def upload(self, file: str = "profile", **parameters: str) -> None:
-        query = urlencode({"service_name": self.service, "time": "now", **parameters})
-        status, body, _ = self.cluster.request("POST", f"/api/v1/upload?{query}", (self.folder / file).read_bytes())
-        assert status == 200, body
 
 
 def phlare_run(desk: Desk) -> None:
