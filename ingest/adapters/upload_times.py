@@ -25,7 +25,9 @@ class RedisUploadTimes:
         key = upload_key(tenant, digest)
         try:
             with self._client.pipeline() as transaction:
-                _, first_ns = transaction.set(key, now_ns, nx=True, px=ttl_ms).get(key).execute()
+                transaction.set(key, now_ns, nx=True, px=ttl_ms)
+                transaction.get(key)
+                _, first_ns = transaction.execute()
         except redis.RedisError:
             return None
         return int(first_ns)

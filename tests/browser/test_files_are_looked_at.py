@@ -82,6 +82,16 @@ def test_values_below_zero_are_said_to_be_left_out_and_what_to_bring_instead(pag
     expect(page.locator("#file-list .notice.bad")).to_contain_text("1 negative sample ")
 
 
+def test_notes_and_truncation_are_shown_with_the_file(page: Page, tmp_path: Path) -> None:
+    calls = [{"ph": "X", "name": f"level{depth}", "ts": 0, "dur": 5000 - depth} for depth in range(1005)]
+    (tmp_path / "trace.json").write_text(json.dumps({"traceEvents": calls, "viztracer_metadata": {"overflow": True}}))
+    page.goto("/upload")
+    bring(page, tmp_path / "trace.json")
+    expect(page.locator("#file-list .notice.warn")).to_contain_text("lost the earliest calls")
+    expect(page.locator("#file-list")).to_contain_text("1 truncated stacks")
+    picture(page, "upload-notes", whole=False)
+
+
 def test_a_file_is_drawn_with_its_own_numbers_and_not_stored(
     page: Page, cluster: Cluster, files: dict[str, Path]
 ) -> None:

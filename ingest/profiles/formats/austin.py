@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.folded import lines_of
@@ -48,11 +49,15 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     }
     trees = {one: StackTree((meanings[one].sample_type,), limits) for one in wanted}
     stacks = {one: ThreadStacks(tree, _THREAD, data, of_python) for one, tree in trees.items()}
+    freed_bytes = 0
     for stack, numbers in _lines(data):
         for one, value in _values(numbers, mode):
             if value > 0:
                 trees[one].add(stacks[one].node(stack), value)
-    return [_converted(meanings[one], tree, hints, duration_ns) for one, tree in trees.items()]
+            elif one == _MEMORY:
+                freed_bytes -= value
+    first, *others = (_converted(meanings[one], tree, hints, duration_ns) for one, tree in trees.items())
+    return [replace(first, dropped={"freed_bytes": freed_bytes}) if freed_bytes else first, *others]
 
 
 def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.jfr.event_types import ProfileKind
+from ingest.profiles.formats.jfr.event_types import SAMPLE, ProfileKind
 from ingest.profiles.formats.jfr.labels_snapshot import LabelsSnapshot, read_labels
 from ingest.profiles.formats.jfr.profiles import LabelSets, Times, kinds_in, message_of
 from ingest.profiles.formats.jfr.recording import Recording, read_recording
@@ -25,6 +25,9 @@ from ingest.profiles.reasons import Rejection
 _SECOND_NS = 1_000_000_000
 #: What the profiler sampled by, when the recording says so.
 _LABEL_EVENT = "jfr_event"
+_GUESSED_INTERVAL = (
+    "The recording does not state its sampling interval, so 10 ms is assumed. Set the sample rate if it differs."
+)
 
 
 def convert_jfr(data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits) -> list[Converted]:
@@ -54,7 +57,8 @@ def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits
     """Return the profile of each kind; the first says which events are in none."""
     label_sets, max_bytes = LabelSets(recording, labels), limits.max_profile_size_bytes
     first, *others = [_converted(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
-    return [replace(first, dropped=recording.dropped), *others]
+    is_guessed = not recording.is_interval_known and not recording.has_cpu_time and SAMPLE in recording.events.kind
+    return [replace(first, dropped=recording.dropped, notes=(_GUESSED_INTERVAL,) if is_guessed else ()), *others]
 
 
 def _period_ns(sample_rate: int) -> int:

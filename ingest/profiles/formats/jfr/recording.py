@@ -78,6 +78,7 @@ class Recording:
     has_cpu_time: bool  #: there are samples of CPU time, so that what others say of it would count it twice
     correlations: I64  #: int64[C, CORRELATION_COLUMNS]
     dropped: Mapping[str, int]  #: events with a stack that are in no profile, by the name of their class
+    is_interval_known: bool  #: from the settings in the recording, or from the client
 
 
 def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> Recording:
@@ -113,6 +114,7 @@ def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> R
         has_cpu_time=has_cpu_time,
         correlations=np.concatenate([part.correlations for part in parts]),
         dropped=dict(tables.dropped),
+        is_interval_known=said_ns is not None or any(run.is_described for run in tables.runs),
     )
 
 

@@ -35,6 +35,11 @@ class Run:
         else:
             self.interval_ns = parsed_ns(value)
 
+    @property
+    def is_described(self) -> bool:
+        """Whether the recording has any setting for this run; otherwise the default interval is a guess."""
+        return bool(self.event or self.interval_ns) or self.wall_ns is not None
+
     def row(self, said_ns: int | None) -> tuple[bool, bool, int, int]:
         """Return whether there are samples of wall time only, whether beside others, and what one of each stands for.
 

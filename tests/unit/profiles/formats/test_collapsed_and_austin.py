@@ -161,3 +161,8 @@ def test_what_is_no_stack_is_refused(data: bytes, named: str, says: str) -> None
 def test_the_command_line_of_a_py_spy_process_is_one_frame(command: str, shown: str) -> None:
     data = f'process 1:"app";process 2:"{command}";run (job.py:3) 9\nprocess 1:"app";main (app.py:2) 4\n'
     assert folded(only(data.encode())) == {f'process 1:"app";process 2:"{shown}";run': 9, 'process 1:"app";main': 4}
+
+
+def test_memory_that_austin_saw_freed_is_reported() -> None:
+    one = only(b"# austin: 3.6\n# mode: memory\nP1;T1;a.py:load:3 900\nP1;T1;a.py:close:7 -250\n")
+    assert (folded(one), one.dropped) == ({"load": 900}, {"freed_bytes": 250})

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ingest.profiles.formats.hints import ImportHints
@@ -168,6 +168,7 @@ random_stacks = st.dictionaries(
 )
 
 
+@settings(max_examples=300)
 @given(random_stacks, st.booleans())
 def test_any_program_keeps_the_self_and_total_time_of_every_function(stacks: dict[str, int], sampled: bool) -> None:
     estimated = +folded(only(pstats_of(stacks, sampled=sampled)), -1)
@@ -182,6 +183,7 @@ random_graphs = st.dictionaries(
 )
 
 
+@settings(max_examples=300)
 @given(random_graphs)
 def test_figures_that_contradict_their_edges_are_kept_too(
     graph: dict[str, tuple[int, int, int, dict[str, int]]],

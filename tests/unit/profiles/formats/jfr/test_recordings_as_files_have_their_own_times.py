@@ -127,6 +127,13 @@ def test_each_kind_of_sample_has_its_own_interval(
     assert {kind: sum(values.values()) / MS for kind, values in sums.items()} == expected
 
 
+def test_an_assumed_interval_is_reported() -> None:
+    bare, described = (write_chunk([*settings, SAMPLE], [STACK]) for settings in ([], run_of("cpu", interval=20 * MS)))
+
+    assert "10 ms is assumed" in imported(bare, ImportHints()).notes[0]
+    assert imported(bare, ImportHints(sample_rate=50)).notes == imported(described, ImportHints()).notes == []
+
+
 def test_an_agent_that_says_no_rate_leaves_it_to_the_recording() -> None:
     data = write_chunk([*run_of("cpu", interval=20 * MS), SAMPLE], [STACK])
     parameters = parse_parameters({"name": "billing"}, 0)
