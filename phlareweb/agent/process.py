@@ -6,6 +6,7 @@ import os
 import sys
 from dataclasses import replace
 
+from phlareweb.agent import otel
 from phlareweb.agent.config import AgentConfig, agent_config
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import program_name
@@ -34,6 +35,7 @@ def install(config: AgentConfig) -> None:
     if not _installed:
         _installed.append(profiler := ProcessProfiler(config))
         label_frameworks(profiler)
+        profiler.import_hooks.register(otel.MODULE, otel.hook_opentelemetry)
 
 
 def start() -> bool:

@@ -90,11 +90,18 @@ def test_the_profiler_moves_to_another_signal_when_the_program_takes_its_own(rec
 def test_opentelemetry_and_datadog_settings_do_not_displace_the_profiler(receiver: ProfileReceiver, order: str) -> None:
     instrument, profile = [str(Path(sys.executable).with_name("opentelemetry-instrument"))], receiver.phlare_run()
     wrappers = [*instrument, *profile] if order == "before" else [*profile, *instrument]
-    code = "from opentelemetry import trace; from resources import compute\n"
-    code += "with trace.get_tracer('shop').start_as_current_span('checkout'): compute(0.3)"
+    code = """
+import subprocess, sys, resources
+from opentelemetry import trace
+with trace.get_tracer("shop").start_as_current_span("checkout"):
+    resources.compute(0.2)
+    subprocess.run([sys.executable, "-c", "import resources; resources.compute(0.2)"], check=True)
+"""
     exporters = {"OTEL_TRACES_EXPORTER": "console", "OTEL_METRICS_EXPORTER": "none", "OTEL_LOGS_EXPORTER": "none"}
 
     done = run([*wrappers, sys.executable, "-c", code], DD_SERVICE="shop", DD_ENV="test", **exporters)
 
     assert '"name": "checkout"' in done.stdout, done.stderr
-    wait_for(lambda: receiver.cpu_seconds("compute") > 0.24, 30, f"the CPU time arrives; {done.stderr}")
+    wait_for(
+        lambda: receiver.cpu_seconds("compute") > 0.3, 30, f"the CPU time of both processes arrives; {done.stderr}"
+    )

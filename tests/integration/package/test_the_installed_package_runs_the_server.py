@@ -24,13 +24,13 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(150
 PAGES = ("/", "/explore", "/diff", "/upload", "/inbox", "/ring", "/start", "/status", "/limits", "/admin/login/",
          "/accounts/login/", "/api/docs")  # fmt: skip
 AGENT = """
-import sys, time, pyroscope
-pyroscope.configure(application_name="agent", server_address=sys.argv[1])
+import sys, time
+from phlareweb import agent
+assert agent.start("agent", sys.argv[1])
 def count_for_a_while(until):
     while time.time() < until:
         sum(range(1000))
 count_for_a_while(time.time() + 3)
-pyroscope.shutdown()
 """
 
 

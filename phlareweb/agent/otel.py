@@ -1,0 +1,40 @@
+"""Keeps ``opentelemetry-instrument`` from displacing the profiler in the processes that it starts.
+
+Python imports only the first ``sitecustomize`` on its path. The profiler's goes on to the next one; OpenTelemetry's
+does not, and puts itself first.
+"""
+
+from __future__ import annotations
+
+import os
+from functools import wraps
+from typing import Any
+
+MODULE = "opentelemetry.instrumentation.auto_instrumentation"
+
+_INJECTED = os.path.join("phlareweb", "agent", "injected")
+
+
+def hook_opentelemetry(module: Any) -> None:
+    """Restore the order of PYTHONPATH in the two places where OpenTelemetry changes it."""
+    execl, initialize = module.execl, module.initialize
+
+    @wraps(execl)
+    def execl_in_order(*arguments: Any) -> Any:
+        _put_profiler_first()
+        return execl(*arguments)
+
+    @wraps(initialize)
+    def initialize_in_order(*arguments: Any, **keywords: Any) -> Any:
+        try:
+            return initialize(*arguments, **keywords)
+        finally:
+            _put_profiler_first()
+
+    module.execl, module.initialize = execl_in_order, initialize_in_order
+
+
+def _put_profiler_first() -> None:
+    if path := os.environ.get("PYTHONPATH"):
+        folders = sorted(path.split(os.pathsep), key=lambda folder: not folder.endswith(_INJECTED))
+        os.environ["PYTHONPATH"] = os.pathsep.join(folders)
