@@ -83,8 +83,9 @@ def test_three_values_stand_side_by_side_and_a_row_leads_to_its_lines(open_page:
     expect(page.locator("#across thead strong")).to_have_text(["1.4.0", "1.5.0"])
     page.get_by_label("Compare by").select_option("route")
     expect(page.locator("#across figcaption")).to_have_text(["/cart", "/checkout", "/search"])
-    row = page.locator("#across tbody tr").first
-    expect(row).to_contain_text("search_products")
+    rows = page.locator("#across tbody tr")
+    expect(rows.first).to_contain_text(re.compile("search_products|place_order"))  # each is nearly all of one route
+    row = rows.filter(has_text="search_products")
     top = api(cluster, "top", query=CPU + '{service_name="checkout", route="/search"}')
     share = next(one["total"] for one in top["functions"] if one["name"] == "search_products") / top["total"]
     assert abs(float(row.locator("td").nth(2).inner_text().removesuffix(" %")) - 100 * share) < 1

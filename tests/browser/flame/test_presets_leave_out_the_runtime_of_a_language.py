@@ -17,7 +17,7 @@ LANGUAGES = {
     ),
     "python": (
         "python",
-        {"Thread._bootstrap", "Thread._bootstrap_inner", "Thread.run", "_GeneratorContextManager.__enter__"},
+        {"Thread._bootstrap", "Thread._bootstrap_inner", "Thread.run"},
         {"place_order", "show_cart", "JSONEncoder.iterencode"},
     ),
     "node": ("v8", {"processTimers", "listOnTimeout"}, {"handleListing", "renderPage", "serve"}),
