@@ -52,14 +52,15 @@ def extensions() -> list[Extension]:
     """Return the compiled part of the profiler: one binary for all Python versions, left out without a compiler."""
     folder = Path("phlareweb", "agent", "native")
     sources = sorted(map(str, folder.glob("*.c")))
-    if sys.platform != "linux" or not sources:
+    if sys.platform != "linux":
         return []
     native = Extension(
         "phlareweb.agent._native",
         sources,
         depends=sorted(map(str, folder.glob("*.h"))),
         libraries=["rt", "dl"],
-        extra_compile_args=["-std=gnu11", "-fvisibility=hidden"],
+        # Debug information would contain the path of the build folder, and builds would not be reproducible.
+        extra_compile_args=["-std=gnu11", "-fvisibility=hidden", "-g0"],
         py_limited_api=True,
         optional=True,
     )
