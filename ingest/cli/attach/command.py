@@ -27,7 +27,7 @@ from ingest.cli.stopping import stopped_by_ctrl_c
 from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.program_name import program_name
 
-#: Between two looks for a program that was started again.
+#: The polling interval while waiting for a restart.
 _PAUSE_SECONDS = 0.5
 _SECOND_NS = 1_000_000_000
 
@@ -40,7 +40,7 @@ _SECOND_NS = 1_000_000_000
 @click.option("--native", is_flag=True, help="Also show C, C++ and Cython frames; pauses the program for longer.")
 @click.option("--service", default="", help="Service name. Default: the name of the program.")
 @click.option("-l", "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Label as name=value; repeatable.")
-@click.option("--rate", type=click.IntRange(1, 1000), default=100, show_default=True, help="Samples a second.")
+@click.option("--rate", type=click.IntRange(1, 1000), default=100, show_default=True, help="Samples per second.")
 @click.option("--every", type=click.IntRange(1, 300), default=10, show_default=True, help="Seconds between two pushes.")
 @server_options
 def attach(
@@ -57,8 +57,8 @@ def attach(
 ) -> None:
     """Profile the running Python process PID, unchanged, until it ends or you press Ctrl-C.
 
-    Give the PID of the master of gunicorn or Celery with --children. Needs the right to look into the process: that of
-    root, unless it is yours.
+    Give the PID of the master of gunicorn or Celery with --children. Needs permission to trace the process: root,
+    unless it is yours.
     """
     server = context.server()
     _check(pid, server.url)
@@ -96,11 +96,11 @@ def _py_spy() -> str:
 
 
 def _check(pid: int, url: str) -> None:
-    """Refuse with a sentence what cannot be profiled."""
+    """Raise an error that says what to do if the process cannot be profiled."""
     if processes.owner_of(pid) is None:
         raise click.ClickException(f"No process {pid} runs here. In a container only its own processes are seen.")
     if not may_look_into(pid):
-        # Root has neither the variables of this shell nor the list of its user's servers.
+        # Under sudo, neither this shell's variables nor this user's list of servers is available.
         given = [name for name in ("PHLARE_TOKEN", "PHLARE_TENANT") if os.environ.get(name)]
         kept = [f"--preserve-env={','.join(given)}"] if given else []
         command = [*kept, os.path.abspath(sys.argv[0]), *sys.argv[1:], f"--url={url}"]

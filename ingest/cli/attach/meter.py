@@ -1,4 +1,4 @@
-"""Processor time from one moment to the next, of processes and threads that come and go."""
+"""Measures CPU time per interval, for processes and threads that come and go."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from ingest.cli.attach.processes import Spent
 
 @dataclass(frozen=True, slots=True)
 class Spell:
-    """What was measured between two moments."""
+    """The measurements of one interval."""
 
     spent: Mapping[int, Spent]  #: by process; those that ended as far as they were last seen
     lasting: frozenset[tuple[int, int]]  #: processes and threads that were there all the time
 
 
 class Meter:
-    """Asks now and then, because the kernel forgets who has ended."""
+    """Polls the counters, because those of a thread disappear when it ends."""
 
     def __init__(self, pids: Callable[[], Iterable[int]], spent_by: Callable[[int], Spent | None]) -> None:
         self._pids, self._spent_by = pids, spent_by
@@ -25,7 +25,7 @@ class Meter:
         self._last = dict(self._before)
 
     def look(self) -> dict[int, Spent]:
-        """Note how much each has had by now; returns those that run."""
+        """Poll the counters; return those of the live processes."""
         now = self._now()
         for pid, spent in now.items():
             former = self._last.get(pid, Spent())

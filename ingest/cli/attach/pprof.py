@@ -1,4 +1,4 @@
-"""A window as pprof, of the types that other profiles of the same kind have."""
+"""Encodes a window as pprof, with the sample types that other agents use."""
 
 from __future__ import annotations
 

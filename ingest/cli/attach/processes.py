@@ -1,4 +1,4 @@
-"""What Linux tells of processes: who started whom, as what, and how long each thread has had a processor."""
+"""Reads the parents, command lines and CPU times of processes from ``/proc``."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ _TICK_NS = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """Processor time of a process since it began, in nanoseconds."""
+    """CPU time of a process since it started, in nanoseconds."""
 
     total_ns: int = 0  #: threads that ended included
-    threads: Mapping[int, int] = field(default_factory=dict)  #: by their number, those that run
+    threads: Mapping[int, int] = field(default_factory=dict)  #: the live threads, by id
 
 
 def command_of(pid: int) -> tuple[str, ...]:
-    """Return the words a process was started with, or what it calls itself now; empty when it is gone."""
+    """Return the command line of a process, or the title that has replaced it; empty if the process has ended."""
     try:
         text = (_PROC / str(pid) / "cmdline").read_bytes().rstrip(b"\0")
     except OSError:
@@ -29,7 +29,7 @@ def command_of(pid: int) -> tuple[str, ...]:
 
 
 def folder_of(pid: int) -> Path:
-    """Return the working directory of a process; the root for one that may not be asked."""
+    """Return the working directory of a process; the root directory if that is not permitted."""
     try:
         return Path(os.readlink(_PROC / str(pid) / "cwd"))
     except OSError:
@@ -56,7 +56,7 @@ def all_pids() -> Iterator[int]:
 
 
 def family_of(pid: int) -> list[int]:
-    """Return a process and all that it started, and those what they started."""
+    """Return a process and its descendants."""
     children: dict[int, list[int]] = {}
     for one in all_pids():
         children.setdefault(parent_of(one), []).append(one)
@@ -72,7 +72,7 @@ def running(command: tuple[str, ...], owner: int | None) -> set[int]:
 
 
 def spent_by(pid: int) -> Spent | None:
-    """Return the processor time of a process, or None when it is gone."""
+    """Return the CPU time of a process, or None when it is gone."""
     total = _stat(_PROC / str(pid) / "stat")
     if not total or total[0] == "Z":
         return None
@@ -103,7 +103,7 @@ def _time_ns(fields: list[str]) -> int:
 
 
 def _stat(path: Path) -> list[str]:
-    """Return the fields after the name, which may have blanks and parentheses; none when the process is gone."""
+    """Return the fields after the name, which may contain spaces and parentheses; none when the process is gone."""
     try:
         return path.read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()
     except OSError:

@@ -1,4 +1,4 @@
-"""py-spy, a program of its own: reads the stacks of running Python processes from outside."""
+"""Runs py-spy, which samples wall time, native frames, and the Python versions that ``cpu_sampler`` cannot read."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-#: How long it may take to write down what it saw.
+#: How long py-spy may take to write its output.
 _END_SECONDS = 30
 
 
 class SamplerFailed(Exception):
-    """py-spy saw nothing. Says why, in its words."""
+    """py-spy wrote no output. The message is py-spy's own."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sampler:
-    """How it looks, and at whom."""
+    """The options of py-spy."""
 
     program: str
     pid: int
     rate_hz: int
     with_children: bool
-    with_waiting: bool  #: also threads that have nothing to do
+    with_waiting: bool  #: also idle threads
     with_native: bool = False  #: also frames of C, C++ and Cython
 
     def command(self, seconds: int, output: Path) -> Sequence[str]:
-        """Return the words that start it."""
+        """Return the command line."""
         options = {"--subprocesses": self.with_children, "--idle": self.with_waiting, "--native": self.with_native}
         return [
             *(self.program, "record", "--pid", str(self.pid), "--rate", str(self.rate_hz), "--duration", str(seconds)),
@@ -42,7 +42,7 @@ class Sampler:
 
 
 def find_program() -> str | None:
-    """Return where py-spy is: beside this Python, as pip installs it, or where programs are."""
+    """Return the path of py-spy: beside this Python, where pip installs it, or in PATH."""
     here = os.path.dirname(sys.executable)
     return shutil.which("py-spy", path=os.pathsep.join([here, os.environ.get("PATH", os.defpath)]))
 
@@ -60,11 +60,11 @@ class Recording:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=errors,
-                start_new_session=True,  # a Ctrl-C is for us, who end it
+                start_new_session=True,  # Ctrl-C goes to this process only, which then stops py-spy
             )
 
     def wait(self, seconds: float) -> bool:
-        """Wait for its end; returns whether it has come."""
+        """Wait up to ``seconds``; return whether py-spy has exited."""
         try:
             self._process.wait(seconds)
         except subprocess.TimeoutExpired:
@@ -72,12 +72,12 @@ class Recording:
         return True
 
     def end(self) -> None:
-        """Have it write down what it saw so far."""
+        """Make py-spy write its output and exit."""
         if self._process.poll() is None:
             self._process.send_signal(signal.SIGINT)
 
     def read(self) -> bytes:
-        """Return what it saw, as a speedscope file. Raises SamplerFailed."""
+        """Return the output, a speedscope file. Raises SamplerFailed."""
         with self._folder:
             try:
                 self._process.wait(_END_SECONDS)

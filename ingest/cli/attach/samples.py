@@ -1,4 +1,4 @@
-"""What py-spy saw, read from its speedscope files, whose names of functions, files and threads may have any text."""
+"""Reads py-spy's samples from speedscope files, its only format in which names may contain any text."""
 
 from __future__ import annotations
 

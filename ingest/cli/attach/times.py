@@ -1,7 +1,7 @@
-"""Stacks with the time that the kernel measured.
+"""Scales py-spy's samples to the time that the kernel measured.
 
-A sampler from outside sees where a thread is, and not whether it has a processor at that moment or waits for one; on a
-busy machine it also comes too late. So samples say how the time of a thread is divided, and the kernel how much it is.
+py-spy cannot see whether a thread is running or waiting for a core, and on a busy machine it falls behind. The samples
+therefore determine only the shares of a thread's time, and the kernel its amount.
 """
 
 from __future__ import annotations
@@ -12,19 +12,19 @@ from collections.abc import Container, Mapping
 from ingest.cli.attach.processes import Spent
 from ingest.cli.attach.samples import Frame, Samples, Stack
 
-#: Where processor time belongs that no sample fell into: threads without Python, and short work.
+#: The stack of CPU time without a sample: programs without Python, and short work.
 UNSEEN: Stack = (Frame("(threads without samples)"),)
 
 
 def processor_time(samples: Samples, spent: Mapping[int, Spent], period_ns: int) -> Counter[Stack]:
-    """Return the processor time of each stack; all together it is what the processes in ``spent`` had.
+    """Return the CPU time of each stack. The sum is the CPU time of the processes in ``spent``.
 
-    Threads and processes that the kernel forgot before it was asked count a period for each sample.
+    Threads and processes that ended before their counters were read get one period per sample.
     """
     times: Counter[Stack] = Counter()
     left = {pid: one.total_ns for pid, one in spent.items()}
     is_known = {thread: thread[0] in spent and thread[1] in spent[thread[0]].threads for thread in samples}
-    # What is known is taken first: the rest of a process bounds what is only estimated.
+    # Measured threads come first: the remainder of their process bounds the estimates.
     for thread, stacks in sorted(samples.items(), key=lambda item: not is_known[item[0]]):
         pid, number = thread
         had_ns = spent[pid].threads[number] if is_known[thread] else stacks.total() * period_ns
@@ -45,7 +45,7 @@ def wall_time(samples: Samples, lasting: Container[tuple[int, int]], elapsed_ns:
 
 
 def divided(amount: int, shares: Counter[Stack]) -> Counter[Stack]:
-    """Return ``amount`` divided as ``shares`` are, to the last unit."""
+    """Return ``amount`` divided in proportion to ``shares``; the parts add up exactly."""
     parts: Counter[Stack] = Counter()
     before = seen = 0
     whole = shares.total()

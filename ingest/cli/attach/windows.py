@@ -1,4 +1,4 @@
-"""One profile after the other of a process, without a gap in what the kernel measured."""
+"""Consecutive profiles from py-spy, without a gap in the CPU time that the kernel measured."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
                 meter.look()
             spell, ended_ns, ended = meter.take(), time.time_ns(), recording
             has_ended = spent_by(sampler.pid) is None
-            # The next one looks while this one is read and sent.
+            # The next recording runs while this one is read and sent.
             recording = None if has_ended or stop.is_set() else Recording(sampler, seconds)
             elapsed_ns = ended_ns - began_ns
             times = _times(sampler, _samples(ended, sampler.pid, has_ended), spell, elapsed_ns)
@@ -57,7 +57,7 @@ def _samples(recording: Recording, pid: int, has_ended: bool) -> Samples:
         return read_samples(recording.read(), pid)
     except SamplerFailed:
         if has_ended:
-            return {}  # before it was looked at
+            return {}  # before the first sample
         raise
 
 

@@ -1,15 +1,26 @@
-"""The first start installs what is missing, and never changes what is there."""
+"""The first start installs what is missing, and never changes an application's environment."""
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
+import sysconfig
+import zipfile
 from pathlib import Path
 
 import pytest
 
 from phlareweb import dependencies
-from phlareweb.dependencies import ensure, installed_versions, read_pins
+from phlareweb.dependencies import (
+    CLIENT_MINIMUMS,
+    client_needs,
+    ensure,
+    installed_versions,
+    is_ready,
+    read_pins,
+    server_needs,
+)
 
 ROOT = Path(__file__).resolve().parents[3]
 REQUIREMENTS = """\
@@ -67,43 +78,81 @@ def test_nothing_is_done_while_all_is_there(packages: Path, requirements: Path) 
     for name in ("celery-5.8.1.dist-info", "python_dateutil-2.9.0.post0.dist-info"):
         (packages / name).mkdir()
 
-    ensure(requirements)
+    assert ensure(server_needs(requirements)) == ""
 
 
-def test_an_environment_with_other_versions_is_left_alone(packages: Path, requirements: Path) -> None:
-    (packages / "celery-5.2.0.dist-info").mkdir()
-    before = sorted(packages.iterdir())
-
-    with pytest.raises(SystemExit, match=r"celery 5\.7\.0 \(installed: 5\.2\.0\)") as refused:
-        ensure(requirements)
-
-    assert "-m venv" in str(refused.value)
-    assert sorted(packages.iterdir()) == before
-
-
-def test_the_client_does_not_ask_for_the_packages_of_the_server(packages: Path, requirements: Path) -> None:
-    (packages / "python_dateutil-2.9.0.post0.dist-info").mkdir()
-
-    ensure(requirements, {"python-dateutil"})
-
-
-def test_the_reason_of_pip_is_shown(
-    packages: Path, requirements: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(("version", "is_enough"), [("1.26.20", False), ("2.0.7", True), ("3.0", True)])
+def test_the_client_accepts_any_recent_version(
+    packages: Path, requirements: Path, version: str, is_enough: bool
 ) -> None:
-    requirements.write_text("a-package-that-nobody-made==1.0\n")
-    monkeypatch.setenv("PIP_NO_INDEX", "1")
-    monkeypatch.setenv("PIP_FIND_LINKS", str(packages))
+    requirements.write_text(f"{REQUIREMENTS}urllib3==2.8.0\n")
+    (packages / f"urllib3-{version}.dist-info").mkdir()
 
-    with pytest.raises(SystemExit, match="could not be installed"):
-        ensure(requirements)
+    assert is_ready(client_needs(requirements)) is is_enough
 
-    assert "No matching distribution" in capfd.readouterr().err
+
+def test_the_extra_of_the_client_has_the_same_minimums() -> None:
+    extra = ", ".join(f'"{name}>={version}"' for name, version in CLIENT_MINIMUMS.items())
+    assert f'"client": [{extra}]' in (ROOT / "setup.py").read_text()
+
+
+class Application:
+    """A virtual environment with an old urllib3, and a folder of wheels in place of an index."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(folder / "env")], check=True)
+        (self.packages,) = folder.glob("env/lib/python*/site-packages")
+        (self.packages / "pip").symlink_to(Path(sysconfig.get_path("purelib"), "pip"))
+        (self.packages / "checkout.pth").write_text(str(ROOT))
+        with zipfile.ZipFile(self.add_wheel("1.26.0")) as wheel:
+            wheel.extractall(self.packages)
+
+    def add_wheel(self, version: str) -> Path:
+        path, info = self.folder / f"urllib3-{version}-py3-none-any.whl", f"urllib3-{version}.dist-info"
+        with zipfile.ZipFile(path, "w") as wheel:
+            wheel.writestr("urllib3.py", f"VERSION = {version!r}")
+            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: urllib3\nVersion: {version}\n")
+            wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+            wheel.writestr(f"{info}/RECORD", "urllib3.py,,\n")
+        return path
+
+    def run_client(self) -> subprocess.CompletedProcess[str]:
+        """Print the version of urllib3 that the client would run with."""
+        (self.folder / "requirements.txt").write_text("urllib3==2.8.0\n")
+        code = (
+            "import os, pathlib, phlareweb.dependencies as d; "
+            "python = d.ensure(d.client_needs(pathlib.Path('requirements.txt'))); "
+            "os.execv(python, [python, '-c', 'import phlareweb, urllib3; print(urllib3.VERSION)'])"
+        )
+        variables = {
+            "PIP_NO_INDEX": "1",
+            "PIP_FIND_LINKS": str(self.folder),
+            "XDG_CACHE_HOME": str(self.folder / "cache"),
+        }
+        command = [str(self.folder / "env" / "bin" / "python"), "-c", code]
+        return subprocess.run(command, cwd=self.folder, env=os.environ | variables, capture_output=True, text=True)
+
+
+@pytest.mark.slow
+def test_an_application_keeps_its_packages_and_the_client_gets_its_own(tmp_path: Path) -> None:
+    application = Application(tmp_path)
+    before = sorted(application.packages.iterdir())
+
+    failed = application.run_client()
+    application.add_wheel("2.8.0")
+    first, second = application.run_client(), application.run_client()
+
+    assert "No matching distribution" in failed.stderr
+    assert "with the extra [client]" in failed.stderr
+    assert (first.stdout, second.stdout, second.stderr) == ("2.8.0\n", "2.8.0\n", ""), first.stderr
+    assert sorted(application.packages.iterdir()) == before
 
 
 def test_looking_imports_nothing_heavy_and_takes_a_moment() -> None:
     code = (
         "import sys, time; from pathlib import Path; import phlareweb.dependencies as d; "
-        "started = time.thread_time(); d.ensure(Path('requirements.txt')); "
+        "started = time.thread_time(); d.ensure(d.server_needs(Path('requirements.txt'))); "
         "print(time.thread_time() - started, 'django' in sys.modules)"
     )
     root = Path(dependencies.__file__).parents[1]
