@@ -6,6 +6,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
 from ingest.cli.attach.meter import Meter, Spell
@@ -50,6 +51,8 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
     finally:
         if recording is not None:
             recording.end()
+            with suppress(SamplerFailed):
+                recording.read()  # waits for py-spy and deletes its files
 
 
 def _samples(recording: Recording, pid: int, has_ended: bool) -> Samples:

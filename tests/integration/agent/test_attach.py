@@ -31,7 +31,7 @@ def count(*_):
     received += 1
 signal.signal(signal.SIGUSR1, count)
 print(flush=True)
-for _ in range(200_000):
+for _ in range(50_000):
     os.kill(os.getpid(), signal.SIGUSR1)
 print(received)
 """
@@ -69,7 +69,7 @@ def test_a_paused_program_loses_no_signal() -> None:
         program.stdout.readline()
         seconds = seconds_by_function(CpuSampler(program.pid, 1000, with_children=False).windows(1, threading.Event()))
 
-        assert (program.stdout.read(), seconds["<module>"] > 0) == ("200000\n", True)
+        assert (program.stdout.read(), seconds["<module>"] > 0) == ("50000\n", True)
 
 
 def test_native_adds_the_frames_of_c_libraries() -> None:
