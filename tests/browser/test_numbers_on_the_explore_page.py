@@ -36,7 +36,8 @@ def test_self_and_total_of_the_ten_largest_functions(
     profile_type = wanted if wanted in known else sorted(known)[0]
     query = f'{{service_name="{service}"}}'
     end = api(cluster, "timeline", query=query, profile_type=profile_type)["series"][0]["timestamps_ms"][-1]
-    asked = {"query": query, "from": end - 1_800_000, "until": end}
+    # The newest profile of a gauge holds until now, so the range ends before it.
+    asked = {"query": query, "from": end - 1_800_000, "until": end - 300_000}
     explore(page, view="table", type=profile_type, **{name: str(value) for name, value in asked.items()})
     top = api(cluster, "top", profile_type=profile_type, limit=10, **asked)
     has_the_functions(page, top, tmp_path)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -58,8 +59,10 @@ def test_top_has_the_same_total_as_the_tree_and_is_sorted(phlare: Run) -> None:
 
 
 def test_a_type_may_stand_in_the_selector_or_beside_it(phlare: Run) -> None:
-    beside = document(phlare, "top", '{service_name="catalog"}', "--type", MEMORY)
-    inside = document(phlare, "top", MEMORY + '{service_name="catalog"}')
+    now = int(time.time())
+    fixed = ("--from", str(now - 7200), "--until", str(now - 120))  # the average of a gauge moves with its range
+    beside = document(phlare, "top", '{service_name="catalog"}', "--type", MEMORY, *fixed)
+    inside = document(phlare, "top", MEMORY + '{service_name="catalog"}', *fixed)
 
     assert beside["unit"] == inside["unit"] == "bytes"
     assert beside["total"] == inside["total"]

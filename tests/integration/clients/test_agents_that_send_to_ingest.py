@@ -68,7 +68,8 @@ def test_its_labels_are_those_of_its_configuration(program: Program, agent: str)
     assert program.label_values("version") == {"1.2.3"}
     assert program.label_values("pyroscope_spy") == {SPIES[agent]}
     assert PROFILE_TYPE[agent] in program.label_values("__profile_type__")
-    assert program.label_values("__session_id__") == set()
+    of_sums = {"name": "__session_id__", "matchers": [program.selector(__profile_type__=PROFILE_TYPE[agent])]}
+    assert not program.ask("LabelValues", of_sums).get("names"), "only gauge profiles keep the session"
 
 
 def test_its_routes_are_label_values(program: Program) -> None:
