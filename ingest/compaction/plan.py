@@ -16,8 +16,11 @@ day, and a profile is written some log2(day / late block) times at most. As each
 none, planning ends.
 
 A window waits while one of its blocks is in a job. So does a job whose level-1 blocks overlap those of another job in
-time: they may be replicas, and the second job must see the output of the first to drop its duplicates. Blocks that span
-more than a day would fall into many small ones and stay as they are.
+time: they may be replicas, and the second job must see the output of the first to drop its duplicates.
+
+Blocks that span more than a day, as those of late profiles can, belong to no window and get a job of their own:
+otherwise their replicas of compacted profiles would count twice once retention leaves only roll-ups. Beyond
+``MAX_SPAN_NS`` they would fall into too many small blocks, and stay as they are.
 """
 
 from __future__ import annotations
@@ -38,6 +41,8 @@ HOURS_STAY_NS = 2 * DAY_NS
 HOURS_BYTES = 128 << 20
 #: Fresh blocks of an old day skip the hours once they touch so many of them. Those of a running ingester touch two.
 MANY_HOURS = 3
+#: Longest time that a block may span to be compacted.
+MAX_SPAN_NS = 62 * DAY_NS
 #: Most blocks of one job: each is a few open files and a few names in a statement.
 MAX_SOURCES = 200
 
@@ -84,13 +89,14 @@ class Bounds:
 
 def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, bounds: Bounds) -> list[PlannedJob]:
     """Return jobs that share no block, small ones first. ``busy`` are the ULIDs of blocks that are in a job already."""
-    known = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= DAY_NS]
+    every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
+    known = [block for block in every if block.max_time_ns - block.min_time_ns <= DAY_NS]
     taken = set(busy)
     planned: list[PlannedJob] = []
     days = _old_days(known, now_ns, bounds)
     for start_ns, sources in days.items():
         ulids = tuple(sorted(block.ulid for block in sources))
-        if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, known, taken):
+        if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, every, taken):
             taken.update(ulids)
             planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
     # Those that did not get their turn wait for it: a neighbouring day has one of them, or the plan is full.
@@ -103,10 +109,15 @@ def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, b
                 is_over = now_ns - (start_ns + length_ns) >= bounds.settle_ns + (HOURS_STAY_NS if level == 3 else 0)
                 most_bytes = min(bounds.job_bytes, HOURS_BYTES) if level == 3 else bounds.job_bytes
                 sources = _sources(inside, level, is_over, most_bytes)
-                if sources and not _may_share_rows(sources, known, taken):
+                if sources and not _may_share_rows(sources, every, taken):
                     ulids = tuple(sorted(block.ulid for block in sources))
                     taken.update(ulids)
                     planned.append(PlannedJob(level, start_ns, ulids, _size(sources)))
+    wide = _wide([block for block in every if block.ulid not in taken], bounds.job_bytes)
+    if wide and len(planned) < bounds.jobs and not _may_share_rows(wide, every, taken):
+        level = 3 if now_ns - max(block.max_time_ns for block in wide) >= DAY_NS + HOURS_STAY_NS else 2
+        start_ns = wide[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
+        planned.append(PlannedJob(level, start_ns, tuple(sorted(block.ulid for block in wide)), _size(wide)))
     return sorted(planned, key=lambda job: job.size_bytes)
 
 
@@ -143,6 +154,17 @@ def _old_days(blocks: Iterable[Candidate], now_ns: int, bounds: Bounds) -> dict[
         if now_ns - end_ns >= bounds.settle_ns + HOURS_STAY_NS and len(_by_window(fresh, HOUR_NS)) >= MANY_HOURS:
             found[start_ns] = sources + _joining([one for one in inside if one.level == 3], size_bytes, most_bytes)
     return found
+
+
+def _wide(blocks: Iterable[Candidate], job_bytes: int) -> list[Candidate]:
+    """Return the oldest blocks that span more than a day, as far as they fit into one job."""
+    chosen: list[Candidate] = []
+    for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
+        if block.max_time_ns - block.min_time_ns <= DAY_NS or _size([*chosen, block]) > job_bytes:
+            continue
+        if not chosen or (len(chosen) < MAX_SOURCES and block.max_time_ns - chosen[0].min_time_ns <= MAX_SPAN_NS):
+            chosen.append(block)
+    return chosen
 
 
 def _by_window(blocks: Iterable[Candidate], length_ns: int) -> dict[int, list[Candidate]]:
