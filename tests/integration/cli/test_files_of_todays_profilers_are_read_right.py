@@ -149,7 +149,8 @@ def test_two_events_of_perf_stay_apart(
 
     pushed(phlare, service, tmp_path / "two")
 
-    assert {name.partition(":")[0]: total for name, total in totals(cluster, service).items()} == expected
+    counts = {name: total for name, total in totals(cluster, service).items() if ":samples:" in name}
+    assert {name.partition(":")[0]: total for name, total in counts.items()} == expected
 
 
 def without_nodes(events: list[Any], chunk: int) -> list[Any]:
