@@ -20,9 +20,7 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.spellings import labels_beside_pprof
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.profiles.formats.converted import Converted
-from ingest.profiles.formats.pprof_file import convert_pprof_file
-from ingest.profiles.formats.refused import Refused as FileRefused
+from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
 
@@ -83,16 +81,14 @@ class PushView(ApiView):
         if isinstance(labels, Rejection):
             refuse_unread(origin, labels)
             raise Refused(labels)
-        try:
-            converted = convert_pprof_file(raw, limits)
-        except FileRefused as refused:
-            if _NAME not in labels:
-                refuse_unread(origin, refused.rejection)
-                raise Refused(refused.rejection) from None
-            # With a name, the distributor can record a rejection under the labels of the series.
-            converted = Converted((), raw, notes=(f"The profile is stored as sent: {refused.rejection.message}",))
-        series = RawSeries(tuple({**dict(converted.labels), **labels}.items()), (converted.pprof,))
-        return push_answer(store(origin, [series]), converted.dropped, converted.notes)
+        described = describe_pprof(raw, limits)
+        if isinstance(described, Rejection) and _NAME not in labels:
+            refuse_unread(origin, described)
+            raise Refused(described)
+        # A damaged profile that has a name goes on, so that its rejection is recorded under the labels of its series.
+        name, notes = ("", ()) if isinstance(described, Rejection) else described
+        labels.setdefault(_NAME, name)
+        return push_answer(store(origin, [RawSeries(tuple(labels.items()), (raw,))]), {}, notes)
 
 
 def push_answer(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:

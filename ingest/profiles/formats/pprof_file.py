@@ -1,6 +1,6 @@
 """A pprof file that a user uploads, shown as ``go tool pprof`` shows it.
 
-Times become nanoseconds and ``drop_frames`` and ``keep_frames`` are applied. Profiles from agents skip this step: they
+Times become nanoseconds and ``drop_frames`` and ``keep_frames`` are applied. Pushed profiles skip this step: they
 take the distributor's fast path, and queries depend on the profile types that they already have.
 """
 
@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.message_fields import Damaged, Fields
+from ingest.profiles.formats.metric_name import sample_types_of
 from ingest.profiles.formats.pprof_upload import lacks_time, profile_name, read_pprof
 from ingest.profiles.formats.refused import Refused, malformed
 from ingest.profiles.formats.stack_table import MAX_VALUE
@@ -58,16 +59,24 @@ _SINCE_START = {
 }
 
 
-def convert_pprof_file(data: bytes, limits: Limits, now_ns: int = 0) -> Converted:
+def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] | Rejection:
+    """Return the name and the notes for a profile that is stored as sent, or why it cannot be read."""
+    try:
+        decoded = _decoded(read_pprof(data, limits))
+        name = profile_name(decoded, {})
+    except Refused as refused:
+        return refused.rejection
+    return name, _since_start_notes(decoded, name)
+
+
+def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> Converted:
     """Return the profile of a pprof file, gzipped or not; one without a time gets `now_ns`. Raises Refused."""
     plain = read_pprof(data, limits)
-    decoded = decode_pprof(plain)
-    if isinstance(decoded, Rejection):
-        raise Refused(decoded)
+    decoded = _decoded(plain)
     name = profile_name(decoded, {})
     types = [SampleType(*map(decoded.string, row)) for row in decoded.types.tolist()]
     drop, keep = _frame_filters(plain, decoded)
-    notes = _since_start_notes(decoded, types, name)
+    notes = _since_start_notes(decoded, name)
     pruned = 0
     if drop or any(_in_nanoseconds(one)[0] != one for one in types):
         message = _with_nanoseconds(_message_of(decoded, types, limits))
@@ -75,14 +84,21 @@ def convert_pprof_file(data: bytes, limits: Limits, now_ns: int = 0) -> Converte
             names = [decoded.string(index) for index in message.functions.name.tolist()]
             message, pruned = _pruned(message, _dropped_functions(names, drop, keep))
         plain = encode_message(message)
-    if now_ns and lacks_time(decoded):
+    if lacks_time(decoded):
         plain = with_time(plain, now_ns)
     return Converted(((LABEL_NAME, name),), plain, {"stack_ends_in_drop_frames": pruned} if pruned else {}, notes)
 
 
-def _since_start_notes(decoded: Decoded, types: list[SampleType], name: str) -> tuple[str, ...]:
+def _decoded(plain: bytes) -> Decoded:
+    decoded = decode_pprof(plain)
+    if isinstance(decoded, Rejection):
+        raise Refused(decoded)
+    return decoded
+
+
+def _since_start_notes(decoded: Decoded, name: str) -> tuple[str, ...]:
     """Return a warning for a profile that looks cumulative. godeltaprof's differences look the same."""
-    found = _SINCE_START.get(tuple(one.name for one in types))
+    found = _SINCE_START.get(tuple(sample_types_of(decoded)))
     if found is None or decoded.header[wire.DURATION_NANOS] > 0:
         return ()
     values, endpoint = found[0], name if name == "block" else found[1]

@@ -86,13 +86,15 @@ def test_an_upload_warns_when_a_repeat_cannot_be_recognised(site: Site, tmp_path
     assert "may store the file again" in response.json()["notes"][0]
 
 
-@pytest.mark.parametrize("address", ["upload", "profiles"])
-def test_both_endpoints_for_pprof_convert_units_and_warn_of_cumulative_counters(site: Site, address: str) -> None:
+@pytest.mark.parametrize(("address", "delay"), [("upload", 70_000), ("profiles", 70)])
+def test_both_endpoints_warn_of_cumulative_counters_and_upload_converts_units(
+    site: Site, address: str, delay: int
+) -> None:
     types = (("contentions", "count"), ("delay", "microseconds"))
     body = Profile([Sample((("lock", "a.go", 1),), (2, 70))], types, duration_ns=0).encode()
     response = site.post(f"api/v1/{address}?service_name=web", body, "")
     assert "since the process started" in response.json()["notes"][0]
-    assert [row.stacks for row in site.distributor.rows] == [{("lock",): 2}, {("lock",): 70_000}]
+    assert [row.stacks for row in site.distributor.rows] == [{("lock",): 2}, {("lock",): delay}]
 
 
 def test_an_upload_reports_what_the_distributor_truncated(site: Site) -> None:

@@ -34,7 +34,7 @@ TOLERANCE = 0.2
 
 
 def phlare_run(desk: Desk) -> None:
-    desk.pip("ddtrace")  # the program's own is used before the one that comes with the command
+    desk.pip("ddtrace")  # installed beside the program, and unused by the profiler
     run = (sys.executable, "-m", "ingest.cli", "run", "--url", desk.url, "--service", desk.service)
     desk.run(*run, "--", "bin/python", "burn.py", PYTHONPATH=str(ROOT))
 
@@ -147,7 +147,7 @@ class Profiler:
 
 #: Samplers that look from outside take a thread that waits for a processor for one that runs: they measure wall time.
 PROFILERS = [
-    Profiler("ddtrace below `phlare run`", phlare_run, CPU, "cpu"),
+    Profiler("`phlare run`, with ddtrace installed", phlare_run, CPU, "cpu"),
     Profiler("pyroscope-io", pyroscope_python, CPU, "wall"),
     Profiler("ddtrace", datadog_python, CPU, "cpu"),
     Profiler("py-spy, `-f raw`", py_spy("raw", sample_rate="100"), CPU, "wall"),

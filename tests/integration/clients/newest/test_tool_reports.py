@@ -15,6 +15,7 @@ import shutil
 import sys
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -146,7 +147,21 @@ def test_pytorch(desk: Desk, stacks: str) -> None:
         desk.pip("torch")
     reported = json.loads(desk.run(python or "bin/python", "train.py", stacks, OMP_NUM_THREADS="1").splitlines()[-1])
     desk.upload()
+    if stacks == "stacks":
+        recursive = recursive_names(json.loads((desk.folder / "profile").read_bytes())["traceEvents"])
+        reported = {
+            name: (own if "::" in name else None, None if name in recursive else total)
+            for name, (own, total) in reported.items()
+        }
     assert_same(shown_by_name(desk, WALL), reported, rounding=1000)
+
+
+def recursive_names(events: list[dict[str, Any]]) -> set[str]:
+    """Return the names of spans that begin inside a span of the same name."""
+    spans = sorted((one["name"], one["ts"], one["dur"]) for one in events if one["ph"] == "X")
+    return {
+        name for (name, start, length), (other, later, _) in pairwise(spans) if name == other and later < start + length
+    }
 
 
 @pytest.mark.parametrize(
@@ -160,11 +175,23 @@ def test_pytorch(desk: Desk, stacks: str) -> None:
 )
 def test_perf(desk: Desk, options: tuple[str, ...], prefix: str, period: int) -> None:
     perf = require("perf")
-    desk.run(perf, "record", "--no-buildid-cache", *options, "--", sys.executable, "shop.py", "2")
-    (desk.folder / "profile").write_text(desk.run(perf, "script", "--no-inline"), "utf-8")
+    desk.run(perf, "record", "-N", "-o", "data", *options, "--", sys.executable, "shop.py", "2")
+    (desk.folder / "profile").write_text(desk.run(perf, "script", "-i", "data", "--no-inline"), "utf-8")
     desk.upload()
     text = desk.run(
-        perf, "report", "--stdio", "--no-inline", "--show-total-period", "-g", "none", "-s", "sym", "-t", ";"
+        perf,
+        "report",
+        "-i",
+        "data",
+        "--stdio",
+        "--no-inline",
+        "--show-total-period",
+        "-g",
+        "none",
+        "-s",
+        "sym",
+        "-t",
+        ";",
     )
     whole = int(re.findall(r"Event count \(approx\.\): (\d+)", text)[0]) / period
     rows = re.findall(r"^ *([\d.]+)% *;(?: *[\d.]+% *;)? *(\d+) *;\[.\] (?!0x|0{16})([^\s;]+)", text, re.MULTILINE)

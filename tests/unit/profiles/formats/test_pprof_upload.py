@@ -17,7 +17,7 @@ from ingest.profiles.formats.convert import convert_body
 from ingest.profiles.formats.converted import Converted
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
-from ingest.profiles.formats.pprof_file import convert_pprof_file
+from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.decode import Decoded, decode_pprof
 from ingest.profiles.pprof.rewrite import with_function_names
@@ -91,7 +91,7 @@ def test_block_profiles_of_go_end_where_goroutines_wait(leaves: list[str], says:
     one = converted(profile, sample_type_config=json.dumps(config).encode())
 
     assert dict(one.labels)["__name__"] == name
-    assert says or dict(convert_pprof_file(profile.encode(), DEFAULT_LIMITS).labels)["__name__"] == name
+    assert says or describe_pprof(profile.encode(), DEFAULT_LIMITS) == (name, ())
 
 
 def test_the_whole_application_name_is_the_service():
