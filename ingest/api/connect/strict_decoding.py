@@ -20,6 +20,8 @@ from ingest.api.rpc.errors import ConnectError, invalid
 from ingest.profiles.reasons import ConnectCode
 
 _MAX_SHOWN_CHARS = 64
+#: Scripts send one JSON body to several methods. These fields select no data, so they cannot falsify a result.
+_HARMLESS = frozenset({"step", "maxNodes", "max_nodes"})
 
 
 def decode_strictly(message_type: type[MessageT], codec: Codec, body: bytes) -> MessageT:
@@ -52,7 +54,7 @@ def _check_json(document: dict[str, Any], descriptor: Descriptor) -> Iterator[Co
     """Check a JSON object that :func:`~ingest.api.rpc.codec.decode` has accepted. ``null`` means not set."""
     fields = {name: field for field in descriptor.fields for name in (field.name, field.json_name)}
     for name, value in document.items():
-        if value is None:
+        if value is None or (name in _HARMLESS and name not in fields):
             continue
         if (field := fields.get(name)) is None:
             yield _unknown_field(descriptor, repr(name[:_MAX_SHOWN_CHARS]))

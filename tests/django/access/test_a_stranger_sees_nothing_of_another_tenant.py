@@ -10,6 +10,7 @@ import pytest
 from django.http import HttpResponse
 from msgspec.structs import fields
 
+from ingest.api.connect.querier import RPCS
 from ingest.api.mcp.toolbox import TOOLS
 from ingest.wiring import processes
 from tests.django.access.conftest import Site
@@ -97,11 +98,20 @@ def stored(site: Site) -> Site:
         yield site
 
 
+def message_for(route: str) -> dict[str, object]:
+    """Return the fields of MESSAGE that a route takes: the querier rejects those of other methods."""
+    rpc = next((one for one in RPCS if one.path == route), None)
+    if rpc is None:
+        return MESSAGE
+    known = {field.json_name for field in rpc.request_type.DESCRIPTOR.fields}
+    return {name: value for name, value in MESSAGE.items() if name in known}
+
+
 def ask(site: Site, persona: Persona, row: Row, tenant: str) -> HttpResponse:
     """Ask a route for all it has, naming the tenant, or nobody."""
     path = row.path.replace("/labels/x/", "/labels/asked/")
     if row.body:
-        message = TOOL_CALL if row.route == "mcp" else MESSAGE
+        message = TOOL_CALL if row.route == "mcp" else message_for(row.route)
         body = json.dumps(message) if row.content_type == "application/json" else row.body
         return site.call(persona, row.method, path, body, row.content_type, tenant)
     query = urlencode(RENDER if row.route.startswith("pyroscope/render") else PARAMETERS)

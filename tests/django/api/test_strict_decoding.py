@@ -68,8 +68,9 @@ def test_unknown_binary_fields_are_rejected(site: Site, tail: bytes, code: str) 
     assert site.query("SelectMergeStacktraces", binary_query(site, tail), codec="proto").json()["code"] == code
 
 
-def test_an_unknown_field_that_is_null_is_not_set(site: Site) -> None:
-    assert site.query("SelectMergeStacktraces", query(site, formatOptions=None)).status_code == 200
+def test_fields_that_are_null_or_select_no_data_are_accepted(site: Site) -> None:
+    for method in ("SelectMergeStacktraces", "SelectSeries"):
+        assert site.query(method, query(site, formatOptions=None, step=15, maxNodes=100)).status_code == 200
 
 
 def test_a_diff_in_another_format_is_unimplemented(site: Site) -> None:

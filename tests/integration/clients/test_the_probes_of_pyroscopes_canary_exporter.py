@@ -172,6 +172,6 @@ def test_the_pages_of_the_first_pyroscope(probe: Probe, path: str, sides: list[s
 
 
 def test_statistics_know_of_data(probe: Probe) -> None:
-    stats = probe.ask("GetProfileStats")
+    stats = probe.ask("GetProfileStats", start=None, end=None)
     assert stats["dataIngested"]
     assert int(stats["oldestProfileTime"]) <= probe.now_ms <= int(stats["newestProfileTime"])
