@@ -68,9 +68,10 @@ def test_a_program_may_start_its_profiler_itself(cluster: Cluster) -> None:
 def test_nobody_but_the_server_is_called(cluster: Cluster, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     watched = (require("strace"), "-f", "-e", "trace=connect", "-o", str(calls))
-    profiled = below_phlare_run(cluster, "run-calls")
+    # In front of `phlare run`, so that it follows the uploader too.
+    profiled = Profiled(cluster, "run-calls", (*watched, *below_phlare_run(cluster, "run-calls").before))
 
-    profiled.run(*watched, PYTHON, "work.py", "forked pool", "0.2")
+    profiled.run(PYTHON, "work.py", "forked pool", "0.2")
 
     assert set(re.findall(r"htons\(([0-9]+)\)", calls.read_text("utf-8"))) == {str(cluster.port)}, profiled.said
 
