@@ -30,7 +30,7 @@ from phlareweb.agent.tasks import SuspendedTasks
 
 #: Samples are handed to the uploader this often, which bounds what SIGKILL or exec loses.
 _FLUSH_SECONDS = 1.0
-_TASK_SAMPLE_SECONDS = 0.2
+_TASK_SAMPLE_SECONDS = 0.5
 #: An exit waits at most this long for a flush that is in progress.
 _LOCK_SECONDS = 1.0
 
@@ -141,9 +141,9 @@ class ProcessProfiler:
         try:
             due = time.monotonic() + _FLUSH_SECONDS
             while self._run is run:
-                pause = max(
-                    0, min(due - time.monotonic(), _TASK_SAMPLE_SECONDS if self.tasks.exist else _FLUSH_SECONDS)
-                )
+                pause = max(0, min(due - time.monotonic(), _FLUSH_SECONDS))
+                if self.tasks.exist:  # at random times, so as not to fall into step with a periodic task
+                    pause = min(pause, _TASK_SAMPLE_SECONDS * (0.5 + os.urandom(1)[0] / 256))
                 wakes_at = time.monotonic() + pause
                 sampler.wait(pause, finish)
                 now = time.monotonic()

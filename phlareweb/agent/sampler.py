@@ -24,8 +24,8 @@ class StackSampler(ABC):
 
     def __init__(self, config: AgentConfig) -> None:
         self._cpu_period_ns = 10**9 // config.sample_rate_hz
-        # Unless it is the main profile, wall time gets half the rate.
-        self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 2)
+        # Unless it is the main profile, wall time gets a fifth of the rate.
+        self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 5)
         self._thread_names: dict[int, str] = {}
         self.heap = SampledHeap()
 

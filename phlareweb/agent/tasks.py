@@ -27,6 +27,7 @@ class SuspendedTasks:
     def __init__(self) -> None:
         self._asyncio: Any = None
         self._loops: WeakSet[Any] = WeakSet()
+        self._noted_loop = 0  #: the id of the loop that was added last, which spares each request a lookup
         self._greenlets: WeakSet[Any] = WeakSet()
         self._samples: Samples = {}
         self._sampled_at_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
@@ -58,7 +59,8 @@ class SuspendedTasks:
 
     def note_running_loop(self) -> None:
         """Include the tasks of the calling thread's event loop, if it has one."""
-        if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and loop not in self._loops:
+        if self._asyncio and (loop := self._asyncio._get_running_loop()) is not None and id(loop) != self._noted_loop:
+            self._noted_loop = id(loop)
             with suppress(TypeError):  # a loop that does not support weak references
                 self._loops.add(loop)
 
@@ -73,6 +75,7 @@ class SuspendedTasks:
             return
         step = len(tasks) // _MAX_TASKS + 1
         self._rounds += 1
+        self._noted_loop = 0  # a new loop may have that id
         for task in tasks[self._rounds % step :: step]:
             stack, context, name = _inspect(task)
             if stack:
@@ -88,6 +91,7 @@ class SuspendedTasks:
     def reset(self) -> None:
         """Start again, in a new process. The parent's event loops do not run here."""
         self._loops.clear()
+        self._noted_loop = 0
         self._samples, self._sampled_at_ns = {}, time.clock_gettime_ns(time.CLOCK_MONOTONIC)
 
     def _naming(self, create_task: Callable[..., Any]) -> Callable[..., Any]:

@@ -12,8 +12,6 @@
 #define MIN_WAIT_NS (10 * MICROSECOND)
 /* Longer waits and holds are always recorded. */
 #define LONG_NS (10 * MILLISECOND)
-/* Of each kind, so many events after each drain are all recorded. The n-th is recorded with probability BUDGET / n. */
-#define BUDGET 8.0
 #define HOLD_SLOTS 1024
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
@@ -21,14 +19,15 @@ typedef PyObject *(*method)(PyObject *self, void *, void *, void *);
 enum operation { ACQUIRE, ACQUIRE_AGAIN, RELEASE, RELEASE_ALL };
 
 static struct hold { PyObject *lock; int64_t since; int depth; } holds[HOLD_SLOTS];
-static double waits_seen, holds_seen, exceptions_seen;
+/* The first `free` events after each drain are all recorded. The n-th is recorded with probability `free` / n. */
+static struct budget { double free, seen; } wait_budget = {8, 0}, hold_budget = {1, 0}, exception_budget = {4, 0};
 static PyObject *ignored_globals; /* a tuple with the namespaces of modules whose locks are not timed */
 
-void reset_event_budgets(void) { waits_seen = holds_seen = exceptions_seen = 0; }
+void reset_event_budgets(void) { wait_budget.seen = hold_budget.seen = exception_budget.seen = 0; }
 
 /* Returns how many events this one represents, or 0 if it is not recorded. */
-static double sample_weight(double *seen, int64_t duration_ns) {
-    double probability = BUDGET / ++*seen + (double)duration_ns / LONG_NS;
+static double sample_weight(struct budget *budget, int64_t duration_ns) {
+    double probability = budget->free / ++budget->seen + (double)duration_ns / LONG_NS;
     return probability >= 1 ? 1 : random_fraction() < probability ? 1 / probability : 0;
 }
 
@@ -39,8 +38,8 @@ static void log_weighted(enum event_kind kind, int64_t duration_ns, double weigh
     event->count = round_randomly(weight);
 }
 
-static void record_duration(enum event_kind kind, double *seen, int64_t duration_ns) {
-    double weight = sample_weight(seen, duration_ns);
+static void record_duration(enum event_kind kind, struct budget *budget, int64_t duration_ns) {
+    double weight = sample_weight(budget, duration_ns);
     if (!weight) return;
     log_lock();
     log_weighted(kind, duration_ns, weight);
@@ -63,7 +62,7 @@ static PyObject *call_timed(enum operation operation, method original, PyObject 
         int64_t held_ns = ends ? read_clock(CLOCK_MONOTONIC) - hold->since : 0;
         if (ends) hold->lock = NULL;
         PyObject *result = original(lock, a, b, c);
-        if (ends && result) record_duration(EVENT_LOCK_HOLD, &holds_seen, held_ns);
+        if (ends && result) record_duration(EVENT_LOCK_HOLD, &hold_budget, held_ns);
         return result;
     }
 
@@ -77,7 +76,7 @@ static PyObject *call_timed(enum operation operation, method original, PyObject 
     int64_t end = read_clock(CLOCK_MONOTONIC);
     if (result == Py_True && operation == ACQUIRE_AGAIN && hold->lock == lock) hold->depth++;
     else if (result == Py_True) *hold = (struct hold){lock, end, 1};
-    if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &waits_seen, end - start);
+    if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, end - start);
     return result;
 }
 
@@ -129,7 +128,7 @@ static bool is_raised_here(PyObject *exception) {
 
 void record_exception(PyObject *exception) {
     if (!is_recording || is_in_profiler || !is_raised_here(exception)) return;
-    double weight = sample_weight(&exceptions_seen, 0);
+    double weight = sample_weight(&exception_budget, 0);
     if (!weight) return;
     PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");
     PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : NULL;

@@ -5,7 +5,7 @@
 #include <signal.h>
 
 /* The thread samples less often where it would use more than this share of a core. */
-#define MAX_CPU_SHARE 0.002
+#define MAX_CPU_SHARE 0.0015
 #define MAX_PAUSE_NS (250 * MILLISECOND)
 #define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
 #define UTILIZATION_WINDOW_NS (500 * MILLISECOND)

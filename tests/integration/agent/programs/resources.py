@@ -28,7 +28,7 @@ async def inner():
 async def outer():
     for _ in range(10):
         await inner()
-    await asyncio.sleep(1)
+    await asyncio.sleep(1.5)
 
 
 async def idle():
