@@ -18,6 +18,7 @@ NATIVE_THREADS = Frame("(native threads)")
 _SYNCHRONIZATION = ("/threading.py", "/queue.py", "/concurrent/futures/thread.py", "/multiprocessing/pool.py")
 #: A process without a readable Python is checked again after this many ticks: it may be starting, or call exec.
 _RETRY_TICKS = 10
+_FULL_SCAN_TICKS = 100
 #: A call that had blocked longer than this before native threads began to work has not started that work.
 _CALL_TICKS = 20
 _RUNNING = (RunState.ON_CPU, RunState.DISPLACED)
@@ -61,10 +62,14 @@ class ProcessSampler:
                 thread.counters = thread.probe.counters()
 
     def children(self) -> list[int]:
-        """Return the children of the threads that have just run; no other thread can have a new one."""
+        """Return the children of the threads that have just run.
+
+        At the first tick and then at intervals, return those of all threads, which may have forked before the sampler
+        started, or have adopted an orphan.
+        """
         found = []
         for thread in self._threads.values():
-            if thread.active_tick >= self._tick - 1:
+            if thread.active_tick >= self._tick - 1 or self._tick % _FULL_SCAN_TICKS == 1:
                 with suppress(OSError):
                     found += thread.probe.children()
         return found

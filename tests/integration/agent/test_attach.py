@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 import sys
 import threading
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import Path
 
 import pytest
 
+from ingest.cli.attach.cpu_ledger import CpuLedger
 from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
+from ingest.cli.attach.process_sampler import ProcessSampler
 from ingest.cli.attach.sampler import Sampler, find_program
 from ingest.cli.attach.windows import Window, windows
 from tests.integration.agent.accuracy import score, true_costs
@@ -84,3 +88,17 @@ def test_native_adds_the_frames_of_c_libraries() -> None:
         finally:
             profiles.close()
             program.send_signal(signal.SIGKILL)
+
+
+def test_a_child_of_a_sleeping_parent_is_found() -> None:
+    with subprocess.Popen(["sh", "-c", "sleep 300 & echo $!; wait"], stdout=subprocess.PIPE) as parent:
+        child = int(parent.stdout.readline())
+        wait_for(lambda: "State:\tS" in Path(f"/proc/{parent.pid}/status").read_text(), 30, "the parent waits")
+        sampler = ProcessSampler(parent.pid, CpuLedger(1), set(), {})
+        sampler.skip_past_time()
+        sampler.sample(None)
+        found = sampler.children()
+        sampler.close()
+        os.kill(child, signal.SIGKILL)
+
+    assert found == [child]
