@@ -21,6 +21,8 @@ from ingest.profiles.reasons import Reason, Rejection
 
 T = TypeVar("T")
 
+_BUSY = Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+
 
 @dataclass(frozen=True, slots=True)
 class ReaderLimits:
@@ -29,6 +31,7 @@ class ReaderLimits:
     processes: int = 2
     file_seconds: int = 60  #: of CPU, for one file
     wait_seconds: float = 300.0  #: until a process is free
+    callers: int = 16  #: that use or wait for a process; each holds a request thread, so further ones are rejected
     idle_seconds: float = 30.0  #: until a process without work ends
     memory_bytes: int = 1 << 30  #: of one process
     advice: str = "bring a shorter recording"  #: to whoever brought a file that takes more
@@ -43,6 +46,7 @@ class ReaderProcesses:
         self._program = program
         self._limits = limits
         self._free = threading.BoundedSemaphore(limits.processes)
+        self._callers = threading.BoundedSemaphore(limits.callers)
         self._lock = threading.Lock()
         self._idle: dict[subprocess.Popen[bytes], threading.Timer] = {}
 
@@ -51,12 +55,17 @@ class ReaderProcesses:
 
         Raises RuntimeError when it raised; the traceback is in the log then.
         """
-        if not self._free.acquire(timeout=self._limits.wait_seconds):
-            return Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+        if not self._callers.acquire(blocking=False):
+            return _BUSY
         try:
-            return self._call(function, data, arguments)
+            if not self._free.acquire(timeout=self._limits.wait_seconds):
+                return _BUSY
+            try:
+                return self._call(function, data, arguments)
+            finally:
+                self._free.release()
         finally:
-            self._free.release()
+            self._callers.release()
 
     def _call(self, function: Callable[..., Any], data: bytes, arguments: tuple[Any, ...]) -> Any:
         process = self._take()

@@ -18,8 +18,9 @@ DEFAULT_BODY_BYTES: Final = 2_621_440
 MIN_INFLATED_BYTES: Final = 32 << 20
 #: Profiles of a push, and entries of a list in a query. An eBPF agent sends some hundred profiles per push.
 MAX_ITEMS: Final = 10_000
-#: Series of a push of metrics. Prometheus sends 2 000 per request, the OpenTelemetry Collector 8 192.
-MAX_SERIES: Final = 200_000
+#: Series of a push of metrics. Prometheus sends 2 000; the OpenTelemetry Collector 8 192 points, with a series per
+#: bucket of a histogram.
+MAX_SERIES: Final = 500_000
 #: Values of a JSON document, at all depths.
 MAX_VALUES: Final = 1_000_000
 #: Body of a remote write or of a Datadog form, before and after decompression. Senders stay below a few megabytes.

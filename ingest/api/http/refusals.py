@@ -9,10 +9,13 @@ from __future__ import annotations
 import logging
 from typing import Any
 
+from django.conf import settings
+from django.core.exceptions import RequestDataTooBig, TooManyFieldsSent, TooManyFilesSent
 from django.http import Http404, HttpRequest, HttpResponse
 from rest_framework import exceptions
 
 from ingest.api.http.json_answers import json_response
+from ingest.profiles.budget import too_many_items
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection, http_status
 from ingest.querier.types import QueryRefused, Unavailable
 
@@ -49,6 +52,13 @@ def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
         case exceptions.ValidationError():
             reason = _reason_in(error.get_codes()) or Reason.BAD_REQUEST
             return _error(http_status(reason), CONNECT_CODE[reason], reason, sentences(error.detail))
+        case TooManyFieldsSent():
+            return refusal(too_many_items("parameters", settings.DATA_UPLOAD_MAX_NUMBER_FIELDS))
+        case TooManyFilesSent():
+            return refusal(too_many_items("files", settings.DATA_UPLOAD_MAX_NUMBER_FILES))
+        case RequestDataTooBig():
+            message = f"The form is larger than {settings.DATA_UPLOAD_MAX_MEMORY_SIZE} bytes."
+            return refusal(Rejection(Reason.BODY_TOO_LARGE, message))
         case exceptions.MethodNotAllowed():
             return _error(405, ConnectCode.UNIMPLEMENTED, Reason.BAD_REQUEST, str(error.detail))
         case exceptions.NotFound() | Http404():

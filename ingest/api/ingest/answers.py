@@ -66,6 +66,8 @@ def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
 
     An application name whose end says nothing is a bad request, but only for formats that need it.
     """
+    if rejection.reason is Reason.DEADLINE:  # no reader process was free, so the agent should retry
+        return http_status(rejection.reason)
     if rejection.reason is Reason.BAD_REQUEST and body_format not in _STRICT_FORMATS:
         return 400
     return 429 if _exhausted(rejection.reason) else _UNPROCESSABLE

@@ -90,6 +90,13 @@ def test_what_takes_too_much_is_refused_and_the_next_file_is_read(
     assert isinstance(pool.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), ImportedFile)
 
 
+def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable[..., ReaderProcesses]) -> None:
+    full = readers(processes=1, callers=1)
+    with full._free, full._callers:
+        assert full.call(import_file, FILE, HINTS, DEFAULT_LIMITS, "").reason is Reason.DEADLINE
+    assert not isinstance(full.call(import_file, FILE, HINTS, DEFAULT_LIMITS, ""), Rejection)
+
+
 def test_who_waits_too_long_is_told_to_come_back(readers: Callable[..., ReaderProcesses]) -> None:
     refused = readers(processes=1, wait_seconds=0.0)
     refused._free.acquire()

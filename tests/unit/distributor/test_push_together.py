@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+import random
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -14,11 +16,13 @@ from ingest.distributor.ports import ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import Lease, RateLimiter
 from ingest.distributor.series import Registered, SeriesLimiter
-from ingest.distributor.types import Outcome, PushResult
+from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.limits import DEFAULT_LIMITS
+from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
 from tests.support.writing.buckets import Clock, MemoryRegistry
+from tests.support.writing.remote_write import field
 from tests.support.writing.scripted_ingesters import NOW_NS, THREE, ScriptedIngesters, always, one_series
 
 STORED = AckCode.STORED
@@ -218,6 +222,37 @@ def test_a_large_push_is_prepared_by_its_own_thread(
     assert outcomes([pushed(threads, distributor, 1)]) == {Outcome.STORED}
     gate.open.set()
     assert outcomes([large]) == {Outcome.STORED}
+
+
+def inflating(members: int) -> RawSeries:
+    """Return a small push that decompresses to 3 MiB. With several gzip members, the trailer understates its size."""
+    series = one_series(0)
+    profile = gunzip_bounded(series.profiles[0], 1 << 20)
+    padding = field(6, random.Random(1).randbytes(10_000).hex().encode() * 160)
+    parts = [profile + padding] if members == 1 else [profile + padding, field(6, b"last")]
+    return RawSeries(series.labels, (b"".join(map(gzip.compress, parts)),))
+
+
+@pytest.mark.parametrize(
+    "series",
+    [inflating(members=1), inflating(members=2), one_series(0, module.MAX_BATCHED_ITEMS + 1)],
+    ids=["large once decompressed", "larger than it claims", "many profiles"],
+)
+def test_a_small_push_that_is_much_work_delays_no_other(threads: ThreadPoolExecutor, series: RawSeries) -> None:
+    gate = Gate()
+
+    def place(placement: str) -> ReplicaSet:
+        if 'number="0"' in placement:
+            gate.pass_through()
+        return THREE
+
+    distributor = ScriptedIngesters(always(STORED, STORED, STORED), place).distributor()
+    assert sum(map(len, series.profiles)) < module.TAKES_TURNS_BYTES
+    heavy = threads.submit(distributor.push, "team-b", [series], "heavy")
+    assert gate.reached.wait(WAIT)
+    assert outcomes([pushed(threads, distributor, 1)]) == {Outcome.STORED}
+    gate.open.set()
+    assert outcomes([heavy]) == {Outcome.STORED}
 
 
 def test_no_push_of_many_at_once_is_lost_or_left_waiting(threads: ThreadPoolExecutor) -> None:

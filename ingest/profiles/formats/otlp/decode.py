@@ -24,6 +24,8 @@ from ingest.profiles.stacks.columns import I64, U8
 MAX_REQUEST_BYTES = 32 << 20
 #: Most profiles of a request. An agent sends one or two for each process of its host.
 MAX_PROFILES = 1 << 14
+#: Fields of the request, of its resources and of their scopes, each of which has a few per profile.
+_MAX_ENVELOPE_FIELDS = 16 * MAX_PROFILES
 #: Most rows of one table, and most samples of all profiles together.
 MAX_ROWS = 1 << 20
 #: Most attributes of the dictionary, whose values are read one by one.
@@ -137,11 +139,11 @@ def decode_request(data: bytes) -> Decoded | Rejection:
 
 
 def _decode(data: bytes) -> Decoded:
-    request = Fields.of_message(data)
+    request = Fields.of_message(data, _MAX_ENVELOPE_FIELDS)
     resources = request.of(1)
-    of_resources = resources.inner()
+    of_resources = resources.inner(_MAX_ENVELOPE_FIELDS)
     scopes = of_resources.of(2)
-    of_scopes = scopes.inner()
+    of_scopes = scopes.inner(_MAX_ENVELOPE_FIELDS)
     profiles = of_scopes.of(2)
     if not len(profiles):
         raise Refused(Rejection(Reason.NO_PROFILES, "The request contains no profile."))

@@ -16,7 +16,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.formats.message_fields import Damaged, Fields, ranges, walk, words
+from ingest.profiles.budget import MAX_SERIES, too_many_items
+from ingest.profiles.formats.message_fields import Damaged, Fields, TooManyFieldsError, ranges, walk, words
 from ingest.profiles.formats.otlp.exponential import read_exponential
 from ingest.profiles.formats.otlp.metric_names import label_name, metric_name
 from ingest.profiles.formats.sent_histograms import checked
@@ -53,6 +54,8 @@ def read_metrics(message: bytes) -> SentSamples | Rejection:
     """Return the series of an ``ExportMetricsServiceRequest``."""
     try:
         return _Conversion(message).samples()
+    except TooManyFieldsError as error:
+        return too_many_items("series, metrics or attributes", error.limit)
     except Damaged:
         return Rejection(Reason.BAD_REQUEST, "The body is not an ExportMetricsServiceRequest of OpenTelemetry.")
 
@@ -101,10 +104,10 @@ class _Conversion:
 
     def samples(self) -> SentSamples:
         """Read the request. Raises Damaged."""
-        resources = Fields.of_message(self._message).of(1)
-        inner = resources.inner()
+        resources = Fields.of_message(self._message, MAX_SERIES).of(1)
+        inner = resources.inner(MAX_SERIES)
         scopes = inner.of(2)
-        metrics = scopes.inner().of(2)
+        metrics = scopes.inner(MAX_SERIES).of(2)
         of_resource = scopes.message[metrics.message]
         described = inner.of(1)
         targets = dict(zip(described.message.tolist(), map(_Target, described.texts()), strict=True))
@@ -149,13 +152,14 @@ class _Conversion:
         self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
     ) -> tuple[_Points, I64]:
         """Return the points of one kind that can be stored, and the row in ``data`` of each."""
-        inner = data.inner()
+        inner = data.inner(2 * MAX_SERIES)
         is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
         metrics = [
             _metric(kind, bool(counts), owners[row], *(column[row] for column in texts))
             for row, counts in zip(data.message.tolist(), is_counter.tolist(), strict=True)
         ]
         points = inner.of(1)
+        self._check_series(len(points))
         is_delta = np.zeros(len(data), np.bool_)
         if kind not in (_GAUGE, _SUMMARY):
             temporality = inner.of(2, VARINT).numbers(len(data))
@@ -191,7 +195,13 @@ class _Conversion:
         self._times_ms.append(points.times_ms[rows])
         self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
 
+    def _check_series(self, count: int) -> None:
+        """Raise TooManyFieldsError if ``count`` more series are too many, before anything is built for them."""
+        if len(self._keys) + count > MAX_SERIES:
+            raise TooManyFieldsError(MAX_SERIES)
+
     def _add_series(self, points: _Points, rows: I64, ending: str = "", more: Sequence[bytes] = ()) -> None:
+        self._check_series(len(rows))
         self._keys_bytes += int(points.key_bytes[rows].sum())
         if self._keys_bytes > _MAX_KEYS_BYTES:
             raise Damaged
@@ -228,6 +238,7 @@ class _Conversion:
         counts = self._add_sums(points)
         (buckets, size), (bounds, limit) = (_lists(points.fields.of(number), len(points)) for number in (6, 7))
         size = np.minimum(size, limit)
+        self._check_series(int(size.sum()))
         rows = np.repeat(every, size)
         within = ranges(np.zeros(len(points), np.int64), size)
         raw = points.fields.raw
@@ -248,6 +259,7 @@ class _Conversion:
     def _add_summaries(self, points: _Points) -> None:
         self._add_sums(points)
         quantiles = points.fields.of(6)
+        self._check_series(len(quantiles))
         fields, count = quantiles.inner(), len(quantiles)
         parts, values = (fields.of(number, FIXED64).bits(count).view(np.float64) for number in (1, 2))
         self._add(points, quantiles.message, values, more=_with_numbers(b"quantile=", parts))

@@ -27,6 +27,10 @@ def test_each_query_of_a_request_is_read() -> None:
     assert read_request(message) == [Wanted(1, 5000, conditions), Wanted(7, 9, ())]
 
 
+def test_times_before_1970_are_negative() -> None:
+    assert read_request(query(-(1 << 63), -1)) == [Wanted(-(1 << 63), -1, ())]
+
+
 @pytest.mark.parametrize(
     "message",
     [b"\x0a\x7f", query(1, 2, (9, b"a", b"b")), query(1, 2, (2, b"a", b"("))],
