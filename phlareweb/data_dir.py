@@ -4,7 +4,6 @@
 | --- | --- |
 | ``secret_key`` | key that signs sessions, made at the first start, mode 0600 |
 | ``admin_token`` | token of the administration, made at the first start, mode 0600 |
-| ``settings.env`` | variables of the last ``up``, which commands use, mode 0600 |
 | ``phlareweb.sqlite3`` | catalogue, tenants and keys, unless a database URL is set |
 | ``bucket/`` | uploaded blocks, unless an S3 bucket is set |
 | ``compaction/`` | blocks that a general worker merges, removed afterwards |
@@ -14,7 +13,7 @@
 | ``ring/`` | tokens of the ingesters of this machine |
 | ``metrics/`` | Prometheus files of the running processes, wiped by each ``up`` |
 | ``static/`` | copies of the static files, named by their content and compressed |
-| ``run/`` | lock of ``up`` and files it writes for its processes |
+| ``run/`` | lock of ``up`` and files it writes for its processes and for commands |
 
 Each ingester keeps its log, heads and blocks in a folder of its own beside these.
 """

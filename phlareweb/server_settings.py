@@ -1,4 +1,4 @@
-"""``settings.env`` in the data directory: the variables of the last ``up``, for commands in other shells and backups.
+"""``run/settings.env`` in the data directory: the variables of the last ``up``, for commands and backups.
 
 The file can be read by a shell. It may contain credentials, so only its owner can read it.
 """
@@ -11,14 +11,17 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
-FILE_NAME = "settings.env"
+FILE_NAME = "run/settings.env"
 #: These say where the file is, or configure clients.
 _NOT_RECORDED = frozenset({"PHLARE_DATA_DIR", "PHLARE_URL", "PHLARE_TOKEN", "PHLARE_TENANT"})
 _FILE_SUFFIX = "_FILE"
 
 
 def record(data_dir: Path, variables: Mapping[str, str]) -> None:
-    """Replace the file. Paths are made absolute, because commands run in other directories. Raises OSError."""
+    """Replace the file, whose folder must exist. Raises OSError.
+
+    Paths are made absolute, because commands run in other directories.
+    """
     lines = []
     for name, value in sorted(variables.items()):
         if name.startswith("PHLARE_") and name not in _NOT_RECORDED and value.strip():
@@ -26,7 +29,7 @@ def record(data_dir: Path, variables: Mapping[str, str]) -> None:
             lines.append(
                 f"{name}={shlex.quote(str(Path(value.strip()).expanduser().absolute()) if is_path else value)}\n"
             )
-    descriptor, draft = tempfile.mkstemp(prefix=f".{FILE_NAME}-", dir=data_dir)
+    descriptor, draft = tempfile.mkstemp(prefix=".settings-", dir=(data_dir / FILE_NAME).parent)
     with open(descriptor, "wb") as file:
         file.write(os.fsencode("".join(lines)))
         file.flush()

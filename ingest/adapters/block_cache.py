@@ -19,7 +19,7 @@ from ingest.storage.block.open_blocks import OpenBlocks
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_keys
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import StorageError
+from ingest.storage.files.errors import BucketError, NotFound, StorageError
 from ingest.storage.files.fs import TMP_SUFFIX
 
 #: What open blocks keep between reads, all together.
@@ -57,16 +57,21 @@ class BlockCache:
             shutil.rmtree(cache_dir, ignore_errors=True)  # whose copies are whole is not known after a crash
             cache_dir.mkdir(parents=True, exist_ok=True)
 
-    def each(self, refs: Sequence[BlockRef], damaged: list[str]) -> Iterator[Block]:
+    def each(
+        self, refs: Sequence[BlockRef], damaged: list[str], unreachable: set[str] | None = None
+    ) -> Iterator[Block]:
         """Open one block after the other, each when it is asked for; what it loaded counts once the next one is.
 
-        Blocks that cannot be opened are added to ``damaged`` as ``ulid reason``.
+        Blocks that cannot be opened are added to ``damaged`` as ``ulid reason``. If the bucket failed and not the
+        block, the ULID is added to ``unreachable`` as well.
         """
         for ref in refs:
             try:
                 block = self.open(ref)
             except (StorageError, OSError) as error:
                 damaged.append(f"{ref.part_id} {error}")
+                if unreachable is not None and isinstance(error, BucketError) and not isinstance(error, NotFound):
+                    unreachable.add(ref.part_id)
                 continue
             try:
                 yield block

@@ -82,7 +82,7 @@ def _copy_to_bucket() -> None:
     bucket = blocks_bucket()
     try:
         pairing = read_pairing(bucket)
-        if pairing.bucket is None or (pairing.incident is not None and pairing.incident.is_about_bucket):
+        if pairing.bucket is None or not pairing.is_own_bucket:
             return
         if pairing.is_consistent:
             advance_sequence(bucket)  # so that a copy of the database without the deletion is recovered at its start

@@ -85,10 +85,11 @@ class BlockWorker:
 
     def _answer(self, asked: Slice, request: ReadRequest) -> None:
         outcome = ReadOutcome.ANSWERED
+        unreachable: set[str] = set()
         try:
             damaged: list[str] = []
             with reading_while(_still_waited_for(self._client, asked.request_name)):
-                blocks = self._cache.each(request.blocks, damaged)
+                blocks = self._cache.each(request.blocks, damaged, unreachable)
                 answered: ReadReply | str = answer_from_blocks(request, blocks, damaged)
             if isinstance(answered, ReadReply) and answered.damaged:
                 outcome = ReadOutcome.FAILED
@@ -104,7 +105,8 @@ class BlockWorker:
         self._on_read(outcome)
         if isinstance(answered, ReadReply) and answered.damaged:
             log.warning("blocks_unreadable", blocks=answered.damaged)
-            note_unreadable(self._client, answered.damaged)
+            if notes := [note for note in answered.damaged if note.partition(" ")[0] not in unreachable]:
+                note_unreadable(self._client, notes)
 
 
 def _still_waited_for(client: redis.Redis, request_name: str) -> Watch:

@@ -120,6 +120,11 @@ class Pairing:
         return Incident.STALE_RETENTION if database.has_stale_retention else None
 
     @property
+    def is_own_bucket(self) -> bool:
+        """Whether the bucket is the one whose blocks the catalogue should list."""
+        return self.incident is None or not self.incident.is_about_bucket
+
+    @property
     def is_behind(self) -> bool:
         """Whether the catalogue and the deletions have yet to be recovered from the bucket."""
         if self.bucket is None or self.incident is Incident.WRONG_BUCKET:

@@ -141,7 +141,7 @@ def _checked_identity() -> DatabaseIdentity:
 def _server_settings(folder: Path) -> bytes:
     """Return the variables that ``up`` recorded, or else this shell's if it has all that the server is known to use."""
     try:
-        return Path(settings.DATA_DIR, SETTINGS_FILE).read_bytes()
+        return Path(settings.DATA_DIR, "run", SETTINGS_FILE).read_bytes()
     except FileNotFoundError:
         pass
     expected: Collection[str] = identity_records.worker_variables()

@@ -39,9 +39,9 @@ class StorageMaintenance:
         self.is_consistent = False
 
     def check(self) -> bool:
-        """Synchronize the database and the bucket, and check damaged blocks again; return whether there are any.
+        """Synchronize the database and the bucket, and check damaged blocks again. For one thread.
 
-        For one thread.
+        Returns whether the bucket or a block is waiting for a repair.
         """
         try:
             renew()
@@ -50,8 +50,7 @@ class StorageMaintenance:
             if self.is_consistent and not self._has_recorded_variables:
                 update_database_identity(worker_variables=installation.shared_variables())
                 self._has_recorded_variables = True
-            if pairing.incident is None or not pairing.incident.is_about_bucket:
-                return self._damage.recheck()
+            return not pairing.is_own_bucket or self._damage.recheck()
         except redis.RedisError as error:
             log.debug("damaged_blocks_not_checked", error=str(error))
         except (StorageError, DatabaseError) as error:
@@ -82,8 +81,8 @@ class StorageMaintenance:
         """Add the blocks and deletions that only the bucket has, report missing blocks, and remove stale uploads."""
         bucket = blocks_bucket()
         try:
-            incident = read_pairing(bucket).incident
-            if incident is not None and incident.is_about_bucket:
+            pairing = read_pairing(bucket)
+            if pairing.is_behind or not pairing.is_own_bucket:  # `check` recovers a database that is behind
                 return
             if isinstance(bucket, LocalBucket) and (stale := bucket.remove_stale_uploads(time.time_ns(), _STALE_NS)):
                 log.info("stale_uploads_removed", files=stale)

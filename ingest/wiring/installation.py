@@ -77,7 +77,7 @@ def synchronize() -> Pairing:
         pairing = read_pairing(bucket)
     if pairing.is_consistent:
         bucket_metadata.write_retention_settings(bucket)
-    if pairing.incident is None or not pairing.incident.is_about_bucket:
+    if pairing.is_own_bucket:
         bucket_metadata.write_deletions(bucket)
     return pairing
 

@@ -25,7 +25,7 @@ from ingest.wiring.once import once
 
 #: Time between two looks of a worker at everything in the bucket.
 MEND_SECONDS = 3600.0
-#: Time between two checks while blocks are damaged, so that health follows a repair quickly.
+#: Time between two checks while the bucket is missing or blocks are damaged, so that health follows a repair quickly.
 RECHECK_SECONDS = 2.0
 
 
@@ -93,10 +93,10 @@ def _retain() -> None:
 def _check_storage() -> float | None:
     """Return the seconds until the next check; None to wait for the next tick."""
     maintenance = catalogue.get_storage_maintenance()
-    has_damage = maintenance.check()
+    needs_repair = maintenance.check()
     if maintenance.is_consistent:
         compaction.resume()
-    return RECHECK_SECONDS if has_damage else None
+    return RECHECK_SECONDS if needs_repair else None
 
 
 def _tick() -> None:

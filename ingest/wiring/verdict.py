@@ -121,8 +121,10 @@ def _look() -> Facts:
 
 
 def _storage_period_seconds(last: StorageFacts) -> float:
-    """Poll often where that is free, or while a repair is expected."""
-    return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET and last == StorageFacts() else PERIOD_SECONDS / 2
+    """Poll often while a repair is expected, and rarely where requests cost money."""
+    if last != StorageFacts():
+        return PERIOD_SECONDS / 2
+    return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET else PERIOD_SECONDS
 
 
 # ----------------------------------------------------------------------------------------------------------- command

@@ -45,7 +45,7 @@ class Cache:
         self.then: Callable[[], object] = lambda: None
         self.is_endless = False
 
-    def each(self, refs: Sequence[BlockRef], damaged: list[str]) -> Iterator[Unwritten]:
+    def each(self, refs: Sequence[BlockRef], damaged: list[str], unreachable: set[str]) -> Iterator[Unwritten]:
         for ref in itertools.cycle(refs) if self.is_endless else refs:
             self.read.append(ref.part_id)
             self.then()

@@ -12,6 +12,11 @@ from phlareweb.server_settings import FILE_NAME, record, unset_in
 ODD = 'it\'s $(not) a \\ "command"\n# nor a comment'
 
 
+@pytest.fixture(autouse=True)
+def _run_folder(tmp_path: Path) -> None:
+    (tmp_path / "run").mkdir()
+
+
 def test_a_command_and_a_shell_read_the_same_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     record(tmp_path, {"PHLARE_CURRENCY": ODD, "PHLARE_BUCKET_DIR": "blocks", "PHLARE_TOKEN": "a", "HOME": "/root"})
