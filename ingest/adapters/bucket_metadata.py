@@ -49,6 +49,9 @@ class RetentionDifference:
 
 
 _DEFAULTS: Final = RetentionSettings()
+# At import: preparing a type is not thread-safe.
+_DELETION_DECODER: Final = msgspec.json.Decoder(_Deletion)
+_RETENTION_DECODER: Final = msgspec.json.Decoder(dict[str, RetentionSettings])
 
 
 def write_deletions(bucket: Bucket) -> None:
@@ -70,7 +73,7 @@ def recover_deletions(bucket: Bucket) -> int:
             if content != known[key]:
                 bucket.put(key, known[key])
         elif key.endswith(f"/{_digest(content)}.json"):
-            ProfileDeletion.objects.create(**msgspec.structs.asdict(msgspec.json.decode(content, type=_Deletion)))
+            ProfileDeletion.objects.create(**msgspec.structs.asdict(_DELETION_DECODER.decode(content)))
             added += 1
         else:
             log.error("deletion_unreadable", key=key, advice="create the deletion again, then remove this object")
@@ -119,6 +122,6 @@ def _current_retention() -> dict[str, RetentionSettings]:
 
 def _recorded_retention(bucket: Bucket) -> Mapping[str, RetentionSettings] | None:
     try:
-        return msgspec.json.decode(bucket.get(RETENTION_SETTINGS_KEY), type=dict[str, RetentionSettings])
+        return _RETENTION_DECODER.decode(bucket.get(RETENTION_SETTINGS_KEY))
     except (NotFound, msgspec.DecodeError, UnicodeDecodeError):
         return None

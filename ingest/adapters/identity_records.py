@@ -26,6 +26,7 @@ from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessRefused, BucketError, NotFound
 
 _ROW_ID: Final = 1
+_DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import: preparing a type is not thread-safe
 #: How many of the newest blocks of each kind are looked up in a bucket that has no identity.
 _SAMPLED_BLOCKS: Final = 10
 
@@ -139,7 +140,7 @@ class _MountedBucket(LocalBucket):
 
 def _decode(content: bytes) -> BucketIdentity:
     try:
-        return msgspec.json.decode(content, type=BucketIdentity)
+        return _DECODER.decode(content)
     except msgspec.DecodeError as error:
         raise ValueError(str(error)) from error
 

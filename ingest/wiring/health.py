@@ -6,6 +6,8 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+import redis
+
 from ingest.adapters import service_checks
 from ingest.adapters.database import give_back
 from ingest.adapters.ingester_words import word_of
@@ -35,7 +37,7 @@ def get_health_checks() -> HealthChecks:
             ),
             Question("database", "service", _look_at_database),
             Question("bucket", "service", _look_at_bucket),
-            Question("blocks", "service", partial(service_checks.look_for_unreadable_blocks, client), is_timed=False),
+            Question("blocks", "service", partial(_look_at_blocks, client), is_timed=False),
             Question(
                 "beat and worker",
                 "process",
@@ -67,6 +69,13 @@ def _look_at_bucket() -> str:
         if word.upload_problem:
             raise LookupError(f"Uploads of {name} fail: {word.upload_problem}")
     return detail
+
+
+def _look_at_blocks(client: redis.Redis) -> str:
+    incident = get_health_watch().facts.storage.incident
+    if incident is not None and incident.is_about_bucket:  # then no block can be read, and none should be set aside
+        return "unknown without the bucket"
+    return service_checks.look_for_unreadable_blocks(client)
 
 
 def get_source_probe() -> Callable[[str], str]:

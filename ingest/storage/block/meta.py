@@ -144,6 +144,11 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
         return meta
 
 
+# msgspec prepares a type at its first use, and crashes the process if another thread uses the type meanwhile. Creating
+# a decoder prepares it now, under the import lock.
+msgspec.json.Decoder(BlockMeta)
+
+
 def metrics_folder(tenant: str) -> str:
     """Return the folder of a tenant's blocks of series samples in the bucket."""
     return f"{escape_component(tenant)}/metrics"
