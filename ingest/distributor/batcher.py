@@ -1,20 +1,20 @@
-"""Group commit of pushes: concurrent pushes of one process travel to the ingesters together.
+"""Group commit of pushes: the concurrent pushes of one process are sent to the ingesters in batches.
 
-No thread belongs to it. Whoever brings writes while nothing is under way sends them; else whoever delivers the answer
-that resolves a batch sends what has gathered meanwhile.
+The batcher has no thread of its own. A thread that submits writes while no batch is in flight sends them. Otherwise,
+the thread that delivers the ack which resolves a batch sends the next one.
 
 Invariants:
 
-* a write is resolved exactly once: by the quorum tracker, or by its waiter giving up at the deadline;
-* a batch is remembered until every ingester it went to has answered or it grew too old, because the replicas beyond the
-  quorum still need the payload after the pusher has its answer;
-* while ``MAX_UNRESOLVED_BATCHES`` are on their way, writes gather for the next one, so that batches grow with the load;
-  a batch stands in the way of others for ``MAX_LINGER_SECONDS`` at most, whatever becomes of it;
-* an ingester that is away gets the message as well, as a hint: its answer never counts for a quorum, and nobody waits
-  for it. A batch that waits for such answers only is remembered by the names of its payloads, at most
-  ``MAX_HINTED_BATCHES`` of them and none for longer than its payload lives;
-* the bytes of remembered payloads never exceed ``max_outstanding_bytes``: the oldest batches whose writes are all
-  resolved are dropped first; if that is not enough, new pushes are refused.
+* A write is resolved exactly once: by the quorum tracker, or by its waiter at the deadline.
+* A batch is tracked until every ingester has acked it or it expires, because replicas beyond the quorum still need the
+  payload after the push has returned.
+* While ``MAX_UNRESOLVED_BATCHES`` are in flight, writes accumulate for the next batch, so batches grow with the load. A
+  batch blocks others for at most ``MAX_LINGER_SECONDS``.
+* An unavailable ingester gets the message as a hint: its ack never counts for a quorum, and no push waits for it. Of a
+  batch that awaits only such acks, only the payload names are tracked, for at most ``MAX_HINTED_BATCHES`` batches and
+  no longer than the payload's TTL.
+* Tracked payloads never exceed ``max_outstanding_bytes``. The oldest resolved batches are dropped first; if that is not
+  enough, new pushes are rejected.
 """
 
 from __future__ import annotations
@@ -33,61 +33,61 @@ from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.record.record import SAMPLES_MAGIC
 from ring.core.quorum import KeyTracker, Verdict
 
-#: Writes taken into one batch at most: bounds the size of a message and the work one fsync waits for.
+#: Bounds the size of a message, and the work that waits for one fsync.
 MAX_WRITES_A_BATCH = 512
 #: Payload bytes after which a batch is closed.
 MAX_BYTES_A_BATCH = 8 << 20
 
-#: Batches without a verdict that hold others back. A batch costs each of its ingesters about a millisecond whatever is
-#: in it, so few and large ones are better: with one instead of two, a third more pushes a second in two thirds of the
-#: time each, at RF 3 on two cores.
+#: Unresolved batches in flight at once. Each batch costs an ingester about a millisecond whatever its size, so few
+#: large ones are better: one instead of two gave a third more pushes per second at two thirds of the latency (RF 3, two
+#: cores).
 MAX_UNRESOLVED_BATCHES = 1
-#: Seconds after which a batch without a verdict holds nobody back any more: a lost answer must not cost others more.
+#: An unresolved batch blocks the next one for at most this long, which bounds the cost of a lost ack.
 MAX_LINGER_SECONDS = 0.03
-#: Seconds of sending after which a thread leaves the next batch to others: one push must not pay for all while Redis is
-#: away.
+#: After sending for this long, a thread leaves the next batch to others, so that one push does not absorb a Redis
+#: outage.
 MAX_SENDING_SECONDS = 1.0
-#: Batches remembered for hints alone, about 600 bytes each, so that their payloads can be dropped as soon as the
-#: ingester is back and has them. Payloads of those forgotten live until they expire.
+#: Batches tracked only for hints (about 600 bytes each), so that their payloads can be deleted once the ingester has
+#: caught up. Payloads of untracked batches remain until they expire.
 MAX_HINTED_BATCHES = 20_000
 #: Magic and version of a record.
 _KIND_BYTES = 6
 
 
 class PushWait:
-    """Counts what is open of one push and wakes the pusher when nothing is."""
+    """Counts the unresolved writes of one push, and wakes its request thread when none is left."""
 
-    __slots__ = ("_bell", "open")
+    __slots__ = ("_signal", "open")
 
     def __init__(self, writes: int) -> None:
-        #: Writes without a verdict. Set before they are submitted; from then on the batcher counts them down.
+        #: Unresolved writes. Set before they are submitted; the batcher then counts it down.
         self.open = writes
-        self._bell = threading.Lock()  # held until it rings: costs a tenth of an event
-        self._bell.acquire()
+        self._signal = threading.Lock()  # used as a signal; a tenth of the cost of an Event
+        self._signal.acquire()
 
     def ring(self) -> None:
-        """Wake the pusher, now or when it falls asleep."""
-        with suppress(RuntimeError):  # it has not heard the last time yet
-            self._bell.release()
+        """Wake the request thread, now or when it next waits."""
+        with suppress(RuntimeError):  # already signalled
+            self._signal.release()
 
     def sleep(self, timeout_seconds: float) -> bool:
-        """Return whether it rang in time."""
-        return self._bell.acquire(timeout=timeout_seconds)
+        """Wait for the signal. Return False on timeout."""
+        return self._signal.acquire(timeout=timeout_seconds)
 
 
 @dataclass(slots=True, eq=False)
 class Write:
-    """One push record on its way to its replica set."""
+    """One push record and the replica set that must store it."""
 
     record: bytes
     replicas: ReplicaSet
     wait: PushWait
     verdict: Verdict = Verdict.PENDING
-    client_code: AckCode | None = None  #: last error that was the sender's fault
-    server_code: AckCode | None = None  #: last error that was not
+    client_code: AckCode | None = None  #: last client error
+    server_code: AckCode | None = None  #: last server error
 
     def resolve(self, verdict: Verdict) -> None:
-        """Give it its verdict; the last one of a push wakes the pusher."""
+        """Set the outcome. The last write of a push wakes its request thread."""
         self.verdict = verdict
         self.wait.open -= 1
         if not self.wait.open:
@@ -95,7 +95,9 @@ class Write:
 
 
 class _Payload:
-    """Writes with the same replicas, which travel together: counted as one until a replica treats them differently."""
+    """Writes to the same replicas, sent as one payload. They share one quorum tracker until an ack has different codes
+    for them.
+    """
 
     __slots__ = ("_alone", "_together", "writes")
 
@@ -103,10 +105,10 @@ class _Payload:
         self.writes = writes
         replicas = writes[0].replicas
         self._together = KeyTracker(len(replicas.instances), replicas.max_errors)
-        self._alone: list[KeyTracker] = []  #: of each write, once they differ
+        self._alone: list[KeyTracker] = []  #: one tracker per write, once their acks differ
 
     def take(self, ack: Ack, name: str) -> int:
-        """Count the answer of one replica; returns how many writes it decided."""
+        """Count one replica's ack, and return the number of writes that it resolved."""
         if self._together.verdict is not Verdict.PENDING:
             return 0
         if not self._alone:
@@ -135,19 +137,19 @@ class _Payload:
 
 @dataclass(slots=True, eq=False)
 class _Sent:
-    """A batch that not every ingester has answered yet."""
+    """A batch that not every ingester has acked yet."""
 
-    payloads: dict[str, _Payload | None]  #: None once nobody waits for it: only the names are wanted from there on
+    payloads: dict[str, _Payload | None]  #: values become None once all writes are resolved
     awaiting: set[str]
-    hinted: set[str]  #: ingesters with the message whose answer counts for nothing
+    hinted: set[str]  #: ingesters that got the message, but whose ack does not count
     size_bytes: int
     sent_at_seconds: float
-    undecided: int  #: writes without a verdict
+    undecided: int  #: unresolved writes
 
 
 @dataclass(slots=True, eq=False)
 class _Hinted:
-    """A batch that everybody has answered but ingesters that are away."""
+    """A batch that only unavailable ingesters have not acked."""
 
     names: tuple[str, ...]
     hinted: set[str]
@@ -155,7 +157,7 @@ class _Hinted:
 
 
 class Batcher:
-    """Collects writes, publishes them in batches and routes the answers back. Thread-safe."""
+    """Collects writes, publishes them in batches and routes the acks back. Thread-safe."""
 
     def __init__(
         self,
@@ -170,7 +172,7 @@ class Batcher:
         self._new_batch_id = new_batch_id
         self._clock_seconds = clock_seconds
         self._max_outstanding_bytes = max_outstanding_bytes
-        self._keep_seconds = keep_seconds
+        self._ttl_seconds = keep_seconds
         self._waiting: deque[Write] = deque()
         self._outstanding_bytes = 0
         self._sent: OrderedDict[str, _Sent] = OrderedDict()
@@ -183,21 +185,21 @@ class Batcher:
 
     @property
     def outstanding_bytes(self) -> int:
-        """Bytes of payloads that are waiting to be sent or answered."""
+        """Bytes of the payloads that are queued or in flight."""
         return self._outstanding_bytes
 
     @property
     def outstanding_batches(self) -> int:
-        """Batches that not every ingester has answered yet."""
+        """Number of batches that not every ingester has acked yet."""
         return len(self._sent)
 
     @property
     def hinted_batches(self) -> int:
-        """Batches that only ingesters which are away have not answered."""
+        """Number of batches that only unavailable ingesters have not acked."""
         return len(self._hinted)
 
     def submit(self, writes: Sequence[Write]) -> bool:
-        """Take writes; False when the bound on outstanding bytes is reached and none was taken."""
+        """Queue all writes, or none and return False if that would exceed the limit on outstanding bytes."""
         size = 0
         for write in writes:
             size += len(write.record)
@@ -214,7 +216,7 @@ class Batcher:
         return True
 
     def wait(self, wait: PushWait, timeout_seconds: float) -> bool:
-        """Return whether all writes of a push were resolved in time, or it was rung for."""
+        """Wait until all writes of a push are resolved or it is signalled. Return False on timeout."""
         until_seconds = time.monotonic() + timeout_seconds
         while wait.open:
             left_seconds = until_seconds - time.monotonic()
@@ -222,33 +224,35 @@ class Batcher:
                 return False
             if wait.sleep(min(left_seconds, MAX_LINGER_SECONDS) if self._waiting else left_seconds):
                 return True
-            self._send()  # nobody else does while the batch in the way stays unanswered
+            self._send()  # no other thread sends while the blocking batch has no ack
         return True
 
     def deliver(self, ack: Ack) -> None:
-        """Route one ingester's answer to the writes of its batch. Late and unknown answers are ignored."""
-        self._take_answer(ack, is_late=False)
+        """Route one ingester's ack to the writes of its batch. Late and unknown acks are ignored."""
+        self._count_ack(ack, is_late=False)
         if self._waiting:
             self._send()
 
     def excuse(self, batch: Batch, excused: Mapping[str, AckCode]) -> None:
-        """Wait for these ingesters no longer, as :meth:`Publisher.publish` returns them or finds out afterwards."""
+        """Stop waiting for the ingesters that :meth:`Publisher.publish` reported, at once or later, as unreachable or
+        behind.
+        """
         for instance, code in excused.items():
             codes = dict.fromkeys(batch.messages.get(instance, ()), bytes([code]))
-            self._take_answer(Ack(batch.batch_id, instance, codes), is_late=code is AckCode.BACKLOGGED)
+            self._count_ack(Ack(batch.batch_id, instance, codes), is_late=code is AckCode.BACKLOGGED)
 
     def close(self) -> None:
-        """Send what has gathered; takes nothing more."""
+        """Send the queued writes and accept no more."""
         self._closed = True
         self._max_unresolved_batches = sys.maxsize
         self._send()
 
     def _send(self) -> None:
-        """Send what has gathered, unless a batch is in the way or somebody is at it: that one goes on with it."""
+        """Send the queued writes, unless a batch blocks them or another thread is already sending."""
         while True:
             with self._lock:
                 now_seconds = self._clock_seconds()
-                if not self._waiting or self._is_sending or self._is_in_the_way(now_seconds):
+                if not self._waiting or self._is_sending or self._is_blocked(now_seconds):
                     return
                 self._is_sending = True
                 taken: list[Write] = []
@@ -263,10 +267,10 @@ class Batcher:
             finally:
                 self._is_sending = False
             if self._clock_seconds() > now_seconds + MAX_SENDING_SECONDS:
-                return  # who waits for the others sends them
+                return  # the threads waiting for the remaining writes send them
 
-    def _is_in_the_way(self, now_seconds: float) -> bool:
-        """Whether a batch without a verdict holds the next one back. One that has for long enough does no more."""
+    def _is_blocked(self, now_seconds: float) -> bool:
+        """Return whether an unresolved batch blocks the next one. After ``MAX_LINGER_SECONDS`` it no longer does."""
         if len(self._unresolved) < self._max_unresolved_batches:
             return False
         if next(iter(self._unresolved.values())) + MAX_LINGER_SECONDS > now_seconds:
@@ -277,10 +281,11 @@ class Batcher:
     def _publish(self, batch_id: str, writes: Sequence[Write], now_seconds: float) -> None:
         by_set: dict[tuple[tuple[str, ...], tuple[str, ...], bytes], list[Write]] = {}
         for write in writes:
-            # The order of a set is that of the walk to it and differs from key to key.
+            # Replica sets are in ring order, which differs between keys.
             replicas = write.replicas
             absent = tuple(sorted(replicas.absent)) if replicas.absent else ()
-            # Profiles, floats and histograms travel apart: an ingester refuses a payload with a kind new to it.
+            # Profiles, floats and histograms use separate payloads: an older ingester rejects a payload with an unknown
+            # kind.
             kind = write.record[:_KIND_BYTES] if write.record.startswith(SAMPLES_MAGIC) else b""
             by_set.setdefault((tuple(sorted(replicas.instances)), absent, kind), []).append(write)
         payloads: dict[str, _Payload | None] = {}
@@ -295,10 +300,10 @@ class Batcher:
                 messages[instance] = (*messages.get(instance, ()), name)
             for instance in absent:
                 hints[instance] = (*hints.get(instance, ()), name)
-        for instance in hints.keys() & messages.keys():  # it went or came between two writes: one message has all
+        for instance in hints.keys() & messages.keys():  # its health changed between two writes: send one message
             messages[instance] += hints.pop(instance)
         for write in writes:
-            write.record = b""  # the payload holds it from here on
+            write.record = b""  # the payload has a copy
         size_bytes = sum(map(len, bodies.values()))
         with self._lock:
             self._forget_old()
@@ -307,8 +312,8 @@ class Batcher:
         if excused := self._publisher.publish(batch):
             self.excuse(batch, excused)
 
-    def _take_answer(self, ack: Ack, is_late: bool) -> None:
-        """Count an answer; with ``is_late`` the ingester will still give another one, which counts for nothing."""
+    def _count_ack(self, ack: Ack, is_late: bool) -> None:
+        """Count an ack. With ``is_late`` it is provisional, and the ingester's real ack will not count."""
         with self._lock:
             sent = self._sent.get(ack.batch_id)
             if sent is None:
@@ -319,7 +324,7 @@ class Batcher:
             self._publisher.discard(unneeded)
 
     def _take_sent(self, ack: Ack, sent: _Sent, is_late: bool) -> tuple[str, ...]:
-        """Count an answer for its writes; returns the names of the payloads that nobody needs any more."""
+        """Count an ack for its writes, and return the names of the payloads that can be deleted."""
         if ack.instance in sent.hinted:
             sent.hinted.discard(ack.instance)
             return ()
@@ -330,7 +335,7 @@ class Batcher:
             sent.hinted.add(ack.instance)
         for name in ack.codes if sent.undecided else ():
             payload = sent.payloads.get(name)
-            # All writes of a payload have the same replicas; one of them may be here for a hint only.
+            # All writes of a payload have the same replicas. This ingester may have got the payload only as a hint.
             if payload is not None and ack.instance in payload.writes[0].replicas.instances:
                 sent.undecided -= payload.take(ack, name)
         if not sent.awaiting:
@@ -342,14 +347,14 @@ class Batcher:
             if len(self._hinted) > MAX_HINTED_BATCHES:
                 self._hinted.popitem(last=False)
         elif not sent.undecided:
-            # An ingester that is away for a minute leaves every batch of that time here, and a write with its waiter
-            # takes more than a small payload.
+            # Free the resolved writes: while an ingester is down, every batch stays here, and a write with its waiter
+            # is larger than a small payload.
             sent.payloads = dict.fromkeys(sent.payloads)
             self._unresolved.pop(ack.batch_id, None)
         return ()
 
     def _take_hinted(self, ack: Ack) -> tuple[str, ...]:
-        """Take the answer of an ingester that was away; returns the names of the payloads nobody needs any more."""
+        """Process the ack of a hint, and return the names of the payloads that can be deleted."""
         hinted = self._hinted.get(ack.batch_id)
         if hinted is None:
             return ()
@@ -364,8 +369,8 @@ class Batcher:
         self._outstanding_bytes -= self._sent.pop(batch_id).size_bytes
 
     def _forget_old(self) -> None:
-        """Drop batches older than the time their payload is kept: the answer can no longer come."""
-        oldest = self._clock_seconds() - self._keep_seconds
+        """Drop the batches whose payloads have expired, since no ack can arrive for them."""
+        oldest = self._clock_seconds() - self._ttl_seconds
         while self._hinted and next(iter(self._hinted.values())).sent_at_seconds <= oldest:
             self._hinted.popitem(last=False)
         while self._sent:
@@ -375,7 +380,7 @@ class Batcher:
             self._remove(batch_id)
 
     def _forget_resolved(self) -> None:
-        """Make room: drop batches, oldest first, for which only a replica beyond the quorum is still missing."""
+        """Free capacity by dropping the oldest batches that await only replicas beyond the quorum."""
         self._forget_old()
         for batch_id in [batch_id for batch_id, sent in self._sent.items() if not sent.undecided]:
             self._remove(batch_id)

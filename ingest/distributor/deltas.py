@@ -1,8 +1,8 @@
-"""Deltas of OpenTelemetry, each what was counted in one period, are summed to counters as Prometheus' receiver does.
+"""Converts OpenTelemetry deltas to cumulative counters, as Prometheus' OTLP receiver does.
 
-Any web process may get the next delta of a series, so the totals lie where all find them, and one is replaced only if
-nobody else did meanwhile. A total remembers its last deltas: one that is sent again is not added again. A total that is
-lost begins at zero, which queries take for the reset of a counter.
+Any web process may receive the next delta of a series, so the running totals are shared and updated by
+compare-and-swap. A total stores checksums of its last deltas, so that a retry is not added twice. A lost total restarts
+at zero, which queries treat as a counter reset.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from ingest.profiles.stacks.columns import I64
 from ingest.promql.histogram_math import pairwise_sums
 from ingest.storage.metrics.union import F64
 
-#: Silence after which a total is forgotten.
+#: A total expires after this long without a delta.
 KEEP_SECONDS: Final = 3600
-#: Deltas of a series that are recognised when they come again: of five minutes, as long as Collectors retry, at one
-#: in ten seconds.
-_REMEMBERED: Final = 32
+#: Deltas per series that are recognised as retries: the Collector retries for five minutes, at one delta per ten
+#: seconds.
+_MAX_RECENT_DELTAS: Final = 32
 _ATTEMPTS: Final = 5
 
 
@@ -38,25 +38,25 @@ class Totals(Protocol):
     """The totals that all web processes share. Both methods may raise :class:`TotalsAway`."""
 
     def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
-        """Return what was last written under each name, never anything earlier; empty where that is lost."""
+        """Return the latest value of each name, never a stale one; empty if there is none."""
         ...
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
-        """Under each name, replace what was read by something new. Return which were still what was read."""
+        """Compare-and-swap each (name, old, new). Return which swaps succeeded."""
         ...
 
 
 class Summed(NamedTuple):
-    """What became of deltas."""
+    """Result of adding deltas to their totals."""
 
     totals: list[NumberedSamples[Any]]  #: the samples to store
-    repeated: int  #: how many have no sample, because they are in a later total already
-    late: int  #: how many are in no total, because a later delta came first
+    repeated: int  #: deltas without a sample, because a later total already includes them
+    late: int  #: deltas that were not added, because a later one arrived first
 
 
 class _Total(msgspec.Struct, array_like=True):
     time_ms: int = -1
-    marks: list[int] = []  #: of the last deltas in it
+    marks: list[int] = []  #: checksums of the last deltas added
     value: bytes = b""  #: a little-endian float, or a histogram
 
 
@@ -68,15 +68,15 @@ class _Stream:
     """The deltas of one series in a request."""
 
     name: str
-    places: list[int]  #: of its samples, by time
+    places: list[int]  #: indexes of its samples, sorted by time
     read: bytes = b""
     total: _Total = field(default_factory=_Total)
-    added: list[int] = field(default_factory=list)  #: the places of those that are new
-    again: list[int] = field(default_factory=list)  #: that of the last one in the total, if it comes again
+    added: list[int] = field(default_factory=list)  #: indexes of the new deltas
+    again: list[int] = field(default_factory=list)  #: index of the total's last delta, if it is retried
     late: int = 0
 
     def sort_out(self, read: bytes, times_ms: Sequence[int], marks: Sequence[int]) -> None:
-        """Decide on each delta, given the total so far. Its value is left as it is."""
+        """Classify each delta as new, retried or late against the stored total, without changing the total's value."""
         self.read, self.added, self.again, self.late = read, [], [], 0
         total = self.total = _decoder.decode(read) if read else _Total()
         known = set(total.marks)
@@ -90,11 +90,11 @@ class _Stream:
                 self.late += 1
             elif times_ms[place] == total.time_ms and not self.added:
                 self.again = [place]  # its sample may not have been stored
-        del total.marks[:-_REMEMBERED]
+        del total.marks[:-_MAX_RECENT_DELTAS]
 
 
 def summed(totals: Totals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]) -> Summed:
-    """Add deltas to the totals of their series, which have these identities. Raises TotalsAway and TooManySamples."""
+    """Add deltas to the totals of the series ``identities``. Raises TotalsAway or TooManySamples."""
     assert deltas.periods is not None
     are_histograms = isinstance(deltas.values, Histograms)
     contents = deltas.values.digests() if are_histograms else deltas.values.view(np.uint64)
@@ -125,11 +125,12 @@ def summed(totals: Totals, tenant: str, deltas: NumberedSamples[Any], identities
 
 
 def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
-    """Set the value of each total. Return all values that the totals went through, with the place of the delta that
-    each is the sample of, or -1, and the number of its stream.
+    """Update each stream's total.
+
+    Return three columns with one row per intermediate total: the index of its delta (or -1), its stream, and its value.
     """
     old: list[bytes] = []
-    terms: list[int] = []  # rows of the deltas, and behind these of the old totals
+    terms: list[int] = []  # row numbers: the deltas first, then the old totals
     places: list[int] = []
     ends = []
     for stream in streams:
@@ -156,8 +157,9 @@ def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:
 
 
 def _rounds(owners: I64) -> list[tuple[I64, int]]:
-    """Return the rounds after which each term is the sum of its owner's up to it: in each, some terms get the one that
-    lies so far before them. The distance doubles, so that a long run takes few rounds.
+    """Return the steps of a segmented prefix sum: in each, ``rows`` add the term ``distance`` before them.
+
+    The distance doubles, so a long run needs few steps.
     """
     found, distance = [], 1
     while len(rows := np.flatnonzero(owners[distance:] == owners[:-distance]) + distance):
@@ -167,7 +169,7 @@ def _rounds(owners: I64) -> list[tuple[I64, int]]:
 
 
 def _running_floats(terms: F64, owners: I64) -> F64:
-    # One after the other: sums in another order are rounded otherwise, and a counter that falls by a hair is reset.
+    # Sum in order: another order rounds differently, and even a tiny decrease would look like a counter reset.
     runs = np.split(terms, np.flatnonzero(np.diff(owners)) + 1)
     with np.errstate(all="ignore"):
         return np.concatenate([run.cumsum() for run in runs])

@@ -1,4 +1,4 @@
-"""Where series of metrics are stored: tenant and labels are hashed to a place on the ring."""
+"""Placement of metric series on the ring, by a hash of tenant and labels."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from ring.core.tokens import token_for
 
 
 def metric_token(tenant: str, identity: bytes) -> int:
-    """Return the place of a series."""
+    """Return the ring token of a series."""
     return token_for(tenant, f"{xxhash.xxh64_intdigest(identity):016x}")
 
 
 def place(
     placement: Placement, tenant: str, samples: Samples[V], tokens: I64
 ) -> dict[ReplicaSet, Samples[V]] | NoReplicaSet:
-    """Divide samples by who stores them; ``tokens`` has the place of each series."""
+    """Group samples by replica set. ``tokens`` has the ring token of each series."""
     sets, kinds = placement.divide(tenant, tokens)
     numbers: dict[ReplicaSet, int] = {}
     number_of_kind = []
     for target in sets:
         if isinstance(target, NoReplicaSet):
             return target
-        # The order in a set is that of the walk to it, and differs from key to key.
+        # Replica sets are in ring order, which differs between keys.
         ordered = replace(target, instances=_sorted(target.instances), absent=_sorted(target.absent))
         number_of_kind.append(numbers.setdefault(ordered, len(numbers)))
     if len(numbers) == 1:

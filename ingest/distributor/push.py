@@ -1,8 +1,8 @@
-"""The distributor: from raw profiles to an answer that a quorum of ingesters stands behind.
+"""The distributor of profiles: validates a push and waits until a quorum of ingesters has stored it.
 
-For every raw profile: decode, validate, normalise and split it (:mod:`ingest.profiles.direct`, or else
-:mod:`ingest.profiles.prepare`), place each resulting series on the ring, encode one push record a replica set, hand all
-records over together, wait for the quorum. One bad profile costs the others nothing.
+Each profile is decoded, validated, normalised and split by sample labels (:mod:`ingest.profiles.direct`, or
+:mod:`ingest.profiles.prepare` as the slow path). The resulting series are placed on the ring and encoded as one record
+per replica set. An invalid profile does not affect the others.
 
 Small pushes are prepared in batches. The first request thread that gets the lock prepares the queued pushes and submits
 them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. A push that is
@@ -45,21 +45,21 @@ from ingest.profiles.record.identity import id_text
 from ingest.profiles.stacks.columns import Labels
 from ring.core.quorum import Verdict
 
-#: What a sender is told to wait before it tries again: long enough for a restarted process to have joined.
+#: Retry-After of a failed push: long enough for a restarted ingester to rejoin.
 RETRY_AFTER_SECONDS = 2
 #: Limits of a push that is prepared in a batch: its size as sent and decompressed, and its series and profiles.
 TAKES_TURNS_BYTES = 256 << 10
 MAX_BATCHED_INFLATED_BYTES = 2 << 20
 MAX_BATCHED_ITEMS = 64
-#: Pushes that one thread prepares for others before it sends them.
+#: Pushes that one thread prepares before it submits them.
 MAX_JOBS_A_TURN = 16
 
 _PROFILES, _RAW_BYTES, _OUTCOME = attrgetter("profiles"), attrgetter("raw_bytes"), attrgetter("outcome")
 _PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), attrgetter("samples")
 
-#: Why a write was refused, by the answer that a quorum of its replicas gave. Every client error has its reason.
+#: The rejection reason for each client error that ingesters can return.
 REASON_OF_CODE = {AckCode.TOO_OLD: Reason.OUT_OF_ORDER}
-#: What the sender of such a write is told.
+#: The message for each of these errors.
 _MESSAGE_OF_CODE = {
     AckCode.TOO_OLD: "The profile is older than the newest ones of its tenant by more than profiles may come late: "
     "send it sooner, check the clocks of all senders, or widen the out-of-order window."
@@ -76,13 +76,13 @@ class _Part:
 
 @dataclass(slots=True)
 class _Item:
-    """One raw profile under way."""
+    """One profile of a push in progress."""
 
-    result: ItemResult  #: what it comes to once its parts are stored
-    prepared: Direct | Prepared | None = None  #: what is to be placed of it
+    result: ItemResult  #: its result if all parts are stored
+    prepared: Direct | Prepared | None = None  #: None if there is nothing to store
     placements: list[str] = field(default_factory=list)  #: placement string of each group
-    series: list[GroupSeries] = field(default_factory=list)  #: those of each group, once they are looked up
-    parts: list[_Part] = field(default_factory=list)  #: whose writes decide it
+    series: list[GroupSeries] = field(default_factory=list)  #: series of each group, once looked up
+    parts: list[_Part] = field(default_factory=list)  #: their writes decide the result
 
 
 class _Job:
@@ -98,18 +98,19 @@ class _Job:
         self.series = series
         self.budget = budget  #: of its request, which need not be the request of the thread that prepares it
         self.is_deferred = False  #: it decompressed to more than it claimed, and is left to its own thread
-        self.known: list[KnownSeries] = []  #: what is known of each of them
+        self.known: list[KnownSeries] = []  #: cache entry of each series
         self.read_ns = 0  #: when it was prepared
-        self.wait = PushWait(1)  # for being prepared
-        self.is_sent = False  #: whether all is on its way that will be
-        self.items: list[_Item] = []  #: one a profile
-        #: Those with series that have to be asked about. Its own thread does that: others need not wait for it.
+        self.wait = PushWait(1)  # counts the preparation
+        self.is_sent = False  #: whether all writes have been submitted
+        self.items: list[_Item] = []  #: one per profile
+        #: Items with series that must be registered first. The push's own thread does that, so that others need not
+        #: wait.
         self.new_items: list[_Item] = []
         self.writes: list[Write] = []  #: of all items
-        self.refusal: Rejection | Exception | None = None  #: why nothing of it is stored
+        self.refusal: Rejection | Exception | None = None  #: why the whole push is rejected
 
     def refuse(self, why: Rejection | Exception) -> None:
-        """Store nothing of the push, not even what is prepared already."""
+        """Reject the whole push, including what is already prepared."""
         self.refusal = why
         self.writes, self.new_items = [], []
 
@@ -136,13 +137,13 @@ class Distributor:
         hash_seed: int = 0,
         totals: Totals | None = None,
     ) -> None:
-        """``admission`` says why no push at all can be taken now, or None; it is asked before any work is done.
+        """``admission`` returns why no push can be accepted now, or None. It is called before any work.
 
-        Without ``rates`` and ``series`` the limits that are shared with other distributors do not hold,
-        without ``elections`` replicas of one Prometheus are stored apart. ``hash_seed`` should be unpredictable, so
-        that no sender can choose labels that collide. Without ``totals`` deltas of metrics are refused.
+        Without ``rates`` and ``series``, the limits shared between distributors are not enforced. Without
+        ``elections``, HA replicas of Prometheus are stored separately. Without ``totals``, delta metrics are rejected.
+        ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding labels.
         """
-        self._jobs: deque[_Job] = deque()  # that wait to be prepared
+        self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._prepares = threading.Lock()
         self._memory = SeriesMemory()
         self._placement = placement
@@ -169,7 +170,7 @@ class Distributor:
         )
 
     def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
-        """Store every profile of ``series``; returns once each has its quorum or its refusal, or at the deadline."""
+        """Store every profile of ``series``. Returns when each has a quorum or is rejected, or at the deadline."""
         closed = self._admission()
         if closed is not None:
             return PushResult(push_id, (), closed, RETRY_AFTER_SECONDS)
@@ -188,7 +189,7 @@ class Distributor:
             job.known.append(known)
             label_bytes += known.label_bytes
         for raw in profiles:
-            # More than the largest allowed one is not read.
+            # Decompression stops at the size limit.
             claimed_bytes += min(told_bytes(raw), limits.max_profile_size_bytes)
         if self._rates is not None:
             over = self._rates.take(tenant, claimed_bytes + label_bytes, limits)
@@ -226,7 +227,9 @@ class Distributor:
         return PushResult(push_id, results, retry_after_seconds=RETRY_AFTER_SECONDS if failed else None)
 
     def _wait(self, own: _Job, until_seconds: float) -> None:
-        """Wait until a push is stored, or the deadline. Meanwhile prepare what waits, unless somebody is at it."""
+        """Wait until the push is resolved or the deadline passes. Meanwhile prepare queued pushes, unless another
+        thread does.
+        """
         jobs = self._jobs
         while own.wait.open and (left_seconds := until_seconds - time.monotonic()) > 0:
             if jobs and self._prepares.acquire(blocking=False):
@@ -239,18 +242,18 @@ class Distributor:
                     self._prepares.release()
                 self._submit(prepared)
             else:
-                # For a moment only while it is not sent: who is at it may end.
+                # Until the push is sent, wait only briefly: the preparing thread may finish without taking it.
                 self._batcher.wait(own.wait, left_seconds if own.is_sent else min(left_seconds, MAX_LINGER_SECONDS))
         if jobs:
             with suppress(IndexError):
-                jobs[0].wait.ring()  # its thread goes on
+                jobs[0].wait.ring()  # its thread takes over the queue
 
     def _submit(self, jobs: Sequence[_Job]) -> None:
-        """Send what was prepared; wakes those of whom nothing is sent."""
+        """Submit the prepared writes, and wake the pushes that have none."""
         writes: list[Write] = []
         sent: list[_Job] = []
         for job in jobs:
-            # From the moment when nothing is open its own thread goes on with it.
+            # Once ``open`` is 0, the push's own thread may continue with it.
             own = [] if job.new_items else job.writes
             job.is_sent = not (job.new_items or job.is_deferred)
             job.wait.open = len(own)
@@ -261,7 +264,7 @@ class Distributor:
                 job.wait.ring()
         if not writes or self._batcher.submit(writes):
             return
-        if len(sent) > 1:  # some of them may be taken
+        if len(sent) > 1:  # some may fit individually
             for job in sent:
                 self._submit([job])
             return
@@ -285,7 +288,7 @@ class Distributor:
 
     def _read_all(self, job: _Job, is_batched: bool) -> None:
         limits, budget = job.known[0].limits, job.budget
-        room_bytes = limits.ingestion_body_limit_bytes
+        remaining_bytes = limits.ingestion_body_limit_bytes
         job.read_ns = now_ns = self._now_ns()
         items = []
         for index, known in enumerate(job.known):
@@ -298,8 +301,8 @@ class Distributor:
                     job.refuse(_over_budget(budget, limits))
                     return
                 item = _read(ItemResult(index, number, Outcome.STORED, raw_bytes=len(raw)), data, known, now_ns)
-                room_bytes -= item.result.raw_bytes
-                if room_bytes < 0:
+                remaining_bytes -= item.result.raw_bytes
+                if remaining_bytes < 0:
                     job.refuse(_too_many_bytes(limits))
                     return
                 items.append(item)
@@ -315,7 +318,7 @@ class Distributor:
     def _has_new_series(
         item: _Item, groups: Sequence[Group | PreparedGroup], known: KnownSeries, limiter: SeriesLimiter
     ) -> bool:
-        """Whether series of a profile have to be asked about; notes them in it."""
+        """Return whether a profile has series that must be registered, and store its series in ``item``."""
         kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, hash(tuple(item.placements))
         if known.registered == kinds and kinds[0]:
             return False
@@ -326,14 +329,14 @@ class Distributor:
         return False
 
     def _admit_series(self, job: _Job) -> None:
-        """Ask about the new series of a push and place what is within the limit."""
+        """Register the new series of a push, and place the groups that are within the limit."""
         assert self._series is not None
         items, job.new_items = job.new_items, []
-        refused = self._series.admit(job.tenant, [one for item in items for one in item.series], job.known[0].limits)
+        rejections = self._series.admit(job.tenant, [one for item in items for one in item.series], job.known[0].limits)
         first = 0
         for item in items:
             count = len(item.series)
-            mine = {index: refused[first + index] for index in range(count) if first + index in refused}
+            mine = {index: rejections[first + index] for index in range(count) if first + index in rejections}
             if mine:
                 _leave_out(item, mine)
             if item.prepared is not None:
@@ -341,7 +344,7 @@ class Distributor:
             first += count
 
     def _place(self, job: _Job, item: _Item, prepared: Direct | Prepared) -> None:
-        """Give a profile a record for each distinct replica set of its groups."""
+        """Encode one record for each distinct replica set of a profile's groups."""
         sets: list[ReplicaSet] = []
         for found in self._placement.replica_sets(job.tenant, item.placements):
             if isinstance(found, NoReplicaSet):
@@ -365,7 +368,7 @@ def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[Rep
 
 
 def _read(blank: ItemResult, data: bytes | Rejection, known: KnownSeries, now_ns: int) -> _Item:
-    """Read one decompressed profile: in one go when it is ordinary, else step by step."""
+    """Decode one decompressed profile, by the fast path if possible."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
         return _Item(_rejected(blank, labels))
@@ -379,7 +382,7 @@ def _read(blank: ItemResult, data: bytes | Rejection, known: KnownSeries, now_ns
 
 
 def _placeable(blank: ItemResult, prepared: Direct | Prepared) -> _Item:
-    """Return a profile with the groups that are to be placed, and its result once they are stored."""
+    """Return the item of a prepared profile, with its result in case all groups are stored."""
     groups = prepared.groups
     result = ItemResult(
         blank.series,
@@ -404,16 +407,16 @@ def _placeable(blank: ItemResult, prepared: Direct | Prepared) -> _Item:
 
 
 def _stored(groups: Sequence[Group | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
-    """Return the ids of groups, and how many samples and series they are."""
+    """Return the ids of the groups, their number of samples and their number of series."""
     series = len(groups) * len(groups[0].sample_types) if groups else 0
     return tuple(map(id_text, map(_ID, groups))), sum(map(_SAMPLES, groups)), series
 
 
-def _leave_out(item: _Item, refused: Mapping[int, Rejection]) -> None:
-    """Take the refused groups out of a profile; the others are stored."""
-    prepared: Any = item.prepared  # of either kind, with groups of its own
-    rejected = [about_series(why, prepared.groups[index].labels) for index, why in refused.items()]
-    groups = tuple([group for index, group in enumerate(prepared.groups) if index not in refused])
+def _leave_out(item: _Item, rejections: Mapping[int, Rejection]) -> None:
+    """Remove the rejected groups from a profile. The others are still stored."""
+    prepared: Any = item.prepared  # either kind, with its own type of groups
+    rejected = [about_series(why, prepared.groups[index].labels) for index, why in rejections.items()]
+    groups = tuple([group for index, group in enumerate(prepared.groups) if index not in rejections])
     prepared = replace(prepared, groups=groups, rejected_groups=(*prepared.rejected_groups, *rejected))
     left = _placeable(item.result, prepared)
     item.result, item.prepared, item.placements = left.result, left.prepared, left.placements
@@ -434,37 +437,37 @@ def _too_many_bytes(limits: Limits) -> Rejection:
 
 
 def _settle(item: _Item) -> ItemResult:
-    """The final result of an item: the worst of what its writes came to. A refusal is never turned into a success.
+    """Return the final result of an item: the worst outcome of its writes.
 
-    A failure comes before a refusal: trying again stores what failed, and what is refused is refused again.
+    A failure takes priority over a rejection, because a retry can store what failed and only repeats the rejection.
     """
     parts = item.parts
     if not parts:
         return item.result
-    refused: AckCode | None = None
+    rejections: AckCode | None = None
     stored: list[Group | PreparedGroup] = []
     for part in parts:
         match part.write.verdict:
             case Verdict.OK:
                 stored += part.groups
             case Verdict.FAILED_CLIENT:
-                refused = refused or part.write.client_code
+                rejections = rejections or part.write.client_code
             case Verdict.FAILED_SERVER:
                 return _failed(item.result, Reason.INGESTER_UNAVAILABLE, _what_failed(part.write.server_code))
             case Verdict.PENDING:
                 message = "A quorum of ingesters did not confirm the profile in time."
                 return _failed(item.result, Reason.DEADLINE, message)
     result = item.result
-    if len(stored) == len(result.profile_ids) and refused is None:
+    if len(stored) == len(result.profile_ids) and rejections is None:
         return result
-    if refused is not None and result.outcome is Outcome.STORED:
-        result = _rejected(result, Rejection(REASON_OF_CODE[refused], _MESSAGE_OF_CODE[refused]))
+    if rejections is not None and result.outcome is Outcome.STORED:
+        result = _rejected(result, Rejection(REASON_OF_CODE[rejections], _MESSAGE_OF_CODE[rejections]))
     ids, samples, series = _stored(stored)
     return result._replace(profile_ids=ids, samples=samples, series_count=series)
 
 
 def _unsent(series: Sequence[RawSeries]) -> tuple[ItemResult, ...]:
-    """Return the results of a push that had no turn before its deadline."""
+    """Return the results of a push that was not prepared before its deadline."""
     message = "The server was too busy to read the profile in time."
     return tuple(
         [
@@ -476,8 +479,8 @@ def _unsent(series: Sequence[RawSeries]) -> tuple[ItemResult, ...]:
 
 
 def _what_failed(code: AckCode | None) -> str:
-    said = code.name.lower().replace("_", " ") if code is not None else "unknown"
-    return f"A quorum of ingesters could not store it: {said}."
+    cause = code.name.lower().replace("_", " ") if code is not None else "unknown"
+    return f"A quorum of ingesters could not store it: {cause}."
 
 
 def _rejected(result: ItemResult, rejection: Rejection) -> ItemResult:
@@ -493,43 +496,43 @@ def _without_ids(result: ItemResult) -> ItemResult:
     return result._replace(profile_ids=(), samples=0, series_count=0) if result.profile_ids else result
 
 
-#: Series that are remembered over all tenants, some 4 kB each; beyond it all are worked out once more.
+#: Size of the series cache over all tenants, at about 4 kB per series. Above it the cache is cleared.
 MAX_SERIES = 4096
 
 
 @dataclass(slots=True)
 class KnownSeries:
-    """What follows from the tenant, the labels and the limits alone, and how its last profile was."""
+    """Cached data that depends only on tenant, labels and limits."""
 
     tenant: str
     limits: Limits
     labels: Labels | Rejection  #: before relabelling
     label_bytes: int  #: as they were sent
     reader: DirectReader | None = None  #: None where rules may drop sample types
-    #: Types of its last profile and a hash of its placements, behind the era in which they were found registered.
+    #: Generation, types and placement hash of the last profile whose series were all registered.
     registered: tuple[object, ...] = ()
 
 
 class SeriesMemory:
-    """The series of all tenants in one process. Thread-safe: what two threads work out at once is the same."""
+    """The series cache of all tenants in one process. Thread-safe: racing threads compute the same entry."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[str, Labels], KnownSeries] = {}
 
     def series(self, tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
-        """Return the known series with these labels, as they were sent."""
+        """Return the cache entry for the labels as they were sent, creating it if necessary."""
         key = tenant, sent
         known = self._known.get(key)
         if known is None or known.limits is not limits:
-            known = _work_out(tenant, sent, limits)
+            known = _new_entry(tenant, sent, limits)
             if len(self._known) >= MAX_SERIES:
                 self._known = {}
-            if not isinstance(known.labels, Rejection):  # whose size has no bound
+            if not isinstance(known.labels, Rejection):  # invalid labels have no size limit
                 self._known[key] = known
         return known
 
 
-def _work_out(tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
+def _new_entry(tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
     labels = prepare_series_labels(sent, limits)
     label_bytes = byte_length("".join([text for pair in sent for text in pair]))
     if isinstance(labels, Rejection) or limits.sample_type_relabeling_rules:

@@ -1,19 +1,18 @@
-"""How fast a tenant may send: one token bucket for all distributors, from which each takes budget ahead.
+"""Per-tenant rate limiting with one token bucket shared by all distributors.
 
-A push costs the bytes of its labels and of its profiles once decompressed. The bucket of a tenant lies where every
-distributor reaches it (:class:`Lender`). A distributor borrows what the push needs and a tenth of a second's rate on
-top, and serves the following pushes from that: asking costs one push in many a round trip, the others a lock.
+A push costs the bytes of its labels and decompressed profiles. The bucket is in a shared store (:class:`Lender`). A
+distributor leases what a push needs plus a tenth of a second's rate, and serves the following pushes from that lease,
+so most pushes need no round trip.
 
-Bounds, with N distributors, a rate and a burst in bytes:
+Guarantees, with N distributors and a rate and burst in bytes:
 
-* over any time of t seconds at most ``burst + rate * (t + N * LEASE_SECONDS)`` are taken: what is borrowed and not
-  spent is all that can come on top;
-* a push is refused only when the shared bucket does not hold its bytes, or did not a moment ago. What the bucket lacks
-  because others have borrowed it is ``N * LEASE_SECONDS`` of the rate at most;
-* nobody is refused while the lender cannot be asked. The bucket and the queues of pushes are in the same Redis, so
-  there is nothing to protect then.
+* In any t seconds at most ``burst + rate * (t + N * LEASE_SECONDS)`` bytes are accepted; the excess is unspent leases.
+* A push is rejected only if the shared bucket lacks its bytes, or did very recently. Other distributors' leases account
+  for at most ``N * LEASE_SECONDS`` of the rate.
+* No push is rejected while the store is unavailable. The push queues are in the same Redis, so there is nothing to
+  protect then.
 
-What was charged before a refusal is not given back: whoever sends bytes that are then refused has had them read.
+Bytes are not refunded if a push is rejected later, because they have been read.
 """
 
 from __future__ import annotations
@@ -29,37 +28,37 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import format_bytes
 
-#: Seconds of the rate that a distributor borrows ahead.
+#: Seconds of the rate that a distributor leases in advance.
 LEASE_SECONDS = 0.1
-#: Seconds for which a distributor does not ask again after a refusal: a tenant over its rate costs no more than others.
+#: After a rejection the store is not queried for this long, so that a tenant over its rate costs no more than others.
 PAUSE_SECONDS = 0.02
-#: Tenants a distributor keeps accounts of. One that is dropped forgets what it had borrowed, which harms nobody.
+#: Accounts per distributor. An evicted account loses its lease, which is harmless.
 MAX_ACCOUNTS = 10_000
-#: Seconds for which a lender that could not be asked is left alone.
+#: After a failure the store is not queried for this long.
 AWAY_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """What a lender answers."""
+    """Result of a request to the token bucket."""
 
-    granted_bytes: int  #: 0 when the bucket does not hold what is needed
-    level_bytes: int  #: what is left in it
+    granted_bytes: int  #: 0 if the bucket has too few bytes
+    level_bytes: int  #: bytes left in the bucket
 
 
 class Lender(Protocol):
-    """Keeps the bucket of each tenant: it fills with the rate up to the burst, and is full at first."""
+    """Stores each tenant's token bucket, which starts full and refills at the rate up to the burst."""
 
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
     ) -> Lease | None:
-        """Take at least ``need_bytes`` and up to ``want_bytes`` out, or nothing. None when the lender is away."""
+        """Take between ``need_bytes`` and ``want_bytes``, or nothing. Return None if the store is unavailable."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a push is not taken, and when the same one would be."""
+    """Why a push is rejected, and when a retry would succeed."""
 
     rejection: Rejection
     retry_after_seconds: int | None  #: None: never
@@ -67,28 +66,28 @@ class Refusal:
 
 @dataclass(slots=True)
 class _Account:
-    """What one distributor has borrowed for one tenant."""
+    """One distributor's lease for one tenant."""
 
     lock: threading.Lock = field(default_factory=threading.Lock)
-    balance_bytes: int = 0  #: below 0: a push turned out larger than what it was charged
-    #: What is known of the shared bucket since it last refused. Others only take out of it, so that it cannot hold more
-    #: than this and what has flowed in since.
+    balance_bytes: int = 0  #: negative if a push was larger than it was charged
+    #: Level of the shared bucket at the last rejection. Other distributors only take from it, so it holds at most this
+    #: plus the refill since.
     level_bytes: int = 0
     level_at_seconds: float = -math.inf
 
 
 class RateLimiter:
-    """The rates of all tenants in one process. Thread-safe."""
+    """Enforces the rate limits of all tenants in one process. Thread-safe."""
 
     def __init__(self, lender: Lender, clock_seconds: Callable[[], float]) -> None:
-        self._lender = lender
+        self._store = lender
         self._clock_seconds = clock_seconds
         self._accounts: OrderedDict[str, _Account] = OrderedDict()
         self._lock = threading.Lock()
-        self._away_until_seconds = -math.inf
+        self._unavailable_until_seconds = -math.inf
 
     def take(self, tenant: str, size_bytes: int, limits: Limits) -> Refusal | None:
-        """Charge a push before any work is done for it; returns why it is refused, or None."""
+        """Charge a push before any work is done for it. Return why it is rejected, or None."""
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes
         if not rate:
             return None
@@ -106,17 +105,17 @@ class RateLimiter:
         return None
 
     def charge(self, tenant: str, more_bytes: int, limits: Limits) -> None:
-        """Charge what a push turned out to be larger than it said; nobody is refused for it now."""
+        """Charge the bytes by which a push exceeded its declared size. This never rejects the push."""
         if more_bytes > 0 and limits.ingestion_rate_bytes_per_second:
             account = self._account(tenant)
             with account.lock:
                 account.balance_bytes -= more_bytes
 
     def _borrow(self, tenant: str, account: _Account, size_bytes: int, ahead_bytes: int, limits: Limits) -> float:
-        """Borrow for a push that the balance does not cover; returns how many bytes the bucket lacks for it."""
+        """Lease bytes for a push that the balance does not cover. Return how many bytes the bucket lacks."""
         now_seconds = self._clock_seconds()
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes
-        # A debt beyond the burst could never be borrowed at once, so what is above it waits.
+        # More than the burst can never be leased at once, so the rest of a debt is deferred.
         need_bytes = min(size_bytes - account.balance_bytes, burst)
         since_seconds = now_seconds - account.level_at_seconds
         held_at_most = account.level_bytes + rate * since_seconds
@@ -125,10 +124,10 @@ class RateLimiter:
         if account.level_bytes < need_bytes and since_seconds < PAUSE_SECONDS:
             return rate * (PAUSE_SECONDS - since_seconds)
         lease = None
-        if now_seconds >= self._away_until_seconds:
-            lease = self._lender.lend(tenant, need_bytes, need_bytes + ahead_bytes, rate, burst)
+        if now_seconds >= self._unavailable_until_seconds:
+            lease = self._store.lend(tenant, need_bytes, need_bytes + ahead_bytes, rate, burst)
             if lease is None:
-                self._away_until_seconds = now_seconds + AWAY_SECONDS
+                self._unavailable_until_seconds = now_seconds + AWAY_SECONDS
         if lease is None:
             account.balance_bytes = size_bytes
             return 0

@@ -1,6 +1,6 @@
-"""Prometheus servers that scrape the same targets, so that one may fail: of each such cluster one is listened to.
+"""Deduplication of Prometheus HA pairs: of the servers that scrape the same targets, one is elected per cluster.
 
-Each says with every series who it is, in the labels ``cluster`` and ``__replica__``.
+Each server identifies itself by the labels ``cluster`` and ``__replica__`` on every series.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ingest.storage.metrics.samples import identity_of, labels_of
 
 CLUSTER: Final = "cluster"
 REPLICA: Final = "__replica__"
-#: Silence after which another replica is listened to.
+#: Another replica is elected after this long without samples.
 FAILOVER_SECONDS: Final = 30.0
 
 
@@ -24,10 +24,10 @@ class Replica(NamedTuple):
 
 
 class Elections(Protocol):
-    """Knows which replica of each cluster is listened to."""
+    """Tracks the elected replica of each cluster."""
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
-        """Return those of these senders that are listened to now; all of them when it cannot be known."""
+        """Return those of ``replicas`` that are elected, or all of them if the store is unavailable."""
         ...
 
 

@@ -1,9 +1,8 @@
-"""What becomes of the pushes that wait for an ingester that will not come back.
+"""Reroutes the queued pushes of an ingester that will not return.
 
-Its queue holds messages that name payloads. Each message is looked at where it lies, its records are placed on the
-present ring and stored by a quorum of those that are there, and only then is it taken out of the queue. Whatever stops
-this in the middle leaves the message where it was; storing a record again is harmless, because profiles are known by
-their content.
+Each message is read without removing it, its records are placed on the current ring and stored by a quorum, and only
+then is it removed. An interruption leaves the message in the queue. Storing a record twice is harmless, because
+profiles are deduplicated by content.
 """
 
 from __future__ import annotations
@@ -27,10 +26,10 @@ from ring.core.quorum import Verdict
 
 @dataclass(frozen=True, slots=True)
 class QueuedMessage:
-    """One message as it lies in a queue."""
+    """One message in a queue."""
 
     raw: bytes
-    payload_names: tuple[str, ...] | None  #: None when it is no message of pushes
+    payload_names: tuple[str, ...] | None  #: None if it is not a push message
 
 
 class QueuesUnreachable(Exception):
@@ -41,15 +40,15 @@ class Queues(Protocol):
     """The queues of ingesters. Every method may raise :class:`QueuesUnreachable`."""
 
     def depth(self, instance: str) -> int:
-        """Return how many messages of pushes wait."""
+        """Return the number of queued push messages."""
         ...
 
     def oldest(self, instance: str) -> QueuedMessage | None:
-        """Return the message that is due next, leaving it where it is."""
+        """Return the oldest message without removing it."""
         ...
 
     def remove(self, instance: str, message: QueuedMessage) -> None:
-        """Take this message out; it may be gone already."""
+        """Remove this message if it is still queued."""
         ...
 
     def payloads(self, names: Sequence[str]) -> list[bytes | None]:
@@ -61,28 +60,28 @@ class Queues(Protocol):
         ...
 
     def drop_reads(self, instance: str) -> int:
-        """Delete the queue of reads, whose askers have long given up; returns how many messages it held."""
+        """Delete the queue of reads, whose callers have timed out, and return how many messages it had."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class QueueOutcome:
-    """What became of the queue of one ingester."""
+    """Result of rerouting or purging one ingester's queue."""
 
     instance: str
-    messages: int = 0  #: of pushes, taken out of the queue
-    records: int = 0  #: stored by a quorum of ingesters that are there
-    refused: int = 0  #: records that a quorum refuses, e.g. because they are too old by now
+    messages: int = 0  #: push messages removed
+    records: int = 0  #: records stored by a quorum
+    refused: int = 0  #: records that a quorum rejected, such as those that are now too old
     gone: int = 0  #: payloads that had expired
     damaged: int = 0  #: messages and records that cannot be read
-    reads: int = 0  #: messages of its queue of reads, deleted
+    reads: int = 0  #: read messages deleted
     left: int = 0  #: messages still in the queue
-    why_left: str = ""  #: a sentence; empty when nothing is left
+    why_left: str = ""  #: empty when nothing is left
 
 
 @dataclass(slots=True)
 class _Opened:
-    """The records of one message, placed anew."""
+    """The records of one message, placed on the current ring."""
 
     writes: list[Write] = field(default_factory=list)
     records: int = 0
@@ -91,7 +90,7 @@ class _Opened:
 
 
 class Rerouter:
-    """Moves the queues of ingesters that are gone. Thread-safe: two at one queue repeat each other's work at worst."""
+    """Reroutes the queues of departed ingesters. Thread-safe: two threads on one queue at worst repeat work."""
 
     def __init__(
         self,
@@ -109,9 +108,9 @@ class Rerouter:
         self._deadline_seconds = deadline_seconds
 
     def reroute(self, instance: str, budget_seconds: float) -> QueueOutcome:
-        """Hand the messages that wait for ``instance`` now to those that own their series, oldest first.
+        """Send the messages queued for ``instance`` to the current owners of their series, oldest first.
 
-        ``instance`` must not read this queue. Stops when the budget is spent or a message finds no quorum.
+        ``instance`` must not be consuming the queue. Stops when the time budget is spent or a message gets no quorum.
         """
         done = QueueOutcome(instance)
         until = self._clock_seconds() + budget_seconds
@@ -134,7 +133,7 @@ class Rerouter:
         return replace(done, left=self._queues.depth(done.instance), why_left=why)
 
     def _move(self, instance: str, message: QueuedMessage) -> QueueOutcome | str:
-        """Store what a message names; returns what became of it, or why it has to stay."""
+        """Store a message's payloads. Return the outcome, or why the message must stay queued."""
         if message.payload_names is None:
             return QueueOutcome("", messages=1, damaged=1)
         opened = _Opened()
@@ -162,7 +161,7 @@ class Rerouter:
         )
 
     def _open(self, instance: str, payload: bytes, opened: _Opened, wait: PushWait) -> NoReplicaSet | None:
-        """Place the records of one payload. Damage ends the payload, not the message."""
+        """Place the records of one payload. Damage skips the rest of the payload, but not the other payloads."""
         try:
             for raw in iter_records(payload):
                 writes = self._placed(instance, bytes(raw), wait)
@@ -183,7 +182,7 @@ class Rerouter:
         for group, target in zip(record.groups, self._placement.replica_sets(record.tenant, placements), strict=True):
             if isinstance(target, NoReplicaSet):
                 return target
-            # A hint must not go into the very queue that is emptied, should its ingester be back in the ring by now.
+            # If the ingester has rejoined, a hint must not go into the queue that is being emptied.
             absent = tuple([one for one in target.absent if one != instance])
             by_set.setdefault(replace(target, absent=absent), []).append(group)
         if len(by_set) == 1:
@@ -215,21 +214,21 @@ def purge(queues: Queues, instance: str) -> QueueOutcome:
 
 
 class AbsenceWatch:
-    """Says whose queue has been without its ingester for so long that it is no restart. Not thread-safe."""
+    """Finds queues whose ingester has been absent for longer than a restart takes. Not thread-safe."""
 
     def __init__(self, patience_seconds: float) -> None:
         self._patience_seconds = patience_seconds
         self._absent_since: dict[str, float] = {}
 
     def due(self, queued: Collection[str], present: Collection[str], now_seconds: float) -> list[str]:
-        """Return those of ``queued`` that were absent at every look for longer than the patience."""
+        """Return those of ``queued`` that were absent at every check for longer than ``patience_seconds``."""
         absent = set(queued) - set(present)
         self._absent_since = {one: self._absent_since.get(one, now_seconds) for one in sorted(absent)}
         waited = sorted((since, one) for one, since in self._absent_since.items())
         return [one for since, one in waited if now_seconds - since > self._patience_seconds]
 
     def forget(self) -> None:
-        """Begin anew: while the ring cannot be read nobody is known to be absent."""
+        """Reset all timers. While the ring cannot be read, no absence is known."""
         self._absent_since.clear()
 
 

@@ -1,4 +1,4 @@
-"""Samples on their way to a quorum of ingesters, and how many of them these took."""
+"""Writes metric samples to a quorum of ingesters, and counts how many were accepted."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ingest.storage.metrics.record import encode_samples
 from ingest.storage.metrics.samples import Samples
 from ring.core.quorum import Verdict
 
-#: Moments that are tried at once to find the oldest that ingesters take.
+#: Timestamps probed per round trip in the search for the oldest accepted one.
 _PROBES: Final = 16
 
 
@@ -29,7 +29,7 @@ class SampleWriter:
         self._deadline_seconds = deadline_seconds
 
     def write(self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: KnownMetrics) -> list[int] | Rejection:
-        """Return how many samples of each part a quorum has; the others are too old. Or why to try again."""
+        """Return how many samples of each part a quorum stored (the others were too old), or a retryable rejection."""
         owners: list[int] = []
         records: list[tuple[ReplicaSet, Samples[Any]]] = []
         for number, part in enumerate(parts):
@@ -52,13 +52,13 @@ class SampleWriter:
         return counts
 
     def _taken(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
-        """Return how many samples a quorum has of a record with some that are too old.
+        """Return how many samples a quorum stored of a record that was partly too old.
 
-        Ingesters take all from some moment on, and do not say which that is. It is found by sending single samples
-        again, which changes nothing. The moment only moves on, so no sample is counted that was refused.
+        Ingesters accept all samples after a cut-off that they do not report. It is found by resending single samples,
+        which is idempotent. The cut-off only advances, so no rejected sample is counted.
         """
-        moments, places = np.unique(samples.times_ms, return_index=True)
-        low, high = 1, len(moments)  # those before the one are refused, those from the other on are taken
+        timestamps, places = np.unique(samples.times_ms, return_index=True)
+        low, high = 1, len(timestamps)  # timestamps before low are rejected, those from high on accepted
         while low < high:
             tried = np.unique(np.linspace(low, high - 1, _PROBES).astype(np.int64))
             probes = [samples.where(np.arange(len(samples)) == one) for one in places[tried].tolist()]
@@ -67,7 +67,7 @@ class SampleWriter:
                 return are_taken
             low = int(tried[~np.array(are_taken)].max(initial=low - 1)) + 1
             high = int(tried[tried >= low].min(initial=high))
-        return int((samples.times_ms >= moments[low]).sum()) if low < len(moments) else 0
+        return int((samples.times_ms >= timestamps[low]).sum()) if low < len(timestamps) else 0
 
     def _sent(self, tenant: str, records: Sequence[tuple[ReplicaSet, Samples[Any]]]) -> list[bool] | Rejection:
         """Send records and wait for the quorum of each; return which have no sample that is too old."""

@@ -1,7 +1,7 @@
-"""The distributor of metrics: from the samples of a remote write to an answer that a quorum of ingesters stands behind.
+"""The distributor of metrics: validates samples and waits until a quorum of ingesters has stored them.
 
-Ring, queues, rate and number of series are those of profiles. What is wrong with a series or a sample costs the others
-nothing: the valid part is stored, and the sender is told why the rest was not.
+It shares the ring, the queues and the rate and series limits with profiles. An invalid series or sample does not affect
+the others: the valid part is stored, and the response says why the rest was not.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ from ingest.storage.metrics.exemplars import exemplar_labels
 from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
 from ingest.storage.metrics.union import F64
 
-#: Metrics of which a process remembers that what they are was stored, some 700 bytes each.
+#: Size of the per-process cache of stored metric metadata, at about 700 bytes per entry.
 MAX_DESCRIBED: Final = 50_000
 _MS_NS: Final = 1_000_000
-#: The last moment whose nanoseconds since 1970 fit the int64 of blocks and catalogue, in the year 2262.
+#: The last time (in 2262) whose Unix nanoseconds fit the int64 of blocks and catalogue.
 _LAST_MS: Final = (2**63 - 1) // _MS_NS
-#: How often what a metric is becomes a sample, and characters of each text of it.
+#: Interval at which a metric's metadata is stored as a sample, and the length limit of each of its fields.
 _METADATA_MS: Final = 600_000
 _METADATA_CHARS: Final = 500
-#: Exemplars of a tenant that a process stores, some kilobyte each until they are in a block.
+#: Exemplars stored per tenant and process. Each needs about a kilobyte until it is in a block.
 MOST_EXEMPLARS_A_MINUTE: Final = 300
 _MINUTE_NS: Final = 60 * 10**9
-#: Characters of all labels of an exemplar, as OpenMetrics has it.
+#: OpenMetrics' limit on the total length of an exemplar's labels.
 _EXEMPLAR_CHARS: Final = 128
 _NO_TIME_OF_SAMPLES: Final = Rejection(
     Reason.NOT_IN_INGESTION_WINDOW,
@@ -95,9 +95,9 @@ class SampleDistributor:
         self._series = series
         self._elections = elections
         self._memory = MetricsMemory(hash_seed)
-        self._described: set[tuple[str, Metadata]] = set()  # at this moment
+        self._described: set[tuple[str, Metadata]] = set()  # metadata stored in the current interval
         self._described_ms = 0
-        self._illustrated: Counter[str] = Counter()  # exemplars of each tenant in this minute
+        self._exemplar_counts: Counter[str] = Counter()  # exemplars per tenant in the current minute
         self._minute = 0
 
     def push(
@@ -107,10 +107,9 @@ class SampleDistributor:
         push_id: str,
         read: Callable[[bytes], SentSamples | Rejection] = read_version_1,
     ) -> PushResult:
-        """Store the samples of a request, which ``read`` understands; returns once they have their quorum, or at the
-        deadline.
+        """Decode a request with ``read`` and store its samples. Returns when they have a quorum, or at the deadline.
 
-        The result has an item for what was stored or failed, and one for each reason of a refusal.
+        The result has one item for what was stored or failed, and one per rejection reason.
         """
         closed = self._admission()
         if closed is not None:
@@ -127,7 +126,7 @@ class SampleDistributor:
         return self._take(tenant, request, limits, push_id, self._elections)
 
     def store(self, tenant: str, samples: SentSamples, push_id: str) -> PushResult:
-        """Store samples that this server made, such as the results of a rule; returns as :meth:`push` does."""
+        """Like :meth:`push`, for samples that this server generated, such as the results of a rule."""
         closed = self._admission()
         if closed is not None:
             return PushResult(push_id, request_rejection=closed)
@@ -136,37 +135,39 @@ class SampleDistributor:
     def _take(
         self, tenant: str, request: SentSamples, limits: Limits, push_id: str, elections: Elections | None
     ) -> PushResult:
-        refused = _Refused(request.refused)
+        rejected = _Refused(request.refused)
         identify = partial(_identify, request.labels_of, limits, elections is not None)
         known = self._memory.series(tenant, (request.labels_of, elections is not None), limits, identify)
         numbers = known.numbers(request.keys)
         try:
             floats, passed_floats = self._chosen(
-                tenant, _numbered(request, request, numbers), known, limits, refused, elections
+                tenant, _numbered(request, request, numbers), known, limits, rejected, elections
             )
             histograms: list[NumberedSamples[Any]] = []
             passed_histograms = 0
             if request.histograms is not None:
                 sent = _numbered(request, request.histograms, numbers)
-                chosen, passed_histograms = self._chosen(tenant, sent, known, limits, refused, elections)
+                chosen, passed_histograms = self._chosen(tenant, sent, known, limits, rejected, elections)
                 histograms = [part for some in chosen for part in _with_ends_apart(some)]
         except TotalsAway as error:
             message = f"The deltas could not be added to their totals: {error}"
             return PushResult(push_id, (_failed(Rejection(Reason.INGESTER_UNAVAILABLE, message)),))
         parts = [*floats, *histograms]
         counts = self._writer.write(tenant, parts, known)
-        if isinstance(counts, Rejection):  # it comes again, with its metadata and exemplars
-            return PushResult(push_id, (_failed(counts), *refused.items()))
-        refused.add(_TOO_OLD, sum(map(len, parts)) - sum(counts))
+        if isinstance(counts, Rejection):  # the sender retries, with metadata and exemplars
+            return PushResult(push_id, (_failed(counts), *rejected.items()))
+        rejected.add(_TOO_OLD, sum(map(len, parts)) - sum(counts))
         series = sum(len(part.numbers) for part in parts)
         stored = [ItemResult(0, 0, Outcome.STORED, samples=sum(counts), series_count=series)] if any(counts) else []
-        self._describe(tenant, request.metadata, limits)
+        self._store_metadata(tenant, request.metadata, limits)
         return PushResult(
             push_id,
-            (*stored, *refused.items()),
+            (*stored, *rejected.items()),
             passed_over=passed_floats + passed_histograms,
             histograms=passed_histograms + sum(counts[len(floats) :]),
-            exemplars=self._illustrate(tenant, request, known.is_good(numbers), limits) if request.exemplars else 0,
+            exemplars=self._store_exemplars(tenant, request, known.is_good(numbers), limits)
+            if request.exemplars
+            else 0,
         )
 
     def _chosen(
@@ -175,19 +176,19 @@ class SampleDistributor:
         sent: NumberedSamples[V],
         known: KnownMetrics,
         limits: Limits,
-        refused: _Refused,
+        rejected: _Refused,
         elections: Elections | None,
     ) -> tuple[list[NumberedSamples[V]], int]:
-        """Return the samples to store, and how many others are passed over. Raises TotalsAway."""
-        valid = self._valid(sent, known, limits, refused)
-        heard = valid if elections is None else known.heard(valid, elections)
-        parts, repeated = self._whole(tenant, self._admitted(tenant, heard, known, limits, refused), known, refused)
-        return parts, len(valid) - len(heard) + repeated
+        """Return the samples to store, and the number of duplicates that are skipped. Raises TotalsAway."""
+        valid = self._valid(sent, known, limits, rejected)
+        elected = valid if elections is None else known.heard(valid, elections)
+        parts, repeated = self._whole(tenant, self._admitted(tenant, elected, known, limits, rejected), known, rejected)
+        return parts, len(valid) - len(elected) + repeated
 
     def _whole(
-        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, refused: _Refused
+        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, rejected: _Refused
     ) -> tuple[list[NumberedSamples[V]], int]:
-        """Return the samples with totals in the place of deltas, and how many deltas are in a total and need none.
+        """Return the samples with deltas replaced by totals, and the number of deltas that were already counted.
 
         Raises TotalsAway.
         """
@@ -195,45 +196,47 @@ class SampleDistributor:
             return [samples], 0
         others, deltas = samples.where(samples.periods == 0), samples.where(samples.periods != 0)
         if self._totals is None:
-            refused.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
+            rejected.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
             return [others], 0
         try:
             found: Summed = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
         except TooManySamples:
-            refused.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
+            rejected.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
             return [others], 0
-        refused.add(_LATE_DELTA, found.late, _LATE_DELTA.message)
+        rejected.add(_LATE_DELTA, found.late, _LATE_DELTA.message)
         return [others, *found.totals], found.repeated
 
     def _valid(
-        self, sent: NumberedSamples[V], known: KnownMetrics, limits: Limits, refused: _Refused
+        self, sent: NumberedSamples[V], known: KnownMetrics, limits: Limits, rejected: _Refused
     ) -> NumberedSamples[V]:
         """Return the samples that are valid."""
         is_good = known.is_good(sent.numbers)
         bad = np.flatnonzero(~is_good)
         for number, count in zip(sent.numbers[bad].tolist(), sent.counts[bad].tolist(), strict=True):
-            refused.add(known.refusal(number), count)
+            rejected.add(known.refusal(number), count)
         is_outside = self._is_outside(sent.times_ms, limits)
-        refused.add(_NO_TIME_OF_SAMPLES, int(is_outside.sum()))
+        rejected.add(_NO_TIME_OF_SAMPLES, int(is_outside.sum()))
         if len(bad):
             is_outside |= np.repeat(~is_good, sent.counts)
         return sent.where(~is_outside)
 
     def _is_outside(self, times_ms: I64, limits: Limits) -> Flags:
-        """Return which times are none of a sample."""
+        """Return a mask of the times that are out of range."""
         reach_ns = limits.reject_newer_than_ns
         newest_ms = (self._now_ns() + reach_ns) // _MS_NS if reach_ns else _LAST_MS
         return (times_ms < 0) | (times_ms > newest_ms)
 
-    def _illustrate(self, tenant: str, request: SentSamples, is_good: Flags, limits: Limits) -> int:
-        """Store exemplars, so many a minute, since each takes as much memory as a series; return how many."""
+    def _store_exemplars(self, tenant: str, request: SentSamples, is_good: Flags, limits: Limits) -> int:
+        """Store exemplars and return their number. They are rate-limited because each needs as much memory
+        as a series.
+        """
         minute = self._now_ns() // _MINUTE_NS
         if minute != self._minute:
-            self._minute, self._illustrated = minute, Counter()
-        room = MOST_EXEMPLARS_A_MINUTE - self._illustrated[tenant]
+            self._minute, self._exemplar_counts = minute, Counter()
+        capacity = MOST_EXEMPLARS_A_MINUTE - self._exemplar_counts[tenant]
         chosen = [
             (identity_of(exemplar_labels(request.labels_of(request.keys[one.series]), one.labels)), one)
-            for one in request.exemplars[: max(0, room)]
+            for one in request.exemplars[: max(0, capacity)]
             if is_good[one.series] and sum(len(text) for pair in one.labels for text in pair) <= _EXEMPLAR_CHARS
         ]
         times_ms = np.array([one.time_ms for _, one in chosen], np.int64)
@@ -244,12 +247,13 @@ class SampleDistributor:
             samples = known.heard(samples, self._elections)
         counts = self._writer.write(tenant, [samples], known)
         stored = 0 if isinstance(counts, Rejection) else counts[0]
-        self._illustrated[tenant] += stored
+        self._exemplar_counts[tenant] += stored
         return stored
 
-    def _describe(self, tenant: str, metadata: Sequence[Metadata], limits: Limits) -> None:
-        """Store what metrics are, as series of their own: a sample for some minutes is enough. Senders say it again and
-        again, so nobody is told if it fails.
+    def _store_metadata(self, tenant: str, metadata: Sequence[Metadata], limits: Limits) -> None:
+        """Store metric metadata as series of their own, with one sample per interval.
+
+        Senders repeat their metadata, so a failure is not reported.
         """
         now_ms = self._now_ns() // _MS_NS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
@@ -265,7 +269,7 @@ class SampleDistributor:
             self._described.update((tenant, one) for one in news)
 
     def _admitted(
-        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, limits: Limits, refused: _Refused
+        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, limits: Limits, rejected: _Refused
     ) -> NumberedSamples[V]:
         """Return the samples whose series are within the tenant's limit."""
         if self._series is None or not limits.max_global_series_per_tenant:
@@ -278,16 +282,16 @@ class SampleDistributor:
         is_within = np.ones(len(samples.numbers), np.bool_)
         for number, why in beyond.items():
             is_within[rows[number]] = False
-            refused.add(why, int(samples.counts[rows[number]]))
-        era = self._series.era()
+            rejected.add(why, int(samples.counts[rows[number]]))
+        generation = self._series.era()
         within = [group for number, group in enumerate(groups) if number not in beyond]
-        if era and not self._series.unknown(tenant, within, limits):  # else the registry was away
-            known.count(samples.numbers[rows][is_within[rows]], era)
+        if generation and not self._series.unknown(tenant, within, limits):  # otherwise the registry was unavailable
+            known.count(samples.numbers[rows][is_within[rows]], generation)
         return samples.of_series(is_within)
 
 
 class _Refused:
-    """How many samples are refused for which reason, with the first sentence of each: others name other series."""
+    """Counts rejected samples by reason, with the first message of each reason."""
 
     def __init__(self, found: Iterable[tuple[Rejection, int]] = ()) -> None:
         self._found: dict[tuple[Reason, str], tuple[str, int]] = {}
@@ -295,7 +299,7 @@ class _Refused:
             self.add(why, samples, why.message)
 
     def add(self, why: Rejection, samples: int, kind: str = "") -> None:
-        """Count samples; ``kind`` tells refusals of one reason apart that are about no single series."""
+        """Count rejected samples. ``kind`` separates messages of one reason that are not about a single series."""
         if samples:
             message, count = self._found.get((why.reason, kind), (why.message, 0))
             self._found[why.reason, kind] = message, count + samples
@@ -319,7 +323,7 @@ def _failed(why: Rejection) -> ItemResult:
 
 
 def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSamples[Any]]:
-    """Return histograms, and as floats those that only say that their series ended."""
+    """Split histograms from staleness markers, which are stored as floats."""
     is_end = samples.values.heads[:, SUM].view(np.uint64) == STALE
     ends = samples.where(is_end)
     floats = NumberedSamples(ends.numbers, ends.offsets, ends.times_ms, ends.values.heads[:, SUM].copy())
@@ -329,7 +333,7 @@ def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSampl
 def _identify(
     labels_of: Callable[[bytes], Labels], limits: Limits, is_replicated: bool, key: bytes
 ) -> Identified | Rejection:
-    """Return the series that a key stands for, or why it is refused; ``is_replicated``: replicas send the same ones."""
+    """Return the series of a key, or why it is rejected. ``is_replicated`` enables HA deduplication."""
     try:
         labels = labels_of(key)
     except Damaged:
@@ -344,6 +348,6 @@ def _identified(is_replicated: bool, identity: bytes) -> Identified:
 def _own(
     tenant: str, series: Sequence[bytes], times_ms: I64, values: F64, is_replicated: bool
 ) -> tuple[KnownMetrics, NumberedSamples]:
-    """Return a sample for each of some series that say something of others. They are not worth remembering."""
+    """Return one sample for each of some metadata or exemplar series, which bypass the series cache."""
     known = KnownMetrics(tenant, partial(_identified, is_replicated))
     return known, NumberedSamples(known.numbers(series), np.arange(len(series) + 1), times_ms, values)

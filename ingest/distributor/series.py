@@ -1,13 +1,11 @@
-"""How many series a tenant may have at a time: one count for all distributors, taken before anything is stored.
+"""The per-tenant limit on active series, counted across all distributors before anything is stored.
 
-What is counted is what a reader sees: a label set with a sample type is one series, however many ingesters keep copies
-of it. A series is active from the push that carries it until the window after the one in which that push came has
-passed, so for one to two windows.
+A label set with a sample type is one series, whatever the replication factor. A series stays active until the end of
+the window after that of its last push, so for one to two windows.
 
-A distributor remembers which series it has seen registered in this window, and asks only about others
-(:class:`SeriesRegistry`): about each series once a window. The count is exact but for two things, both in favour of the
-sender: while the registry is away everything passes, and a series stays counted by its 64-bit hash, of which two may be
-equal.
+A distributor caches the series that it registered in this window, so it contacts the :class:`SeriesRegistry` once per
+series and window. The count is exact with two exceptions, both in the sender's favour: everything is accepted while the
+registry is unavailable, and two series with the same 64-bit hash count as one.
 """
 
 from __future__ import annotations
@@ -25,11 +23,11 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
 
-#: Length of a window, as long as Pyroscope takes a silent series for active.
+#: Length of a window; the same as Pyroscope's timeout for idle series.
 WINDOW_SECONDS = 600
-#: Label sets a distributor remembers over all tenants, about 60 bytes each; beyond it all are asked about once more.
+#: Size of the cache of label sets over all tenants, at about 60 bytes each. Above it the cache is cleared.
 MAX_REMEMBERED = 250_000
-#: Seconds for which a registry that could not be asked is left alone.
+#: After a failure the registry is not contacted for this long.
 AWAY_SECONDS = 1.0
 
 
@@ -37,26 +35,27 @@ AWAY_SECONDS = 1.0
 class GroupSeries:
     """The series of one group of a profile: one for each sample type."""
 
-    key: int  #: of all of them together
+    key: int  #: hash of the whole group
     members: tuple[int, ...]  #: hash of each, a signed 64-bit number
 
 
 @dataclass(frozen=True, slots=True)
 class Registered:
-    """What a registry answers."""
+    """Result of registering series."""
 
     refused: tuple[int, ...]  #: indexes of the groups with a series beyond the limit
     active: int  #: series of the tenant now
     window: int  #: number of the window they were counted in
-    window_left_seconds: float  #: after which everything has to be registered again
+    window_left_seconds: float  #: when it ends, all series must be registered again
 
 
 class SeriesRegistry(Protocol):
     """Counts the series of each tenant."""
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registered | None:
-        """Count the series of these groups as active. A group with new series that do not fit below the limit is
-        refused whole. None when the registry is away.
+        """Count the series of these groups as active. Return None if the registry is unavailable.
+
+        A group whose new series would exceed the limit is rejected as a whole.
         """
         ...
 
@@ -72,33 +71,33 @@ def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, pla
 
 def series_of_metric(identity: bytes) -> GroupSeries:
     """Return the one series of a metric with its labels."""
-    key = xxhash.xxh64_intdigest(identity, seed=1)  # apart from label sets of profiles
+    key = xxhash.xxh64_intdigest(identity, seed=1)  # a different seed than for label sets of profiles
     return GroupSeries(key, (_signed(key),))
 
 
 class SeriesLimiter:
-    """The series of all tenants in one process. Thread-safe."""
+    """Enforces the series limits of all tenants in one process. Thread-safe."""
 
     def __init__(self, registry: SeriesRegistry, clock_seconds: Callable[[], float]) -> None:
         self._registry = registry
         self._clock_seconds = clock_seconds
         self._lock = threading.Lock()
         self._known: dict[str, set[int]] = {}
-        self._remembered = 0
-        self._era = 1
+        self._cached_count = 0
+        self._generation = 1
         self._window = 0
         self._window_ends_seconds = -math.inf
-        self._away_until_seconds = -math.inf
+        self._unavailable_until_seconds = -math.inf
 
     def era(self) -> int:
-        """Return a number that changes when series that were registered have to be asked about again; 0 while all have.
+        """Return the cache's generation, which changes when series must be registered again; 0 if all must.
 
-        Whoever remembers with it that series are not :meth:`unknown` need not look them up.
+        A caller that found series not :meth:`unknown` in this generation need not check them again.
         """
-        return self._era if self._clock_seconds() < self._window_ends_seconds else 0
+        return self._generation if self._clock_seconds() < self._window_ends_seconds else 0
 
     def unknown(self, tenant: str, groups: Sequence[GroupSeries], limits: Limits) -> bool:
-        """Whether the registry has to be asked about any of these groups. Costs one look-up a group."""
+        """Return whether any of these groups must be registered. Costs one lookup per group."""
         if not groups or not limits.max_global_series_per_tenant:
             return False
         if self._clock_seconds() >= self._window_ends_seconds:
@@ -107,22 +106,24 @@ class SeriesLimiter:
         return known is None or any(group.key not in known for group in groups)
 
     def admit(self, tenant: str, groups: Sequence[GroupSeries], limits: Limits) -> dict[int, Rejection]:
-        """Register what is not known; returns the refusals by index into ``groups``."""
+        """Register the groups that are not cached, and return the rejections by index into ``groups``."""
         now_seconds = self._clock_seconds()
-        if now_seconds < self._away_until_seconds:
+        if now_seconds < self._unavailable_until_seconds:
             return {}
         known = self._known_of(tenant, now_seconds)
-        asked = [index for index, group in enumerate(groups) if group.key not in known]
-        if not asked:
+        missing = [index for index, group in enumerate(groups) if group.key not in known]
+        if not missing:
             return {}
         limit = limits.max_global_series_per_tenant
-        answer = self._registry.register(tenant, [groups[index] for index in asked], limit)
-        if answer is None:
-            self._away_until_seconds = now_seconds + AWAY_SECONDS
+        registration = self._registry.register(tenant, [groups[index] for index in missing], limit)
+        if registration is None:
+            self._unavailable_until_seconds = now_seconds + AWAY_SECONDS
             return {}
-        refused = {asked[index] for index in answer.refused}
-        self._remember(tenant, [groups[index].key for index in asked if index not in refused], now_seconds, answer)
-        return dict.fromkeys(refused, _too_many(answer.active, limit))
+        rejected = {missing[index] for index in registration.refused}
+        self._cache(
+            tenant, [groups[index].key for index in missing if index not in rejected], now_seconds, registration
+        )
+        return dict.fromkeys(rejected, _too_many(registration.active, limit))
 
     def _known_of(self, tenant: str, now_seconds: float) -> set[int]:
         with self._lock:
@@ -130,23 +131,23 @@ class SeriesLimiter:
                 self._forget()
             return self._known.get(tenant, set())
 
-    def _remember(self, tenant: str, keys: Sequence[int], now_seconds: float, answer: Registered) -> None:
+    def _cache(self, tenant: str, keys: Sequence[int], now_seconds: float, registration: Registered) -> None:
         with self._lock:
-            if answer.window < self._window:
-                return  # a window ended meanwhile: what was counted in it has to be registered again
-            if answer.window > self._window or self._remembered + len(keys) > MAX_REMEMBERED:
+            if registration.window < self._window:
+                return  # the window has ended, so these series must be registered again
+            if registration.window > self._window or self._cached_count + len(keys) > MAX_REMEMBERED:
                 self._forget()
-            self._window = answer.window
-            self._window_ends_seconds = now_seconds + answer.window_left_seconds
+            self._window = registration.window
+            self._window_ends_seconds = now_seconds + registration.window_left_seconds
             known = self._known.setdefault(tenant, set())
             before = len(known)
             known.update(keys)
-            self._remembered += len(known) - before
+            self._cached_count += len(known) - before
 
     def _forget(self) -> None:
         self._known = {}
-        self._remembered = 0
-        self._era += 1
+        self._cached_count = 0
+        self._generation += 1
 
 
 def _too_many(active: int, limit: int) -> Rejection:
@@ -159,7 +160,7 @@ def _too_many(active: int, limit: int) -> Rejection:
 
 @lru_cache(maxsize=4096)
 def _type_names(sample_types: tuple[SampleType, ...], period_type: SampleType) -> tuple[bytes, ...]:
-    """Return a name for each series of one label set, one a sample type."""
+    """Return a name for each series of one label set, one per sample type."""
     period = f"{period_type.name}\xff{period_type.unit}"
     return tuple([f"{one.name}\xff{one.unit}\xff{period}".encode() for one in sample_types])
 

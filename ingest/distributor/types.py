@@ -1,7 +1,7 @@
-"""What goes into a push and what comes out of it: values shared by the distributor and whoever calls it.
+"""The input and result types of a push.
 
-Outcomes are values. A caller branches on :class:`Outcome`; only a programming error raises. They are tuples, which
-take a fifth of the time of frozen dataclasses to make: each push makes several.
+Outcomes are values: callers branch on :class:`Outcome`, and only a programming error raises. The types are tuples,
+which are five times faster to create than frozen dataclasses.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from ingest.profiles.suspects import Suspect
 
 
 class RawSeries(NamedTuple):
-    """One label set with any number of raw profiles, as they came."""
+    """One label set with any number of profiles, as received."""
 
     labels: tuple[tuple[str, str], ...]  #: (name, value) pairs in the order received, not validated
     profiles: tuple[bytes, ...]  #: each one pprof message, gzipped or not
 
 
 class Outcome(StrEnum):
-    """What became of one profile of a push."""
+    """Outcome of one profile of a push."""
 
     STORED = "stored"  #: durable on a quorum of ingesters
     EMPTY = "empty"  #: accepted, and nothing was left to store after normalisation
-    REJECTED = "rejected"  #: the sender's fault; sending it again changes nothing
-    FAILED = "failed"  #: not durable on a quorum; sending it again may help and never counts twice
+    REJECTED = "rejected"  #: a client error; a retry would be rejected too
+    FAILED = "failed"  #: no quorum; a retry may succeed and never counts twice
 
 
 _OUTCOME = attrgetter("outcome")
-#: Nothing is left for the sender to do.
+#: Outcomes that need no action by the sender.
 _GOOD = frozenset({Outcome.STORED, Outcome.EMPTY})
 
 
@@ -45,15 +45,15 @@ class ItemResult(NamedTuple):
     profile: int  #: index into the profiles of that series
     outcome: Outcome
     reason: Reason | None = None  #: set unless stored
-    message: str = ""  #: one sentence for the sender, set when rejected, failed or mended
+    message: str = ""  #: for the sender; set if it was rejected, failed or repaired
     profile_ids: tuple[str, ...] = ()  #: UUID texts; several when sample labels split the profile
     samples: int = 0  #: samples stored, over all splits
     series_count: int = 0  #: stored series the profile was split into
-    raw_bytes: int = 0  #: of the profile once decompressed; as it came when it was refused before that
-    time_ns: int = 0  #: of the profile; 0 when it was refused
+    raw_bytes: int = 0  #: decompressed size; the received size if it was rejected earlier
+    time_ns: int = 0  #: time of the profile; 0 if it was rejected
     language: Language = Language.UNKNOWN
-    dropped: Mapping[str, int] = MappingProxyType({})  #: how much of it was left out, by why
-    suspects: tuple[Suspect, ...] = ()  #: what is odd about it although it breaks no rule
+    dropped: Mapping[str, int] = MappingProxyType({})  #: counts of dropped parts, by reason
+    suspects: tuple[Suspect, ...] = ()  #: warnings about a profile that is valid
 
 
 class PushResult(NamedTuple):
@@ -61,17 +61,15 @@ class PushResult(NamedTuple):
 
     push_id: str
     items: tuple[ItemResult, ...] = ()
-    request_rejection: Rejection | None = None  #: set when the request as a whole was refused; then no items
-    retry_after_seconds: int | None = None  #: when trying again makes sense, if anything failed
-    passed_over: int = (
-        0  #: samples that are there without being stored: another replica sends them, or a total has them
-    )
-    histograms: int = 0  #: how many of the samples that were stored or passed over are native histograms
-    exemplars: int = 0  #: how many of a metric's were stored
+    request_rejection: Rejection | None = None  #: set if the whole request was rejected; there are no items then
+    retry_after_seconds: int | None = None  #: when to retry, if anything failed
+    passed_over: int = 0  #: samples skipped as duplicates: sent by another HA replica, or already in a total
+    histograms: int = 0  #: native histograms among the stored and skipped samples
+    exemplars: int = 0  #: exemplars stored
 
     @property
     def ok(self) -> bool:
-        """Whether nothing was refused and nothing failed."""
+        """Whether nothing was rejected and nothing failed."""
         return self.request_rejection is None and _GOOD.issuperset(map(_OUTCOME, self.items))
 
     @property
