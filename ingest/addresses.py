@@ -45,16 +45,16 @@ class Address:
 def parse_address(text: str) -> Address:
     """Take an address apart. Raises BadAddress."""
     if any(one.isspace() or not one.isprintable() for one in text):
-        raise BadAddress("the address has a blank")
+        raise BadAddress("the URL contains a space")
     try:
         parts = urlsplit(text)
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        raise BadAddress("host or port of the address cannot be read") from error
+        raise BadAddress("the URL has an invalid host or port") from error
     if parts.scheme not in _SCHEMES:
-        raise BadAddress("the address does not begin with http:// or https://")
+        raise BadAddress("the URL does not begin with http:// or https://")
     if not host:
-        raise BadAddress("the address names no host")
+        raise BadAddress("the URL has no host")
     shown_host = f"[{host}]" if ":" in host else host
     netloc = shown_host if port is None else f"{shown_host}:{port}"
     url = parts._replace(netloc=netloc, fragment="").geturl()

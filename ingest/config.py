@@ -217,8 +217,9 @@ class IngestConfig:
         """Return the contradictions in the settings of retention, one sentence each."""
         if self.retention_delay_seconds < self.longest_query_seconds:
             return [
-                f"The delay of deletions ({self.retention_delay_seconds:g} s) is shorter than a query may read a block "
-                f"({self.longest_query_seconds:g} s: three times the deadline of a query)."
+                f"The deletion delay ({self.retention_delay_seconds:g} s) is shorter than the time for which "
+                f"a query may read a block ({self.longest_query_seconds:g} s, three times the query "
+                "deadline)."
             ]
         return []
 
@@ -226,8 +227,8 @@ class IngestConfig:
         """Return the contradictions between settings, one sentence each."""
         if self.shard_lookback_seconds < self.upload_seconds:
             return [
-                f"The look-back of shards ({self.shard_lookback_seconds:g} s) is shorter than profiles stay on "
-                f"ingesters only ({self.upload_seconds:g} s: age of a head, pause between uploads, pause after a "
-                "failure), so queries could miss them."
+                f"The shard lookback ({self.shard_lookback_seconds:g} s) is shorter than the time until "
+                f"profiles are uploaded ({self.upload_seconds:g} s: head age, upload interval and retry "
+                "delay), so queries could miss them."
             ]
         return []

@@ -30,8 +30,8 @@ def header_problem(text: str, what: str) -> str:
     """
     for position, char in enumerate(text, 1):
         if not char.isprintable() or char > "\u00ff":
-            found = "is a line break" if char in "\r\n" else "cannot be in one"
-            return f"This is no {what}: character {position} of {len(text)} {found}."
+            found = "is a line break" if char in "\r\n" else "is not allowed"
+            return f"Invalid {what}: character {position} of {len(text)} {found}."
     return ""
 
 

@@ -90,7 +90,6 @@ def _of_function(name: str, watch: Stopwatch, cost_seconds: float) -> Took:
 
 def _never_ran(function: str) -> str:
     return (
-        f"{function} never ran in this test, so its budget says nothing. "
-        "Seen are functions written in Python, by their own name, in the process of the test, but for asynchronous "
-        "generators."
+        f"{function} never ran in this test, so its budget cannot be checked. Only Python functions in the "
+        "test's own process are measured, by their own name; asynchronous generators are not."
     )

@@ -26,7 +26,7 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
     wanted = env.env_text(_OWN)
     if wanted not in ("", MAIN_REDIS, *listed):
         hint = f"Write one of {', '.join([MAIN_REDIS, *listed])}."
-        env.problems.append(Problem(ProblemId.CONFLICT, _OWN, f"{_OWN} is no name in {_URLS}.", hint))
+        env.problems.append(Problem(ProblemId.CONFLICT, _OWN, f"{_OWN} is not a name in {_URLS}.", hint))
     own = names[listed.get(wanted or zone, main_url)]
     return {name: url for url, name in names.items() if name != MAIN_REDIS}, own
 
@@ -41,7 +41,7 @@ def _listed(env: Environment) -> dict[str, str]:
                 ProblemId.NOT_A_URL, _URLS, f"{_URLS}: entry {place} is not NAME=URL.", _HINT
             )
         elif entry[1] in (MAIN_REDIS, *listed):
-            hint = f"Each name stands once, and {MAIN_REDIS} is the Redis of PHLARE_REDIS_URL."
+            hint = f"Each name must be unique, and {MAIN_REDIS} is reserved for the Redis of PHLARE_REDIS_URL."
             problem = Problem(ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {place} is taken.", hint)
         elif (problem := service_urls.redis(entry[2], _URLS)) is None:
             listed[entry[1]] = entry[2]

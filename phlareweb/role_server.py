@@ -60,7 +60,11 @@ class Pulse:
 
     def _stall(self) -> str:
         silent_seconds = 0.0 if self._last_seconds is None else self._clock_seconds() - self._last_seconds
-        return f"Its main loop has stood for {silent_seconds:.0f} s." if silent_seconds > self._patience_seconds else ""
+        return (
+            f"The main loop has been stalled for {silent_seconds:.0f} s."
+            if silent_seconds > self._patience_seconds
+            else ""
+        )
 
 
 class RoleServer(socketserver.ThreadingTCPServer):

@@ -150,7 +150,7 @@ def site(env: Environment, variable: str) -> str:
     url = server(env, variable).rstrip("/")
     if not url or not parse_address(url).headers:
         return url
-    message = f"{variable}: has credentials, which everybody who is sent a link could read."
+    message = f"{variable}: contains credentials, which every link would expose."
     env.problems.append(Problem(ProblemId.NOT_A_URL, variable, message, "Write https://profiles.example.com."))
     return ""
 

@@ -104,5 +104,7 @@ def request(address: str, method: str, path: str, body: bytes | None = None) -> 
             headers = {"Content-Type": "application/json"} if body else {}
             answer = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
     except urllib3.exceptions.HTTPError as error:
-        raise Unavailable("The tenant's Alertmanager does not answer; does `manage.py alertmanagers` run?") from error
+        raise Unavailable(
+            "The tenant's Alertmanager does not respond. Check that `manage.py alertmanagers` is running."
+        ) from error
     return Reply(answer.status, answer.headers.get("Content-Type", "text/plain"), answer.data)

@@ -154,5 +154,5 @@ def _read(bucket: Bucket, key: str) -> BlockMeta | str | None:
     except BlockDamaged as error:
         return str(error)
     if folder != meta.folder:
-        return f"lies in the folder {folder!r}, which is not that of its tenant"
+        return f"is in the folder {folder!r}, which belongs to another tenant"
     return meta

@@ -40,7 +40,10 @@ def download(url: str, build_id: str, sink: IO[bytes], max_bytes: int) -> Reject
         with urllib3.PoolManager(timeout=timeout) as pool:
             answer = pool.request("GET", address, headers=server.headers, retries=_REDIRECTS, preload_content=False)
             if answer.status in _NOT_THERE:
-                return Rejection(Reason.NOT_FOUND, f"The debuginfod server has none (status {answer.status}).")
+                return Rejection(
+                    Reason.NOT_FOUND,
+                    f"The debuginfod server has no debug information for this build ID (status {answer.status}).",
+                )
             if answer.status != HTTPStatus.OK:
                 return Rejection(Reason.NO_ANSWER, f"The debuginfod server responded with status {answer.status}.")
             for part in answer.stream(_CHUNK_BYTES):

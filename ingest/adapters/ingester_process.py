@@ -145,7 +145,7 @@ class IngesterProcess:
                 return self._shut_down()
             case Order.RESTART if self._ingester.phase is Phase.LEFT:
                 return Result(
-                    Outcome.ACCEPTED, f"{name} ends now, and joins the ring when its supervisor has started it."
+                    Outcome.ACCEPTED, f"{name} is exiting, and rejoins the ring when its supervisor restarts it."
                 )
             case Order.RESTART:
                 return Result(Outcome.UNCHANGED, f"{name} has not been shut down.")

@@ -55,7 +55,7 @@ def word_of(said: Mapping[str, Any], is_behind: bool = False) -> Word:
 def why_not_ready(said: Mapping[str, Any]) -> str:
     """Return the reason why an ingester is not ready; empty when it is."""
     if not said:
-        return "It has not reported its status for a minute."
+        return "The ingester has not reported its status for a minute."
     refusal = word_of(said).refusal
     return str(said.get("why_not_ready", "")) or (f"{refusal} {DISK_ADVICE}" if refusal else "")
 

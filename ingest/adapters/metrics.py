@@ -41,12 +41,12 @@ _RETENTION_SUCCESS = Gauge(
     "Time of the last retention run without a failure.",
     multiprocess_mode="mostrecent",
 )
-_COMPACTION = Counter("phlare_compaction_jobs", "Merges of blocks, by result.", ["outcome"])
+_COMPACTION = Counter("phlare_compaction_jobs", "Compaction jobs, by result.", ["outcome"])
 _COMPACTION_BYTES = Counter(
-    "phlare_compaction_bytes", "Bytes of blocks that were merged, and of those that replaced them.", ["blocks"]
+    "phlare_compaction_bytes", "Bytes of the source and output blocks of compaction jobs.", ["blocks"]
 )
 _COMPACTION_LEFT = Gauge(
-    "phlare_compaction_jobs_left", "Merges of blocks to be done, by state.", ["state"], multiprocess_mode="mostrecent"
+    "phlare_compaction_jobs_left", "Pending compaction jobs, by state.", ["state"], multiprocess_mode="mostrecent"
 )
 _READS = Counter("phlare_bucket_reads", "Requests for blocks of the bucket, by result.", ["outcome"])
 _MESSAGES = Counter(
@@ -54,7 +54,7 @@ _MESSAGES = Counter(
 )
 _RULE_DELAY = Gauge(
     "phlare_rules_delay_seconds",
-    "Time from the moment for which the latest group of rules was evaluated until that was done.",
+    "Delay between the latest rule group's evaluation time and the end of its evaluation.",
     multiprocess_mode="mostrecent",
 )
 _REDIS_SHARE = Gauge(
@@ -82,8 +82,8 @@ _GAUGES = {
         "replayed_bytes": "Log bytes replayed since the last start.",
         "replay_total_bytes": "Log bytes to replay at the last start.",
         "local_blocks": "Blocks on the ingester's disk.",
-        "damaged_blocks": "Blocks on the ingester's disk that cannot be read and were set aside.",
-        "quarantine_bytes": "Bytes of damaged blocks and of damaged places of the logs that were set aside.",
+        "damaged_blocks": "Unreadable blocks that are quarantined on the ingester's disk.",
+        "quarantine_bytes": "Bytes of quarantined blocks and WAL ranges.",
         "read_only": "1 while the ingester rejects writes because the disk is nearly full.",
     }.items()
 }

@@ -241,7 +241,7 @@ class OrmCompaction:
             published = step(BlockState.PENDING, Action.PUBLISH)
             pending = self._pending(outputs)
             if pending.update(state=published, state_since_ms=since_ms, is_superseded=False) != len(outputs):
-                raise NotAsPlanned("What the job made was deleted before it ended.")
+                raise NotAsPlanned("The job's output was deleted before the job finished.")
             if not self._of_metrics:
                 swap_rollups(claim.tenant, [block.ulid for block in outputs], since_ms)
 

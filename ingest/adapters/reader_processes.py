@@ -34,7 +34,7 @@ class ReaderLimits:
     callers: int = 16  #: that use or wait for a process; each holds a request thread, so further ones are rejected
     idle_seconds: float = 30.0  #: until a process without work ends
     memory_bytes: int = 1 << 30  #: of one process
-    advice: str = "bring a shorter recording"  #: to whoever brought a file that takes more
+    advice: str = "upload a shorter recording"  #: to whoever brought a file that takes more
 
 
 class ReaderProcesses:

@@ -32,7 +32,7 @@ _REFUSED_SECONDS: Final = 86_400
 _UNDELIVERED_KEY: Final = f"{RECEIVER_PREFIX}undelivered"
 #: How long a test is waited for: above the time that a receiver may take.
 _TEST_SECONDS: Final = 25.0
-_NO_WORKER: Final = "Look at the status page: workers are away or busy."
+_NO_WORKER: Final = "Check the status page: the workers are unavailable or busy."
 
 
 class Kind(StrEnum):
@@ -185,12 +185,12 @@ class ReceiverRecords:
         order = msgspec.json.encode(Order(receiver.name, tenant, by))
         with _redis():
             if not self._client.set(lock, b"", nx=True, ex=math.ceil(_TEST_SECONDS)):
-                return Answer(problem="Another test of it is under way.", advice="Wait for that one.")
+                return Answer(problem="Another test of this receiver is running.", advice="Wait for it to finish.")
             try:
                 raw = give_order(self._client, name, GENERAL_QUEUE, TEST_TASK, order, _TEST_SECONDS)
             finally:
                 self._client.delete(lock)
-        return _answers.decode(raw) if raw else Answer(problem="No worker has sent it in time.", advice=_NO_WORKER)
+        return _answers.decode(raw) if raw else Answer(problem="No worker sent the test in time.", advice=_NO_WORKER)
 
     def take_test(self, name: str) -> Order | None:
         """Return the test to be sent; None once nobody waits for it."""

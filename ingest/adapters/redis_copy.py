@@ -75,12 +75,12 @@ class RedisCopy(Generic[T]):
         kept_ms, signature, content = found
         if None in found or int(kept_ms) <= at_ms:
             return None
-        problem = "It is signed with another PHLARE_SECRET_KEY."
+        problem = "The cached copy is signed with another PHLARE_SECRET_KEY."
         if is_signed(self._key, content, signature):
             try:
                 return Dated(self._decoder.decode(content), int(kept_ms))
             except msgspec.DecodeError as error:
-                problem = f"It is of another version: {error}"
+                problem = f"The cached copy was written by another version: {error}"
         if signature != self._refused:
             self._refused = signature
             log.warning("copy_refused", key=self._key, problem=problem)

@@ -42,7 +42,7 @@ def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
         if prefix == rollups_folder(owner.tenant):
             _add(ulid, prefix, owner, size_bytes, flamegraphs_bytes)
         else:
-            left_out.append(f"{key}: lies in a folder that is not that of its tenant")
+            left_out.append(f"{key}: is in the folder of another tenant")
     _remove_lost(bucket, set(keys))
     return tuple(left_out)
 

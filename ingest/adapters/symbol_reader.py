@@ -49,7 +49,7 @@ def make_symbols(path: bytes) -> bytes | Rejection:
     try:
         found = next(iter(Archive.open(path).iter_objects()), None)
         if head is None or found is None:
-            return Rejection(Reason.BAD_REQUEST, "The file is no ELF binary.")
+            return Rejection(Reason.BAD_REQUEST, "The file is not an ELF binary.")
         if not found.features & {"debug", "symtab"}:
             return Rejection(Reason.BAD_REQUEST, _STRIPPED)
         symcache = found.make_symcache().open_stream().read()

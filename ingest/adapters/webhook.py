@@ -24,22 +24,28 @@ _MOST_READ_BYTES: Final = 1000
 _KEPT_SECONDS: Final = 30 * 86_400
 
 _CREDENTIALS: Final = (
-    "It refuses the credentials",
-    "Set user and password in its address: https://user:password@host.",
+    "The receiver rejects the credentials",
+    "Set user and password in its URL: https://user:password@host.",
 )
 #: What a status means that is no success, and what the operator can do; hundreds are for those that are not named.
 _REFUSALS: Final[Mapping[int, tuple[str, str]]] = {
-    300: ("It is at another address now", "Set that one: nobody follows where the old one leads."),
-    400: ("It does not take the message", "Its answer says why; the address may be that of another server."),
+    300: ("The receiver redirects to another URL", "Redirects are not followed: configure the final URL."),
+    400: (
+        "The receiver rejects the message",
+        "Its response gives the reason. Check that the URL belongs to the right server.",
+    ),
     401: _CREDENTIALS,
     403: _CREDENTIALS,
-    404: ("It has nothing at this path", "Check the path of its address. Chats delete webhooks with their channel."),
-    429: ("It takes no more messages for now", "It is told again."),
-    500: ("It failed", "Look at its log. It is told again."),
+    404: (
+        "The receiver has no endpoint at this path",
+        "Check the path in its URL. Deleting a chat channel also deletes its webhook.",
+    ),
+    429: ("The receiver is rate-limiting messages", "The message will be retried."),
+    500: ("It failed", "Check the receiver's log. The message will be retried."),
 }
 #: Statuses that are about the one message: the next may be taken.
 _ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
-_NO_HTTP: Final = ("It does not answer as a web server does", "Check its address.")
+_NO_HTTP: Final = ("The receiver's response is not valid HTTP", "Check its address.")
 _AWAY: Final = "Check that it runs and that workers can reach it."
 
 
@@ -61,7 +67,7 @@ class Answer:
         """Return the result of a test of a receiver in a sentence."""
         said = f"It answered: {self.said}" if self.said else ""
         if not self.problem:
-            return f"{receiver} has taken the test (HTTP {self.status}). {said}".strip()
+            return f"{receiver} accepted the test (HTTP {self.status}). {said}".strip()
         return " ".join(filter(None, (f"{receiver}: {self.problem}", self.advice, said)))
 
 
@@ -98,7 +104,7 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
     if isinstance(error, urllib3.exceptions.TimeoutError) and not isinstance(
         error, urllib3.exceptions.NewConnectionError
     ):
-        return "It does not answer in time."
+        return "The receiver did not respond in time."
     cause: BaseException = error
     while (before := cause.__cause__ or cause.__context__) is not None:
         cause = before
@@ -106,7 +112,7 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
         words = getattr(cause, "verify_message", "") or (cause.reason or "TLS fails").replace("_", " ").lower()
     else:
         words = getattr(cause, "strerror", None) or ""
-    return f"It cannot be reached: {words}." if words else f"{_NO_HTTP[0]}."
+    return f"The receiver cannot be reached: {words}." if words else f"{_NO_HTTP[0]}."
 
 
 class RedisTold:

@@ -31,7 +31,7 @@ class RuleGroupForm(forms.ModelForm):
     text = forms.CharField(
         label="Rules",
         widget=UnfoldAdminTextareaWidget(attrs={"rows": 30, "spellcheck": "false"}),
-        help_text="One group as in a rule file of Prometheus.",
+        help_text="One rule group, in the format of a Prometheus rule file.",
     )
 
     class Meta:
@@ -50,14 +50,16 @@ class RuleGroupForm(forms.ModelForm):
         except BadRules as error:
             raise ValidationError(str(error)) from error
         if self.instance.pk and group.name != self.instance.name:
-            raise ValidationError(f"The group is {self.instance.name}: add one of another name by itself.")
+            raise ValidationError(
+                f"The group's name must stay {self.instance.name}. To use another name, add a new group."
+            )
         return group
 
 
 class RuleGroupAdmin(EditableAdmin):
     """Groups of rules."""
 
-    effect_note = "Workers evaluate new rules within seconds. The page Alerts shows what they find."
+    effect_note = "Workers evaluate new rules within seconds. The Alerts page shows the results."
     form = RuleGroupForm
     fields = ("tenant", "namespace", "text")
     list_display = ("name", "namespace", "tenant", "rules")

@@ -32,17 +32,21 @@ DISK_ADVICE = "Free space on that disk, or replace it; PHLARE_MIN_FREE_DISK_BYTE
 #: What one is, what several are, and what to do. Those that are unreached are named with their Redis.
 _OF_INGESTERS = {
     Condition.STARTING: (
-        "is starting and replays its log",
-        "are starting and replay their logs",
-        "See /ring for how far that is.",
+        "is starting and replaying its WAL",
+        "are starting and replaying their WALs",
+        "See /ring for the progress.",
     ),
     Condition.SILENT: (
         "has sent no heartbeat for over {silence:g} s",
         "have sent no heartbeat for over {silence:g} s",
         "Start {first} again; if it will not come back, run `manage.py ring forget {first}`.",
     ),
-    Condition.JOINING: ("is joining the ring", "are joining the ring", "See /ring for when that is done."),
-    Condition.LEAVING: ("is leaving the ring", "are leaving the ring", "Start {first} again if that was one too many."),
+    Condition.JOINING: ("is joining the ring", "are joining the ring", "See /ring for the progress."),
+    Condition.LEAVING: (
+        "is leaving the ring",
+        "are leaving the ring",
+        "Start {first} again if it should not have been stopped.",
+    ),
     Condition.READ_ONLY: (
         "is read-only",
         "are read-only",
@@ -65,8 +69,8 @@ _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
 _WANTED = frozenset({Condition.JOINING, Condition.LEAVING, Condition.READ_ONLY})
 
 _OF_SERVICES = {
-    Service.REDIS: ("Redis does not answer.", "Start it, or correct PHLARE_REDIS_URL."),
-    Service.DATABASE: ("The database does not answer.", "Start it, or correct PHLARE_DATABASE_URL."),
+    Service.REDIS: ("Redis does not respond.", "Start it, or correct PHLARE_REDIS_URL."),
+    Service.DATABASE: ("The database does not respond.", "Start it, or correct PHLARE_DATABASE_URL."),
     Service.BUCKET: (
         "The bucket cannot be used, so queries find only what ingesters still hold.",
         "See /status for the error, and the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
@@ -84,12 +88,12 @@ _OF_SERVICES = {
 #: What is the matter with one of several Redis, and what to do.
 _OF_REDISES = {
     Trouble.AWAY: (
-        "Redis {name} does not answer, so no pushes reach {ingesters}.",
+        "Redis {name} does not respond, so no pushes reach {ingesters}.",
         "Start it; it may be empty. Or correct {variable}.",
     ),
     Trouble.FULL: (
         "Redis {name} is nearly full, so no pushes reach {ingesters}.",
-        "See `manage.py queues` for who does not take its pushes.",
+        "Run `manage.py queues` to find the ingester with a backlog.",
     ),
     Trouble.UNKNOWN: (
         "This process does not know Redis {name}, so its pushes for {ingesters} go through the main one.",
@@ -104,13 +108,17 @@ def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) 
     ``found`` says what is the matter with ingesters, ``lacks_copies`` whether pushes get fewer copies than configured.
     """
     for sentence in facts.unprepared:
-        yield Cause("unprepared", sentence, "See the log of this web process if that stays so.", passes=facts.is_young)
+        yield Cause(
+            "unprepared", sentence, "If this persists, check the log of this web process.", passes=facts.is_young
+        )
     yield from _of_services(facts)
     yield from _of_storage(facts)
     if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
         return  # what is known of ingesters is from before, or nothing yet
     if facts.is_redis_full:
-        yield Cause("redis-full", "Redis is nearly full.", "See `manage.py queues` for who does not take its pushes.")
+        yield Cause(
+            "redis-full", "Redis is nearly full.", "Run `manage.py queues` to find the ingester with a backlog."
+        )
     yield from _of_redises(facts)
     yield from _of_shape(facts)
     for condition in _OF_INGESTERS:
@@ -194,7 +202,7 @@ def _of_shape(facts: Facts) -> Iterator[Cause]:
         return
     for finding in placement_findings(ring.rules, [one.zone for one in ring.instances]):
         if finding.weight is not Weight.NOTICE:
-            advice = "Start ingesters in as many zones as there are copies, or lower PHLARE_REPLICATION_FACTOR."
+            advice = "Start ingesters in as many zones as there are replicas, or lower PHLARE_REPLICATION_FACTOR."
             yield Cause("shape", finding.sentence, advice, passes=facts.is_young)
 
 

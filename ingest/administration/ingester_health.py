@@ -42,7 +42,7 @@ def judge_ingester(seen: Seen, answer: Component | None) -> Component:
         seen.why_not_ready,
         f"stores no pushes: {refusal}" if refusal else "",
         f"reads: {answer.detail}" if answer and answer.detail else "",
-        f"last known: Redis has not answered for {seen.stale_seconds:.0f} s" if seen.stale_seconds else "",
+        f"last known state: Redis has not responded for {seen.stale_seconds:.0f} s" if seen.stale_seconds else "",
     )
     health, latency_ms = _said(seen), None
     if answer is not None:

@@ -30,7 +30,7 @@ def gap_sentence(sources: SourceReport) -> str:
     """Return which sources an incomplete answer lacks, and why."""
     named = ", ".join(f"{one.name} ({one.reason[:_MAX_REASON_CHARS]})" for one in sources.missing[:_MAX_NAMED])
     more = f" and {len(sources.missing) - _MAX_NAMED} more" if len(sources.missing) > _MAX_NAMED else ""
-    return f"Part of the answer is missing: {named}{more}."
+    return f"Part of the result is missing: {named}{more}."
 
 
 def source_headers(sources: SourceReport) -> list[tuple[str, str]]:

@@ -80,7 +80,7 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         yield Finding(
             kind=Kind.REFUSED,
             subject=f"{service}\0{client}\0{reason}",
-            text=f"Profiles of {sender} are refused: {why}",
+            text=f"Profiles of {sender} are rejected: {why}",
             path=f"/inbox?{urlencode({'show': 'rejected', **({'service_name': service} if service else {})})}",
             since_ms=min(row.first_ms for row in refused),
             chart=_refusals(reason, hours, now_ms),
@@ -92,4 +92,4 @@ def _refusals(reason: str, hours: Sequence[HourCount], now_ms: int) -> Chart:
     counts = {one.hour_ms: float(one.count) for one in hours if one.verdict is Fate.REJECTED and one.reason == reason}
     last_ms = now_ms // _HOUR_MS * _HOUR_MS
     times = range(last_ms - (_CHART_HOURS - 1) * _HOUR_MS, last_ms + 1, _HOUR_MS)
-    return Chart(f"refused by hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))
+    return Chart(f"rejected per hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))

@@ -55,7 +55,7 @@ def _told(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> Find
     return Finding(
         kind=Kind.SILENT,
         subject="\0".join(services),
-        text=f"{names} fell silent: profiles came hour by hour until then.",
+        text=f"{names} stopped sending profiles, after sending them every hour.",
         path="/inbox" if more else f"/inbox?{urlencode({'service_name': first})}",
         since_ms=since_ms,
         size=float(len(services)),

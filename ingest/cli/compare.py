@@ -61,7 +61,7 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
     "limit",
     default="+1pp",
     show_default=True,
-    help="Percentage points from which a change fails: +2pp if a function grew, -2pp if it shrank, 2pp for both.",
+    help="Change in percentage points that fails the check: +2pp for growth, -2pp for shrinkage, 2pp for both.",
 )
 @click.option("--format", "format_name", type=click.Choice([*FORMATS, "json"]), default="text", show_default=True)
 @range_options
@@ -109,7 +109,7 @@ def _limit(text: str) -> Limit:
     found = _LIMIT.fullmatch(text.strip())
     points = None if found is None else parse_percentage(found[2])
     if found is None or points is None:
-        raise click.BadParameter(f"{text!r} is no change; write +2pp.", param_hint="--fail-if")
+        raise click.BadParameter(f"{text!r} is not a threshold; write +2pp.", param_hint="--fail-if")
     return Limit(found[1], points)
 
 

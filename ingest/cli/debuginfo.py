@@ -71,7 +71,9 @@ def _upload(server: Server, path: Path) -> tuple[dict[str, str], int]:
             if build_id:
                 state, problem = _bring(server, path.name, build_id, file)
             else:
-                problem = f"the file {'has no build ID; link it with -Wl,--build-id' if head else 'is no ELF binary'}"
+                problem = (
+                    f"the file {'has no build ID; link it with -Wl,--build-id' if head else 'is not an ELF binary'}"
+                )
     except OSError as error:
         problem = str(error.strerror)
     except click.ClickException as error:

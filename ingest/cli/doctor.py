@@ -156,7 +156,7 @@ def _server(server: Server) -> Finding:
         return Finding(
             "server",
             Verdict.FAILED,
-            f"{server.url} answers {answer.status} but is not a phlareweb server.",
+            f"{server.url} responds with status {answer.status} but is not a phlareweb server.",
             "Check the address.",
         )
     return judge_clock(f"phlareweb {version} at {server.url}", _offset_seconds(answer))
@@ -287,7 +287,7 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> Finding:
         advice = f"No response from: {away}." if away else "See the log of the web server."
         return Finding(hop, Verdict.FAILED, f"the profile {count}", advice)
     if away:
-        return Finding(hop, Verdict.WARNING, f"counts once, although {away} did not answer", "See /ring.")
+        return Finding(hop, Verdict.WARNING, f"counts once, although {away} did not respond", "See /ring.")
     return Finding(hop, Verdict.OK, "counted once although it was sent twice")
 
 

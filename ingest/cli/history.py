@@ -53,11 +53,15 @@ def history(
     if rows:
         click.echo(table(head, rows, right=range(len(head) - 5, len(head))))
     else:
-        click.echo(f"{printable(function)} is in none of the sums.")
+        click.echo(f"{printable(function)} was not found in the roll-ups of this range.")
     click.echo(f"Sums by {format_duration(answer['step_ms'] / 1000)}, {_span(answer)} UTC.", err=True)
     _tell_missing(answer)
     for span in answer.get("repeated", []):  # earlier servers do not tell
-        click.echo(f"May count profiles twice: {_span(span)}; copies of them came late. Shares hold.", err=True)
+        click.echo(
+            f"Totals for {_span(span)} may be too high: late replicas may have been counted twice. Percentages "
+            "are still valid.",
+            err=True,
+        )
 
 
 @click.command()
@@ -82,7 +86,11 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
         for one in found
     ]  # fmt: skip
     head = [*(["function"] if prefix else []), *map(printable, names), "first (UTC)", "last (UTC)", "profiles"]
-    click.echo(table(head, rows, right=[len(head) - 1]) if rows else f"{printable(function)} is in none of the sums.")
+    click.echo(
+        table(head, rows, right=[len(head) - 1])
+        if rows
+        else f"{printable(function)} was not found in the roll-ups of this range."
+    )
     click.echo(f"Searched {_span(answer)} UTC.", err=True)
     _tell_missing(answer)
 

@@ -116,7 +116,7 @@ class Server:
             ) from error
         lowered = {name.lower(): value for name, value in response.headers.items()}
         if unread := lowered.get("phlare-unread-parameters"):
-            click.echo(f"The server does not know, and did not read: {printable(unread)}", err=True)
+            click.echo(f"The server ignored unknown parameters: {printable(unread)}", err=True)
         return Answer(response.status, lowered, response.data)
 
     def get(self, path: str, parameters: Parameters = ()) -> dict[str, Any]:

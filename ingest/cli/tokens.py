@@ -28,7 +28,7 @@ def tokens() -> None:
     help="Any of push, query and admin, separated by commas; repeatable.",
 )
 @click.option("--expires-in", default="", help="Time until it expires, such as 90d; default: never.")
-@click.option("--yes", is_flag=True, help="Do not ask whether a new tenant is meant.")
+@click.option("--yes", is_flag=True, help="Create a new tenant without confirmation.")
 @server_options
 def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str, yes: bool) -> None:
     """Create a token called NAME. It is shown only once."""

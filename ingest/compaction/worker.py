@@ -220,12 +220,12 @@ def check_outputs(
         if written != (claim.tenant, COMPACTED, claim.level) or not set(block.sources) <= level_1:
             raise WrongOutput(f"block {block.ulid} is {written} of {block.sources}")
         if block.min_time_ns // window_ns != block.max_time_ns // window_ns:
-            raise WrongOutput(f"block {block.ulid} does not lie in one window")
+            raise WrongOutput(f"block {block.ulid} spans several compaction windows")
     rows = [_rows(block) for block in sources]
     found = sum(map(_rows, outputs))
     least = 0 if claim.deletions else max(rows, default=0) - duplicates
     if not least <= found <= sum(rows):
-        raise WrongOutput(f"{found} rows were made of blocks with {rows}")
+        raise WrongOutput(f"the output has {found} rows, but its sources have {rows}")
     if _span(sources) != _span(outputs) and not (claim.deletions or duplicates):
         raise WrongOutput(
             f"the profiles of the sources are from {_span(sources)}, those of the outputs {_span(outputs)}"

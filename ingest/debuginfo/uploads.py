@@ -64,7 +64,7 @@ class DebugUploads:
             return _no_build_id(build_id)
         head = read_elf_head(file)
         if head is None:
-            return Rejection(Reason.BAD_REQUEST, "The file is no ELF binary.")
+            return Rejection(Reason.BAD_REQUEST, "The file is not an ELF binary.")
         if head.build_id != build_id:
             found = f"is {head.build_id}" if head.build_id else "is missing; link it with -Wl,--build-id"
             return Rejection(Reason.BAD_REQUEST, f"The build ID of the file {found}, not {build_id}.")
@@ -137,4 +137,4 @@ class DebugUploads:
 
 
 def _no_build_id(text: str) -> Rejection:
-    return Rejection(Reason.BAD_REQUEST, f"{text[:80]!r} is no GNU build ID: 4 to 64 hexadecimal digits.")
+    return Rejection(Reason.BAD_REQUEST, f"{text[:80]!r} is not a GNU build ID: 4 to 64 hexadecimal digits.")

@@ -42,7 +42,7 @@ class Tally:
             rows.append(f"  {key[0]:<12} {key[1]:<12} {self.stored[key]:>6} stored{failed}")
         for reason, count in self.reasons.most_common():
             message = f": {self.messages[reason]}" if self.messages[reason] else ""
-            rows.append(f"  refused as {reason} {count} times{message[:300]}")
+            rows.append(f"  rejected as {reason} {count} times{message[:300]}")
         if self.retries:
             rows.append(f"  {self.retries} pushes were retried because the server asked for it or was unreachable")
         return rows

@@ -61,8 +61,10 @@ _PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), a
 REASON_OF_CODE = {AckCode.TOO_OLD: Reason.OUT_OF_ORDER}
 #: The message for each of these errors.
 _MESSAGE_OF_CODE = {
-    AckCode.TOO_OLD: "The profile is older than the newest ones of its tenant by more than profiles may come late: "
-    "send it sooner, check the clocks of all senders, or widen the out-of-order window."
+    AckCode.TOO_OLD: (
+        "The profile is older than the tenant's newest profile by more than the out-of-order window. Send it "
+        "sooner, check the clocks of all senders, or widen the out-of-order window."
+    )
 }
 
 

@@ -118,7 +118,7 @@ class Rerouter:
             done = replace(done, reads=self._queues.drop_reads(instance), left=self._queues.depth(instance))
             while (message := self._queues.oldest(instance)) is not None:
                 if self._clock_seconds() >= until:
-                    return self._stopped(done, "The time for one run is over.")
+                    return self._stopped(done, "The time limit of one run was reached.")
                 step = self._move(instance, message)
                 if isinstance(step, str):
                     return self._stopped(done, step)

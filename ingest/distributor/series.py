@@ -152,8 +152,9 @@ class SeriesLimiter:
 
 def _too_many(active: int, limit: int) -> Rejection:
     message = (
-        f"The tenant has {active} active series of at most {limit} (max_global_series_per_tenant): new series are "
-        f"refused until others have sent nothing for {2 * WINDOW_SECONDS // 60} minutes, known ones go on."
+        f"Series limit reached: {active} of {limit} active (max_global_series_per_tenant). New series are "
+        "rejected; existing ones are still accepted. Drop labels with many values or raise the limit. A "
+        f"series stops counting after {2 * WINDOW_SECONDS // 60} idle minutes."
     )
     return Rejection(Reason.SERIES_LIMIT, message)
 

@@ -39,9 +39,9 @@ class Found:
     def _add_block(self, folder: Path) -> None:
         marks = (folder / DELETION_MARK, folder.parent / "markers" / f"{folder.name}-{DELETION_MARK}")
         if any(mark.exists() for mark in marks) or (block := TsdbBlock(folder)).is_deletable:
-            self.notes.append(f"{folder}: passed over, it is marked for deletion")
+            self.notes.append(f"{folder}: skipped, it is marked for deletion")
         elif block.is_downsampled:
-            self.notes.append(f"{folder}: passed over, it is downsampled and has no samples")
+            self.notes.append(f"{folder}: skipped, it is downsampled and has no samples")
         else:
             self.sources.append(block)
 

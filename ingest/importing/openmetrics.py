@@ -71,7 +71,9 @@ class OpenMetricsFile:
             text = data.decode("utf-8" if before else "utf-8-sig")
         except UnicodeDecodeError as error:
             line = before + data.count(b"\n", 0, error.start) + 1
-            raise Unreadable(f"{self._path}, line {line}: this is no text in UTF-8; unpack what is packed") from error
+            raise Unreadable(
+                f"{self._path}, line {line}: not UTF-8 text; if the file is compressed, decompress it first"
+            ) from error
         return pc.ascii_rtrim_whitespace(pc.split_pattern(pa.array([text.removesuffix("\n")]), "\n").flatten())
 
     def _series(self, lines: Any, before: int) -> Series:

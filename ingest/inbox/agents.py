@@ -51,7 +51,7 @@ FAULTS: Final = (
         client="com.grafana.pyroscope/nodejs",
         mended_in="0.6.2",
         runtime_since="24.16",
-        text="This version of the agent loses memory with each profile that it sends, on Node 24.16 and later.",
+        text="This version of the agent leaks memory on every upload with Node 24.16 and later.",
         advice="Upgrade @pyroscope/nodejs to 0.6.2 or later.",
     ),
 )

@@ -25,7 +25,7 @@ RECENT_MS = 10 * _MINUTE_MS
 _LEAST_SPAN_MS, _QUIET_SHARE = 2 * _MINUTE_MS, 0.003
 #: Share of wall time in functions that wait from which on nothing else happened.
 _ONLY_WAITING = 0.99
-_EXPECTED = "That is right for a program that rests or has ended."
+_EXPECTED = "This is expected if the program is idle or has exited."
 
 
 class Topic(StrEnum):

@@ -16,7 +16,7 @@ from ingest.profiles.tenant import validate_tenant
 
 def add_yes(parser: ArgumentParser) -> None:
     """Declare the option that answers the question."""
-    parser.add_argument("--yes", action="store_true", help="do not ask whether a new tenant is meant")
+    parser.add_argument("--yes", action="store_true", help="create a new tenant without confirmation")
 
 
 def ask_if_new(tenant: str, options: dict[str, Any]) -> None:

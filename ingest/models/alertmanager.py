@@ -13,7 +13,9 @@ class AlertmanagerRecord(models.Model):
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
     config = models.TextField(help_text="Configuration and templates as JSON, with the passwords of receivers.")
     digest = models.CharField(max_length=32, help_text="Of the configuration.")
-    running = models.CharField(max_length=32, default="", help_text="Digest of the one that Alertmanager runs with.")
+    running = models.CharField(
+        max_length=32, default="", help_text="Digest of the configuration that Alertmanager has loaded."
+    )
     address = models.CharField(max_length=400, default="", help_text="Where it listens; empty while it does not.")
 
     def __str__(self) -> str:

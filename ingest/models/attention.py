@@ -22,8 +22,10 @@ class PutAsideRecord(models.Model):
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     finding = models.CharField(max_length=16, help_text="Its id.")
-    person = models.CharField(max_length=150, blank=True, help_text="Who does not see it; empty = nobody does.")
-    size = models.FloatField(help_text="How bad it was then.")
+    person = models.CharField(
+        max_length=150, blank=True, help_text="The user who dismissed it; empty if it is dismissed for all users."
+    )
+    size = models.FloatField(help_text="Its severity when it was dismissed.")
     at_ms = models.BigIntegerField(help_text="Unix milliseconds.")
 
     class Meta:

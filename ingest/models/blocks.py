@@ -121,7 +121,9 @@ class CompactionJob(models.Model):
     state = models.CharField(
         max_length=16, choices=[(state.value, state.value) for state in JobState], default=JobState.WAITING.value
     )
-    token = models.BigIntegerField(default=0, help_text="Raised by each worker that takes the job.")
+    token = models.BigIntegerField(
+        default=0, help_text="Fencing token, incremented by each worker that claims the job."
+    )
     until_ms = models.BigIntegerField(
         default=0,
         help_text="Unix milliseconds of the database clock: end of the lease, or of a pause after a failure.",

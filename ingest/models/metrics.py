@@ -23,7 +23,9 @@ class MetricBlockRecord(models.Model):
     state_since_ms = models.BigIntegerField(default=0)
     is_superseded = models.BooleanField(default=False)
     # The database fills in the rest for ingesters of earlier versions, which do not know it.
-    level = models.PositiveSmallIntegerField(default=1, db_default=1, help_text="As of blocks of profiles.")
+    level = models.PositiveSmallIntegerField(
+        default=1, db_default=1, help_text="The same states as for blocks of profiles."
+    )
     retention_rule = models.TextField(blank=True, default="", db_default="", help_text="The same.")
     deletions_ms = models.BigIntegerField(default=0, db_default=0, help_text="The same.")
 

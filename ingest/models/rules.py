@@ -16,16 +16,18 @@ class RuleGroup(models.Model):
         validators=[is_tenant_id],
         help_text="Use anonymous if multi-tenancy is disabled.",
     )
-    namespace = models.CharField(max_length=255, help_text="What Prometheus has as the name of a file.")
+    namespace = models.CharField(max_length=255, help_text="Corresponds to the name of a rule file in Prometheus.")
     name = models.CharField("group", max_length=255)
     definition = models.TextField(
         help_text="The rules as JSON. Empty once they were deleted, until receivers know that their alerts have ended."
     )
     state = models.BinaryField(default=b"", help_text="State of each rule and its alerts, as MessagePack.")
     due_ms = models.BigIntegerField(
-        default=0, help_text="When a worker looks at it next, in Unix milliseconds of the database clock."
+        default=0, help_text="When the next evaluation is due, in Unix milliseconds of the database clock."
     )
-    token = models.BigIntegerField(default=0, help_text="Raised by each worker that takes it.")
+    token = models.BigIntegerField(
+        default=0, help_text="Fencing token, incremented by each worker that claims the group."
+    )
 
     class Meta:
         constraints = [models.UniqueConstraint(fields=["tenant", "namespace", "name"], name="one_group_of_a_name")]

@@ -136,7 +136,7 @@ def strictest(limits: Sequence[Limits]) -> Limits:
     Raises ValueError without any.
     """
     if not limits:
-        raise ValueError("the limits of nobody are not defined")
+        raise ValueError("at least one set of limits is required")
     if len(limits) == 1:
         return limits[0]
     numbers = {

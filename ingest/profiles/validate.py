@@ -121,7 +121,7 @@ def check_window(time_ns: int, limits: Limits, now_ns: int) -> Rejection | None:
     )
     return Rejection(
         Reason.NOT_IN_INGESTION_WINDOW,
-        f"the profile is from {shown_ns(time_ns)} UTC, outside of the ingestion window: nothing {bound} is taken",
+        f"the profile is from {shown_ns(time_ns)} UTC, outside of the ingestion window: nothing {bound} is accepted",
     )
 
 

@@ -196,7 +196,7 @@ class Evaluator:
                 return self._aggregation(node, steps)
             case ast.Call():
                 return self._call(node.func.name, list(node.args), steps)
-        raise QueryError(f"{node} is a range: it has to be in a function such as rate()")
+        raise QueryError(f"{node} is a range vector: wrap it in a function such as rate()")
 
     def _vector(self, node: Any, steps: I64) -> Vector:
         value = self._at(node, steps)

@@ -126,7 +126,7 @@ def fixed_time_ms(at: ast.AtModifier, start_ms: int, end_ms: int) -> int:
     try:
         moment = at.at
     except (ValueError, OverflowError) as error:
-        raise QueryError("the time after @ is in no calendar") from error
+        raise QueryError("the time after @ is out of range") from error
     assert moment is not None
     return ((moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _EPOCH) // _MS
 

@@ -45,7 +45,7 @@ class Asking:
         if hedge_seconds < 0:
             raise ValueError(f"the hedging delay must not be negative: {hedge_seconds:g} s")
         if needed < 1:
-            raise ValueError("an answer that needs nobody would hold nothing")
+            raise ValueError("a quorum read must require at least one source")
         self._groups = sorted(groups, key=lambda group: not group.is_whole)
         self._needed = needed
         self._hedge_seconds = hedge_seconds

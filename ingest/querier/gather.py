@@ -197,7 +197,7 @@ class Gatherer:
         if blocks > self._max_blocks:
             message = (
                 f"The query would read {blocks} blocks; the limit query_max_blocks is {self._max_blocks}. "
-                "Ask for a shorter range."
+                "Query a shorter range."
             )
             raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
 

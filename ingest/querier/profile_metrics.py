@@ -36,10 +36,10 @@ _OF_FUNCTIONS: Final[Mapping[str, Callable[[HistoryPoint, float], float]]] = {
     "profile_function_share": lambda point, _: point.total_value / max(1, point.whole),
 }
 METRICS: Final[Mapping[str, str]] = {
-    VALUE: "What profiles of a type add up to per second, such as CPU cores; of what is in use how much there is.",
-    "profile_function_self": "The same of one function alone. The selector has to name the function.",
-    "profile_function_total": "The same of one function with all that it calls.",
-    "profile_function_share": "The part of the whole that is in one function with all that it calls, 0 to 1.",
+    VALUE: "Rate per second of a profile type, such as CPU cores. For a gauge, such as memory in use, its value.",
+    "profile_function_self": "Like profile_value, for the self value of the function that the selector names.",
+    "profile_function_total": "Like profile_value, for one function including its callees.",
+    "profile_function_share": "Share of the total, from 0 to 1, of one function including its callees.",
 }
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"
@@ -100,7 +100,7 @@ class ProfileMetrics:
         if not names or start_ms >= end_ms:
             return
         if not functions and VALUE not in names:
-            raise QueryError(f'{names[0]} is of one function: name it, as in {names[0]}{{function="main"}}')
+            raise QueryError(f'{names[0]} requires a function, as in {names[0]}{{function="main"}}')
         for one in whole(self._querier.profile_types(self._tenants, _since_ms(start_ms, end_ms), end_ms)):
             if not _matches(matchers, TYPE, one.id):
                 continue

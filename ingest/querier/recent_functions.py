@@ -57,9 +57,7 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
 
 def _check(queries: int) -> None:
     if queries > _MOST_QUERIES:
-        raise QueryError(
-            "the function is looked for in too many services and releases; select some, or a shorter range"
-        )
+        raise QueryError("the query covers too many services and releases; select fewer, or a shorter range")
 
 
 def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, end_ms: int) -> HistoryPoint:

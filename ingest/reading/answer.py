@@ -133,7 +133,7 @@ class _Reader:
                 values = set[str]().union(*self._of_series(lambda series, found: series.label_values(wanted, found)))
                 return ReadReply(damaged=self._damaged, strings=sorted(values))
             case ReadOp.SAMPLES | ReadOp.SAMPLE_SERIES:
-                raise ValueError(f"{self._request.op} is no question about profiles")
+                raise ValueError(f"{self._request.op} is not an operation on profiles")
 
     def _in_range(self) -> Iterator[Part]:
         return (part for part in self._parts if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns)

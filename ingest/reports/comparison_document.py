@@ -16,7 +16,9 @@ from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import Flames, flames
 from ingest.reports.wording import Style, moment, number, span
 
-SHARES: Final = "Shares are of all that was profiled, with what a function calls, so they do not follow the load."
+SHARES: Final = (
+    "Shares are percentages of the whole profile and include callees, so they do not depend on the total load."
+)
 _COLUMNS: Final = (
     Column("Function", "name"),
     Column("Before", "number"),

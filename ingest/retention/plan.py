@@ -136,7 +136,7 @@ class Step:
 def step(state: BlockState, action: Action) -> BlockState | None:
     """Return the state after ``action``. Raises ValueError for a move that is not allowed."""
     if (state, action) not in ALLOWED:
-        raise ValueError(f"a block that is {state.value} cannot be met by {action.value}")
+        raise ValueError(f"{action.value} is not allowed for a block that is {state.value}")
     return ALLOWED[(state, action)]
 
 

@@ -222,12 +222,14 @@ class Retention:
         except NotFound:
             return
         except BlockDamaged as error:
-            raise NotAsItsRowSays(f"Block {block.ulid} is left, for its meta cannot be read: {error}.") from error
+            raise NotAsItsRowSays(
+                f"Block {block.ulid} was skipped because its meta.json cannot be read: {error}."
+            ) from error
         written = (meta.tenant, meta.level, meta.retention_rule)
         if written != (block.tenant, block.level, block.retention_rule) or meta.max_time_ns >= cutoff:
             raise NotAsItsRowSays(
-                f"Block {block.ulid} is left, for its meta says another tenant or time or rule than the catalogue: run "
-                "catalogue rebuild."
+                f"Block {block.ulid} was skipped because its meta.json and the catalogue differ in tenant, "
+                "time or rule: run catalogue rebuild."
             )
 
     def _delete_objects(self, block: HeldBlock) -> bool:
@@ -252,7 +254,8 @@ class Retention:
         """Return the beginning of a block's keys. Raises NotAsItsRowSays for one outside of its tenant's folder."""
         if block.prefix != self._folder_of_tenant(block.tenant):
             raise NotAsItsRowSays(
-                f"Block {block.ulid} is left, for its row names the folder {block.prefix!r}, which is not its tenant's."
+                f"Block {block.ulid} was skipped because its catalogue row names the folder "
+                f"{block.prefix!r}, which belongs to another tenant."
             )
         return block_key(block.prefix, block.ulid, META_FILE).removesuffix(META_FILE)
 

@@ -183,7 +183,7 @@ def _evaluated(
 
 def _vector(value: Value) -> Vector:
     if isinstance(value, str):
-        raise QueryError("the result of a rule cannot be a text")
+        raise QueryError("the result of a rule cannot be a string")
     if isinstance(value, np.ndarray):
         return Vector([()], value[None, :], np.ones((1, len(value)), np.bool_))
     return value
@@ -242,7 +242,7 @@ def _alerts(
             own |= {name: expand(text, subject) for name, text in added}
             labels = tuple(sorted((name, text) for name, text in {**own, "alertname": rule.name}.items() if text))
             if labels in found:
-                raise QueryError("two results have the same labels with those that the rule sets")
+                raise QueryError("two results have the same labels after the rule's labels are applied")
             found[labels] = subject
         latest |= found
         known = step(rule, known, {labels: one.value for labels, one in found.items()}, moment_ms)

@@ -120,7 +120,7 @@ def parse_file(text: str) -> tuple[Group, ...]:
     groups = [_group(one) for one in _items(fields.get("groups"), "groups")]
     for name, count in Counter(group.name for group in groups).items():
         if count > 1:
-            raise BadRules(f"The group {name!r} is there {count} times.")
+            raise BadRules(f"The group {name!r} occurs {count} times.")
     return tuple(groups)
 
 
@@ -153,7 +153,7 @@ def _group(node: yaml.Node) -> Group:
     limit = _count(fields.get("limit"))
     interval_ms = _duration(fields.get("interval")) or 0
     if 0 < interval_ms < _LEAST_INTERVAL_MS:
-        raise _fault(fields["interval"], "interval has to be a second at least")
+        raise _fault(fields["interval"], "interval must be at least one second")
     return Group(
         _name(fields, "name", node),
         tuple(_rule(one) for one in rules),
@@ -174,14 +174,14 @@ def _template_chars(node: yaml.Node) -> int:
 def _rule(node: yaml.Node) -> Rule:
     fields = _fields(node, _RULE, "a rule")
     if ("alert" in fields) == ("record" in fields):
-        raise _fault(node, "a rule has either alert or record")
+        raise _fault(node, "a rule must have either alert or record")
     is_alert = "alert" in fields
     name = _name(fields, "alert" if is_alert else "record", node)
     if not is_alert:
         if not _METRIC.fullmatch(name):
-            raise _fault(fields["record"], f"{name!r} is no name of a metric")
+            raise _fault(fields["record"], f"{name!r} is not a valid metric name")
         if others := sorted(one for one in _OF_ALERTS & fields.keys() if fields[one].value not in ("0s", [])):
-            raise _fault(fields[others[0]], f"{others[0]} is for alerts")
+            raise _fault(fields[others[0]], f"{others[0]} is only allowed in alerting rules")
     if "expr" not in fields:
         raise _fault(node, f"{name} has no expr")
     expr = _text(fields["expr"])  # with its last line end, or tools that compare would send it again and again
@@ -207,14 +207,14 @@ def _fault(node: yaml.Node, what: str) -> BadRules:
 def _fields(node: yaml.Node, known: Iterable[str], what: str) -> dict[str, yaml.Node]:
     """Return the fields of an object that have a value."""
     if not isinstance(node, yaml.MappingNode):
-        raise _fault(node, f"{what} has to be an object with {', '.join(sorted(known))}")
+        raise _fault(node, f"{what} must be an object with {', '.join(sorted(known))}")
     found: dict[str, yaml.Node] = {}
     for key, value in node.value:
         name = _text(key)
         if name not in known:
-            raise _fault(key, f"{name[:100]!r} is no field of {what}; there are {', '.join(sorted(known))}")
+            raise _fault(key, f"{name[:100]!r} is not a field of {what}; choose from {', '.join(sorted(known))}")
         if name in found:
-            raise _fault(key, f"{name} is there twice")
+            raise _fault(key, f"{name} occurs twice")
         if value.tag != _NULL:
             found[name] = value
     return found
@@ -224,14 +224,14 @@ def _items(node: yaml.Node | None, name: str) -> Sequence[yaml.Node]:
     if node is None:
         return ()
     if not isinstance(node, yaml.SequenceNode):
-        raise _fault(node, f"{name} has to be a list")
+        raise _fault(node, f"{name} must be a list")
     items: Sequence[yaml.Node] = node.value
     return items
 
 
 def _text(node: yaml.Node) -> str:
     if not isinstance(node, yaml.ScalarNode):
-        raise _fault(node, "this has to be a text")
+        raise _fault(node, "the value must be a string")
     text = str(node.value)
     if "\0" in text:
         raise _fault(node, "the text has characters that cannot be stored")
@@ -241,7 +241,7 @@ def _text(node: yaml.Node) -> str:
 def _name(fields: dict[str, yaml.Node], key: str, node: yaml.Node) -> str:
     name = _text(fields[key]) if key in fields else ""
     if not 0 < len(name) <= _MAX_NAME:
-        raise _fault(fields.get(key, node), f"{key} has to be a name of at most {_MAX_NAME} characters")
+        raise _fault(fields.get(key, node), f"{key} must be a name of at most {_MAX_NAME} characters")
     return name
 
 
@@ -275,12 +275,12 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
     if node is None:
         return ()
     if not isinstance(node, yaml.MappingNode):
-        raise _fault(node, "this has to be an object of names with their texts")
+        raise _fault(node, "the value must be a mapping of names to strings")
     found = {}
     for key, value in node.value:
         name = _text(key)
         if not _LABEL.fullmatch(name) or name == "__name__":
-            raise _fault(key, f"{name[:100]!r} is no name of a label or annotation")
+            raise _fault(key, f"{name[:100]!r} is not a valid label or annotation name")
         found[name] = "" if value.tag == _NULL else _text(value)
         if len(found[name]) > _MAX_TEXT:
             raise _fault(value, f"{name} has more than {_MAX_TEXT} characters")

@@ -188,7 +188,7 @@ def _regex(pattern: Any) -> Any:
     try:
         return re2.compile(str(pattern), options)
     except re2.error as error:
-        raise ValueError(f"{str(pattern)[:100]!r} is no regular expression") from error
+        raise ValueError(f"{str(pattern)[:100]!r} is not a valid regular expression") from error
 
 
 def replace_all(pattern: Any, replacement: Any, text: Any) -> str:

@@ -259,7 +259,7 @@ class _Parser:
         if isinstance(first, Fields) and first.names:
             return Fields(first.of, first.names, [*self._operands(), *piped])
         if piped:
-            raise TemplateFault(f"{word!r} is no function")
+            raise TemplateFault(f"{word!r} is not a function")
         return first
 
     def _operands(self) -> Iterator[Expression]:
@@ -298,7 +298,7 @@ class _Parser:
 def _unquoted(text: str) -> str:
     def unescaped(found: re.Match[str]) -> str:
         if found[1]:
-            raise TemplateFault(f"{text} is no text: write \\\\ for a backslash")
+            raise TemplateFault(f"{text} is not a valid string: write \\\\ for a backslash")
         return codecs.decode(found[0].encode(), "unicode_escape")
 
     return text[1:-1] if text.startswith("`") else _ESCAPE.sub(unescaped, text[1:-1])

@@ -98,7 +98,7 @@ def compiled(text: str) -> Template:
 
 def _check_call(name: str, count: int) -> None:
     if name not in FUNCTIONS and name not in _ARGUMENTS:
-        raise TemplateFault(f"{name!r} is no function; there are {', '.join(sorted([*FUNCTIONS, *_ARGUMENTS]))}")
+        raise TemplateFault(f"{name!r} is not a function; choose from {', '.join(sorted([*FUNCTIONS, *_ARGUMENTS]))}")
     least, most = _ARGUMENTS.get(name) or _arguments_of(FUNCTIONS[name])
     if not least <= count <= most:
         raise TemplateFault(f"{name} takes {least} value{'' if least == 1 else 's'}")

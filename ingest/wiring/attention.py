@@ -153,7 +153,7 @@ def get_attention(tenant: str, person: str) -> Attention:
     rows: list[Row] = known(lambda: get_inbox().rows(tenant), [])
     hours: list[HourCount] = known(lambda: get_inbox().hours(tenant, now_ms), [])
     if state.problem:
-        unknown.append(f"Profiles cannot be looked at: {state.problem}")
+        unknown.append(f"The profiles cannot be analysed: {state.problem}")
     seen: list[PutAside] = known(lambda: attention_records.aside(tenant, person), [])
     found = worst_first(
         [

@@ -96,4 +96,4 @@ def _tell(task: str, tenant: str, build_id: str) -> None:
     try:
         processes.get_redis().lpush(GENERAL_QUEUE, task_message(task, [tenant, build_id], GENERAL_QUEUE))
     except redis.RedisError as error:
-        raise Unavailable(f"No worker can be told of the file: {error}") from error
+        raise Unavailable(f"The file cannot be queued for a worker: {error}") from error

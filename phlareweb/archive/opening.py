@@ -110,7 +110,7 @@ def _time_ns(moment: datetime | str) -> int:
     try:
         read = datetime.fromisoformat(moment) if isinstance(moment, str) else moment
     except ValueError as error:
-        raise ArchiveError(f"{moment!r} is no time: write it as 2026-12-20 08:00.") from error
+        raise ArchiveError(f"{moment!r} is not a time: write it as 2026-12-20 08:00.") from error
     since_1970 = (read if read.tzinfo else read.replace(tzinfo=UTC)) - datetime(1970, 1, 1, tzinfo=UTC)
     return ((since_1970.days * 86_400 + since_1970.seconds) * 10**6 + since_1970.microseconds) * 1000
 

@@ -87,7 +87,7 @@ class Supervisor:
             return
         self._changed = list(dict.fromkeys([*self._changed, *changed]))
         if (problem := syntax_problem(self._changed)) is not None:
-            self._console.say(f"{problem}; nothing is restarted until it is mended")
+            self._console.say(f"{problem}; nothing is restarted until it is fixed")
             return
         others = f" and {len(self._changed) - 1} more" if len(self._changed) > 1 else ""
         self._handle(machine.SourceChanged(f"{self._changed[0].name}{others}"))

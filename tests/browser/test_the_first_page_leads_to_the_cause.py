@@ -125,7 +125,7 @@ def test_an_alert_leads_to_the_profiles_of_that_time(first_page: Page) -> None:
 
 
 def test_a_refused_sender_leads_to_its_cause(first_page: Page) -> None:
-    first_page.get_by_role("link", name="Profiles of billing are refused").click()
+    first_page.get_by_role("link", name="Profiles of billing are rejected").click()
     expect(first_page.locator("#inbox tbody tr")).to_have_count(1)
     expect(first_page.locator("#inbox")).to_contain_text("not a pprof message")
 

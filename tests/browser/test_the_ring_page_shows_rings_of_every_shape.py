@@ -167,7 +167,7 @@ def test_states_are_words_and_ages_change_colour_before_they_are_lost(open_page:
 
 def test_the_last_known_ring_is_grey_while_redis_is_away_and_says_since_when(open_page: OpenPage) -> None:
     page = open_ring(open_page(), ring_document(snapshot(random_ring(3)), stale_seconds=42))
-    expect(page.get_by_role("alert")).to_contain_text("Redis does not answer")
+    expect(page.get_by_role("alert")).to_contain_text("Redis does not respond")
     has_status(page, "stale")
     expect(page.locator("#status")).to_contain_text(re.compile(r"\b4\d\.\d s\b"))
     expect(page.locator("#figures")).to_contain_text("unknown")

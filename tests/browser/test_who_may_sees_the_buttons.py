@@ -125,7 +125,9 @@ def test_who_may_change_rules_tests_who_is_told_of_alerts(open_page: OpenPage, g
     test = page.get_by_role("button", name="Test alertmanager")
     expect(test).to_be_visible(timeout=60_000)  # a worker has to name it after the start
     test.click()
-    expect(page.locator("#outcome")).to_contain_text("alertmanager: It cannot be reached: Connection refused.")
+    expect(page.locator("#outcome")).to_contain_text(
+        "alertmanager: The receiver cannot be reached: Connection refused."
+    )
     row = page.locator("#receivers tbody tr")
     expect(row).to_contain_text("failing")
     expect(row).to_contain_text("1 message failed since")

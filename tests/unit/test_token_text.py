@@ -66,7 +66,7 @@ def test_what_can_be_none_is_refused_in_a_sentence_that_does_not_show_it(text: s
     said = CliRunner().invoke(shown, ["--token", text])
     assert (problem.id, said.exit_code) == (ProblemId.NOT_A_TOKEN, 2)
     for message in (problem.message, said.output):
-        assert "This is no token: character" in message
+        assert "Invalid token: character" in message
         assert NEW.text[:8] not in message
 
 

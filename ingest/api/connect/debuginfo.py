@@ -91,7 +91,7 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
     if isinstance(tenant, Rejection):
         return tenant
     if why_not := _why_closed():
-        return Rejection(Reason.BAD_REQUEST, f"No debug information is taken: {why_not}.")
+        return Rejection(Reason.BAD_REQUEST, f"Debug information is not accepted: {why_not}.")
     if not _ROOM.acquire(blocking=False):
         return Rejection(Reason.DEADLINE, "Other debug information is being uploaded. Try again later.")
     try:

@@ -81,7 +81,7 @@ def set_setting(call: Call, request: settings_pb2.SetSettingsRequest) -> Reply:
 def delete_setting(call: Call, request: settings_pb2.DeleteSettingsRequest) -> Reply:
     """Forget a setting."""
     if not request.name or "\0" in request.name:
-        raise invalid("name is missing, or is no name: which setting?")
+        raise invalid("name is missing or invalid. Set it to the name of a setting.")
     pages.get_page_settings().remove(call.tenant, request.name)
     return Reply(MessageBody(settings_pb2.DeleteSettingsResponse()))
 

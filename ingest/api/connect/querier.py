@@ -62,7 +62,7 @@ def label_names(call: Call, request: types_pb2.LabelNamesRequest) -> Reply:
 def label_values(call: Call, request: types_pb2.LabelValuesRequest) -> Reply:
     """List the values of one label over the matching series."""
     if not request.name:
-        raise invalid("name is missing: which label?")
+        raise invalid("name is missing. Set it to the name of a label.")
     answer = processes.get_querier().label_values(_selection(call, request), request.name)
     return Reply(NamesBody(answer.value), answer.sources)
 

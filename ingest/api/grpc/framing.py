@@ -28,7 +28,7 @@ def frame(content: bytes, flags: int = 0) -> bytes:
 def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -> bytes | Rejection:
     """Return the one message of a unary request, decompressed; all that is not exactly one is refused."""
     if len(framed) < PREFIX_BYTES:
-        return Rejection(Reason.BAD_REQUEST, f"The request ended after {len(framed)} of the 5 bytes before a message.")
+        return Rejection(Reason.BAD_REQUEST, f"The request ended after {len(framed)} of the 5 bytes of a frame header.")
     flags, length = _PREFIX.unpack_from(framed)
     if flags & ~COMPRESSED:
         return Rejection(Reason.BAD_REQUEST, f"A request frame cannot have the flags {flags:#04x}.")

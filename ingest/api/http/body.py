@@ -65,7 +65,7 @@ def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic
     copied = 0
     while left and (part := stream.read(min(left, _READ_BYTES))):
         if not copied and not part.startswith(magic):
-            return Rejection(Reason.UNSUPPORTED_MEDIA, "The file is no ELF binary.")
+            return Rejection(Reason.UNSUPPORTED_MEDIA, "The file is not an ELF binary.")
         sink.write(part)
         copied += len(part)
         left -= len(part)

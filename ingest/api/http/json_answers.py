@@ -26,7 +26,7 @@ def _plain(value: Any) -> Any:
         return value.tolist()
     if isinstance(value, np.generic):
         return value.item()
-    raise TypeError(f"{type(value).__name__} does not belong in an answer")
+    raise TypeError(f"{type(value).__name__} cannot be encoded as JSON")
 
 
 _ENCODER = msgspec.json.Encoder(enc_hook=_plain)

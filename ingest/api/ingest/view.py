@@ -115,9 +115,12 @@ def _query(query_string: str) -> dict[str, str] | Rejection:
         text = query_string.encode("latin-1", "replace").decode()
         pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=_MAX_PARAMETERS, errors="strict")
     except UnicodeDecodeError:
-        return Rejection(Reason.BAD_REQUEST, "The address is not UTF-8: escape what is no ASCII as UTF-8, ö as %C3%B6.")
+        return Rejection(
+            Reason.BAD_REQUEST,
+            "The query string is not UTF-8. Percent-encode other characters as UTF-8, such as ö as %C3%B6.",
+        )
     except ValueError:
-        return Rejection(Reason.BAD_REQUEST, f"The address has more than {_MAX_PARAMETERS} parameters.")
+        return Rejection(Reason.BAD_REQUEST, f"The query string has more than {_MAX_PARAMETERS} parameters.")
     query: dict[str, str] = {}
     for name, value in pairs:
         query.setdefault(name.strip(), value.strip())

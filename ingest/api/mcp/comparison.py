@@ -62,7 +62,7 @@ def compare(caller: Caller, ask: Compare) -> Report:
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )
     if found.findings:
-        report.add("Share of all before, after (each with what is called), how sure, function, callers:")
+        report.add("Columns: total share before, total share after, significance, function, callers:")
     report.add(*map(_row, found.findings))
     return report
 

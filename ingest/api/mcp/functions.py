@@ -36,7 +36,7 @@ class TopFunctions(ProfileQuestion):
 
     sort: Annotated[
         Literal["self", "total"],
-        Meta(description="`self`: what functions spend themselves. `total`: with all that they call."),
+        Meta(description="`self`: time in the function itself. `total`: including its callees."),
     ] = "self"
     contains: Annotated[str, Meta(description="Only functions with this text in their name, such as a package.")] = ""
 

@@ -48,8 +48,11 @@ class FunctionHistory(FunctionQuestion):
     start: Annotated[
         str,
         Meta(
-            description="Start of the range, such as `now-6h` or `now-30d`. Up to a day is read from profiles, minutes "
-            "old ones included; longer ranges from sums by hour, which reach back a year and lack the last hours."
+            description=(
+                "Start of the range, such as `now-6h` or `now-30d`. Ranges of up to a day are read from "
+                "profiles, including the newest. Longer ranges are read from hourly roll-ups, which reach back "
+                "a year but lack the last few hours."
+            )
         ),
     ] = "now-6h"
 
@@ -76,7 +79,7 @@ def function_history(caller: Caller, ask: FunctionHistory) -> Report:
     report = Report(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(f"{shown(function)} in {about(selection)}")
     if not any(point.total for point in points):
-        report.add("It is in none of these sums: give its whole name as top_functions prints it.", *notes)
+        report.add("The function was not found in this range. Give its full name, as top_functions prints it.", *notes)
         return report
     report.add(_largest_change(points), *notes, "Start of the step (UTC), self, total:")
     report.add(*(f"{moment(one.start_ms)} {part(one.own, one.whole)} {part(one.total, one.whole)}" for one in points))
@@ -131,8 +134,8 @@ def _from_sums(selection: Selection, function: str) -> tuple[list[Point], list[s
         for one in line.points
     ]
     notes = (
-        ("Sums may lack profiles of: {}. Ask for a day or less there.", found.missing),
-        ("Profiles may count twice in: {}. Shares hold.", found.repeated),
+        ("Roll-ups may lack profiles for: {}. Query a day or less there.", found.missing),
+        ("Totals may be too high for: {}. Percentages are still valid.", found.repeated),
     )
     return points, [
         text.format("; ".join(span(one.from_ms, one.until_ms) for one in spans[:5])) for text, spans in notes if spans

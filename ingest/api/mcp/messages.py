@@ -80,14 +80,14 @@ def _message(body: bytes) -> dict[str, Any]:
 def _request_id(message: dict[str, Any]) -> str | int:
     found = message["id"]
     if isinstance(found, bool) or not isinstance(found, str | int):
-        raise _ProtocolError(INVALID_REQUEST, "The id of a request is a text or a whole number.")
+        raise _ProtocolError(INVALID_REQUEST, "The id of a request must be a string or an integer.")
     return found
 
 
 def _result(message: dict[str, Any], headers: Mapping[str, str], toolbox: Toolbox) -> dict[str, Any]:
     params = message.get("params") or {}
     if not isinstance(message["method"], str) or not isinstance(params, dict):
-        raise _ProtocolError(INVALID_REQUEST, "The method is a text, and params is an object.")
+        raise _ProtocolError(INVALID_REQUEST, "method must be a string, and params an object.")
     meta = params.get("_meta")
     meta = meta if isinstance(meta, dict) else {}
     version = headers.get("mcp-protocol-version", "")
@@ -110,7 +110,7 @@ def _check_modern(method: str, params: dict[str, Any], meta: dict[str, Any], hea
         said["mcp-name"] = params.get("name")
     for header, value in said.items():
         if headers.get(header) != value:
-            raise _ProtocolError(HEADER_MISMATCH, f"The header {header} does not say the same as the body.")
+            raise _ProtocolError(HEADER_MISMATCH, f"The header {header} does not match the body.")
     if version not in MODERN:
         raise _unsupported(version)
 
@@ -154,7 +154,7 @@ def _handshake_result(method: str, params: dict[str, Any], toolbox: Toolbox) -> 
 def _called(params: dict[str, Any], toolbox: Toolbox) -> dict[str, Any]:
     name, arguments = params.get("name"), params.get("arguments") or {}
     if not isinstance(name, str) or not isinstance(arguments, dict):
-        raise _ProtocolError(INVALID_PARAMS, "name is a text, and arguments is an object.", status=200)
+        raise _ProtocolError(INVALID_PARAMS, "name must be a string, and arguments an object.", status=200)
     result = toolbox.call(name, arguments)
     if result is None:
         raise _ProtocolError(INVALID_PARAMS, f"There is no tool {name[:100]!r}.", status=200)

@@ -38,7 +38,7 @@ _NEARLY_FULL: Final = 0.8
 class WhyNoData(RangeQuestion):
     """The arguments of ``why_no_data``."""
 
-    service: Annotated[str, Meta(description="The service that lacks data; leave it out to ask about all.")] = ""
+    service: Annotated[str, Meta(description="The service that lacks data. Omit it to check all services.")] = ""
 
 
 def why_no_data(caller: Caller, ask: WhyNoData) -> Report:
@@ -70,7 +70,7 @@ def _stored(selection: Selection) -> list[str]:
     services = complete(querier.label_values(everything, LABEL_SERVICE_NAME))
     return [
         f"Nothing of {what} is stored from {between}.",
-        f"What is stored of all services is from {span(extent.oldest_ms, extent.newest_ms)}.",
+        f"The stored data of all services covers {span(extent.oldest_ms, extent.newest_ms)}.",
         f"Services with data at any time: {', '.join(map(shown, services[:20]))}"
         + (", …" if len(services) > 20 else ""),
     ]
@@ -90,16 +90,16 @@ def _limits(tenant: str) -> list[str]:
 def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
     """Return the results of recent pushes, those with problems first."""
     if not settings.INGEST.inbox_rows:
-        return ["The push inbox is off (PHLARE_INBOX_ROWS=0), so nothing is known of refused pushes."]
+        return ["The push inbox is off (PHLARE_INBOX_ROWS=0), so rejected pushes are not recorded."]
     try:
         rows = get_inbox().rows(tenant)
     except Unavailable as error:
-        return [f"What became of pushes cannot be told now: {error}"]
+        return [f"The push inbox cannot be read: {error}"]
     services = [one for one in matchers if one.name == LABEL_SERVICE_NAME]
     # A push that was refused unread has no service: it may be the one that is missed.
     rows = [row for row in rows if all(one.matches(_service(row)) for one in services) or not _service(row)]
     if not rows:
-        return ["No push of it arrived lately: the agent does not run, or sends to another address or tenant."]
+        return ["No recent push arrived: the agent is not running, or sends to another URL or tenant."]
     trouble = [row for row in rows if row.document["verdict"] != Verdict.ACCEPTED or row.document["suspects"]]
     stored = sum(row.count for row in rows if row.document["verdict"] == Verdict.ACCEPTED)
     head = f"Recent pushes: {counted(stored, 'profile')} stored as sent"

@@ -40,7 +40,7 @@ class Question(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
     max_bytes: Annotated[
         int,
-        Meta(description=f"Largest answer in bytes, {LEAST_BYTES} to {MOST_BYTES}. Raise it if lines were left out."),
+        Meta(description=f"Response limit in bytes, {LEAST_BYTES} to {MOST_BYTES}. Raise it if lines were left out."),
     ] = DEFAULT_BYTES
 
 
@@ -72,9 +72,7 @@ class ProfileQuestion(RangeQuestion, kw_only=True):
 class FunctionQuestion(ProfileQuestion, kw_only=True):
     """Arguments of a tool that looks at one function."""
 
-    function: Annotated[
-        str, Meta(description="Name of the function as other tools print it; a part that only one name has will do.")
-    ]
+    function: Annotated[str, Meta(description="Name of the function as other tools print it, or a unique part of it.")]
 
 
 class ToolError(Exception):
@@ -207,7 +205,7 @@ def function_named(names: Collection[str], asked: str) -> str:
     if found:
         raise ToolError(f"Several functions have {shown(asked)} in their name: {_listed(found)}. Name one of them.")
     similar = get_close_matches(asked, names, _SIMILAR, cutoff=0.5)
-    hint = f"Similar names: {_listed(similar)}." if similar else "top_functions lists those there are."
+    hint = f"Similar names: {_listed(similar)}." if similar else "top_functions lists the functions."
     raise ToolError(f"No function {shown(asked)} is in these profiles. {hint}")
 
 

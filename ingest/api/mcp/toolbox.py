@@ -130,10 +130,10 @@ class Tools:
         except (ToolError, QueryRefused) as error:
             return _failure(str(error))
         except Unavailable as error:
-            return _failure(f"{error} Nothing is wrong with the question: ask again in a moment.")
+            return _failure(f"{error} The request is valid: retry it shortly.")
         except Exception as error:
             log.error("tool_failed", tool=name, exc_info=error)
-            return _failure("The server failed to answer; its log says why.")
+            return _failure("Internal server error; see the server's log.")
 
 
 def read_arguments(question: type[Question], arguments: Mapping[str, Any]) -> Question:

@@ -38,7 +38,7 @@ def _answer(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     if _is_from_a_strange_page(request):
-        return refusal(Rejection(Reason.FORBIDDEN, "A page of another origin may not ask here."))
+        return refusal(Rejection(Reason.FORBIDDEN, "Cross-origin requests are not allowed."))
     tenants = tenants_of(request, Scope.QUERY)
     if isinstance(tenants, Rejection):
         return refusal(tenants)

@@ -119,7 +119,7 @@ class RangeView(_ExpressionView):
         else:
             value, kept = get_kept_steps().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
-            raise BadParameter("a string cannot be drawn over time")
+            raise BadParameter("a range query cannot return a string")
         response = self.result(request, answers.over_time(value, when), evaluator)
         response["Phlare-Kept-Steps"] = str(kept)
         return response
@@ -130,7 +130,7 @@ class RangeView(_ExpressionView):
 def _drawable(query: str) -> ast.Expr:
     expression = parse(query)
     if is_range(expression):
-        raise BadParameter("a range cannot be drawn over time; put it into a function such as rate()")
+        raise BadParameter("a range query cannot return a range vector; wrap it in a function such as rate()")
     return expression
 
 

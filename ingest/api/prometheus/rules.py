@@ -104,7 +104,7 @@ class _ConfigView(PrometheusView):
         self.scope = Scope.QUERY if request.method == "GET" else Scope.ADMIN
         super().initial(request, *args, **kwargs)
         if any("\0" in name for name in kwargs.values()):
-            raise BadParameter("names cannot have the character 0")
+            raise BadParameter("names cannot contain the NUL character")
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
@@ -207,7 +207,7 @@ class GroupView(_ConfigView):
         found: set[tuple[str, str | None]] = {one for one in groups if "/".join(one) == address}
         found |= {(namespace, None) for namespace, _ in groups if namespace == address}
         if len(found) > 1:
-            raise BadParameter(f"{address} is the address of several namespaces or groups; give one another name")
+            raise BadParameter(f"{address} matches several namespaces or groups; rename one of them")
         return next(iter(found), (first, rest))
 
 

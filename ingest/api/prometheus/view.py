@@ -34,7 +34,9 @@ _FEW_SECONDS = re.compile(r"[0-9]{1,3}")
 
 TIME = "Unix seconds, or written as the times of `/api/v1`."
 RANGE = [OpenApiParameter("start", description=TIME), OpenApiParameter("end", description=TIME)]
-LIMIT = OpenApiParameter("limit", int, description="Most entries of the answer; a warning says that there are more.")
+LIMIT = OpenApiParameter(
+    "limit", int, description="Maximum number of entries. The response has a warning if there are more."
+)
 MATCH = OpenApiParameter("match[]", many=True, description="Selectors of series.")
 #: Refusals that are no answer to the question: their status says so.
 _OF_ACCESS = frozenset({Reason.UNAUTHENTICATED, Reason.FORBIDDEN})
@@ -90,7 +92,7 @@ class PrometheusView(ApiView):
         """Return the most entries that the client wants; 0 = all."""
         text = self.given(request).get(name) or str(default)
         if not (text.isascii() and text.isdecimal()) or len(text) > 18:
-            raise BadParameter(f"invalid parameter {name!r}: {text[:40]!r} is no whole number from 0 on")
+            raise BadParameter(f"invalid parameter {name!r}: {text[:40]!r} is not a non-negative integer")
         return int(text)
 
     def source(self) -> AllMetrics:
@@ -115,7 +117,7 @@ def selected(text: str) -> Sequence[Sequence[Matcher]]:
         return [[]]
     expression = parse(text)
     if not isinstance(expression, ast.VectorSelector):
-        raise BadParameter(f"{text[:200]} is no selector of series")
+        raise BadParameter(f"{text[:200]} is not a series selector")
     return conditions(expression)
 
 

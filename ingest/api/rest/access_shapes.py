@@ -67,7 +67,7 @@ class GrantAnswer(serializers.Serializer):
     """Rights in one tenant."""
 
     tenant = serializers.CharField()
-    scopes = serializers.ListField(child=serializers.CharField(), help_text="Of push, query and admin.")
+    scopes = serializers.ListField(child=serializers.CharField(), help_text="Any of push, query and admin.")
 
 
 class WhoAnswer(serializers.Serializer):
@@ -99,8 +99,10 @@ class TokenAnswer(serializers.Serializer):
 class NoveltyAnswer(serializers.Serializer):
     """State of a tenant's name: the first token or role of a new name creates the tenant, also of a misspelt one."""
 
-    tenant_is_new = serializers.BooleanField(help_text="It has no profiles, settings, roles or other active tokens.")
-    similar_tenant = serializers.CharField(allow_blank=True, help_text="An existing one that may be meant instead.")
+    tenant_is_new = serializers.BooleanField(
+        help_text="Whether the tenant has no profiles, settings, roles or other active tokens."
+    )
+    similar_tenant = serializers.CharField(allow_blank=True, help_text="An existing tenant with a similar name.")
 
 
 class NewTokenAnswer(TokenAnswer, NoveltyAnswer):

@@ -19,21 +19,21 @@ from ingest.wiring.attention import get_attention
 class FindingShownAnswer(serializers.Serializer):
     """One sentence."""
 
-    id = serializers.CharField(help_text="The same as long as it is about the same.")
+    id = serializers.CharField(help_text="Stable identifier of the finding.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in Kind])
     text = serializers.CharField()
     advice = serializers.CharField(help_text="What to do, where that is known.")
     path = serializers.CharField(help_text="Page of this site with the explanation.")
     since_ms = serializers.IntegerField(allow_null=True)
-    is_aside = serializers.BooleanField(help_text="Whether it was put aside and has not changed.")
+    is_aside = serializers.BooleanField(help_text="Whether the finding was dismissed and has not changed since.")
 
 
 class AttentionAnswer(ShownAnswer):
     """All there is to say, the worst first."""
 
     findings = FindingShownAnswer(many=True)
-    judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were looked at last.")
-    unknown = serializers.ListField(child=serializers.CharField(), help_text="What could not be found out, and why.")
+    judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were last analysed.")
+    unknown = serializers.ListField(child=serializers.CharField(), help_text="Checks that failed, with the reasons.")
 
 
 class AttentionView(ApiView):

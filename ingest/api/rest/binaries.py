@@ -23,7 +23,7 @@ class BinaryAnswer(serializers.Serializer):
     name = serializers.CharField(allow_blank=True, help_text="Name of the file.")
     state = serializers.ChoiceField(
         choices=[state.value for state in DebugState],
-        help_text="`wanted`: flame graphs show addresses of it, and nobody has uploaded its debug information.",
+        help_text="`wanted`: flame graphs show its addresses, and its debug information has not been uploaded.",
     )
     has_names = serializers.BooleanField(help_text="Whether its functions have names.")
     problem = serializers.CharField(allow_blank=True, help_text="Why the last file could not be used.")

@@ -29,7 +29,7 @@ class CompareQuery(DiffQuery):
         default=1.0,
         min_value=0.1,
         max_value=100.0,
-        help_text="Percentage points from which a change is of interest.",
+        help_text="Smallest change to report, in percentage points.",
     )
 
 
@@ -49,8 +49,10 @@ class FindingAnswer(serializers.Serializer):
     right_share = serializers.FloatField()
     points = serializers.FloatField(help_text="Difference in percentage points.")
     callers = serializers.ListField(child=serializers.CharField(), help_text="The most expensive ones.")
-    is_certain = serializers.BooleanField(help_text="Chance does not explain the change.")
-    is_cause = serializers.BooleanField(help_text="Nor does the change of another function.")
+    is_certain = serializers.BooleanField(help_text="Whether the change is statistically significant.")
+    is_cause = serializers.BooleanField(
+        help_text="Whether this function caused the change, rather than a function that it calls or is called by."
+    )
 
 
 class CompareAnswer(ValuesAnswer):

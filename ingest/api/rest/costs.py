@@ -41,15 +41,17 @@ class CostsQuery(shapes.RangeQuery):
     function = serializers.CharField(
         required=False, trim_whitespace=False, help_text="A function of `library`: list its services and callers."
     )
-    order = serializers.ChoiceField(["self", "total"], default="self", help_text="The most of this come first.")
+    order = serializers.ChoiceField(["self", "total"], default="self", help_text="The value to sort by, descending.")
     limit = serializers.IntegerField(default=100, min_value=1, max_value=MOST_ROWS, help_text="Rows of each list.")
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
         if "function" in attrs and "library" not in attrs:
-            raise serializers.ValidationError({"function": "needs its library, as the list with by=function has it."})
+            raise serializers.ValidationError({"function": "requires `library`, as listed with by=function."})
         if "library" not in attrs and (attrs["by"], attrs["order"]) == ("function", "total"):
-            raise serializers.ValidationError({"order": "all functions are listed by self; choose a library."})
+            raise serializers.ValidationError(
+                {"order": "the list of all functions is sorted by self; choose a library."}
+            )
         return attrs
 
 
@@ -70,34 +72,41 @@ class CostAnswer(serializers.Serializer):
 
     library = serializers.CharField(help_text="`language:name`, or `unknown`.")
     function = serializers.CharField(help_text="Of a service: the function with the most self time there.")
-    self_cores = serializers.FloatField(help_text="In its own code.")
-    total_cores = serializers.FloatField(help_text="With all that it calls; a stack counts once.")
+    self_cores = serializers.FloatField(help_text="Cores used in its own code.")
+    total_cores = serializers.FloatField(help_text="Cores used including callees; a stack counts once.")
     self_per_month = serializers.FloatField(allow_null=True, help_text="Null without `PHLARE_CORE_HOUR_PRICE`.")
     total_per_month = serializers.FloatField(allow_null=True)
-    services = serializers.IntegerField(allow_null=True, help_text="How many have it; null with `by=function`.")
-    service = serializers.CharField(help_text="The one with the most of it; empty with `by=function`.")
+    services = serializers.IntegerField(
+        allow_null=True, help_text="Number of services that run it; null with `by=function`."
+    )
+    service = serializers.CharField(help_text="The service that spends most on it; empty with `by=function`.")
     profile_type = serializers.CharField(help_text="Of that service.")
 
 
 class CallerAnswer(serializers.Serializer):
     """A function that calls into the chosen library or function. Callers add up to the total of that."""
 
-    function = serializers.CharField(help_text="Empty where a stack begins with what was chosen.")
+    function = serializers.CharField(help_text="Empty for stacks whose root is the selected library or function.")
     total_cores = serializers.FloatField(help_text="Of these calls.")
     total_per_month = serializers.FloatField(allow_null=True)
     services = serializers.IntegerField()
-    service = serializers.CharField(help_text="The one with the most of it.")
+    service = serializers.CharField(help_text="The service that spends most on it.")
     profile_type = serializers.CharField()
 
 
 class CostsAnswer(shapes.QueryAnswer):
     """The lists that were asked for."""
 
-    from_ms = serializers.IntegerField(help_text="Averages are from here; later than `from` if profiles begin later.")
+    from_ms = serializers.IntegerField(
+        help_text="Start of the averaged range; later than `from` if the profiles begin later."
+    )
     until_ms = serializers.IntegerField()
     cores = serializers.FloatField(help_text="Of all services together.")
     service_count = serializers.IntegerField(help_text="Services with CPU time.")
-    chosen = CostAnswer(allow_null=True, help_text="The library or function as a whole; null if none ran or was asked.")
+    chosen = CostAnswer(
+        allow_null=True,
+        help_text="Totals of the selected library or function; null if none was selected or it did not run.",
+    )
     counts = serializers.DictField(child=serializers.IntegerField(), help_text="Rows of each list before `limit`.")
     libraries = CostAnswer(many=True, required=False)
     functions = CostAnswer(many=True, required=False)

@@ -68,7 +68,7 @@ class CountAnswer(serializers.Serializer):
     """Profiles and samples that a deletion would hide."""
 
     profiles = serializers.IntegerField(help_text="Profiles, each counted once per sample type.")
-    samples = serializers.IntegerField(help_text="Samples of metrics; of more than 3 million at least this many.")
+    samples = serializers.IntegerField(help_text="Metric samples. Above 3 million, this is a lower bound.")
 
 
 class DeletionsView(TenantAdminView):

@@ -29,7 +29,7 @@ class ChoiceField(serializers.ChoiceField):
             return super().to_internal_value(data)
         except serializers.ValidationError:
             choices = ", ".join(str(one) for one in self.choices if one != "")
-            raise serializers.ValidationError(f"{str(data)[:40]!r} is none of the choices: {choices}.") from None
+            raise serializers.ValidationError(f"{str(data)[:40]!r} is not one of the choices: {choices}.") from None
 
 
 class WordsField(serializers.CharField):

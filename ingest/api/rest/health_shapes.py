@@ -15,7 +15,7 @@ class CauseAnswer(serializers.Serializer):
     kind = serializers.CharField()
     text = serializers.CharField(help_text="What it is.")
     advice = serializers.CharField(help_text="What to do, with a command or a page.")
-    ingesters = serializers.ListField(child=serializers.CharField(), help_text="Ingesters that it is about.")
+    ingesters = serializers.ListField(child=serializers.CharField(), help_text="The affected ingesters.")
     passes = serializers.BooleanField(help_text="Whether it is expected to end by itself, as a start does.")
 
 
@@ -24,15 +24,17 @@ class VerdictAnswer(serializers.Serializer):
 
     state = serializers.ChoiceField(
         choices=[state.value for state in State],
-        help_text="`down`: no push is accepted or no query answered; `degraded`: something is missing; "
-        "`starting`: what is missing is on its way.",
+        help_text=(
+            "`down`: all pushes or all queries fail; `degraded`: a component is unavailable; `starting`: "
+            "components are still starting."
+        ),
     )
     pushes = serializers.ChoiceField(choices=_EXTENTS, help_text="Which pushes are accepted.")
-    queries = serializers.ChoiceField(choices=_EXTENTS, help_text="Which queries are answered.")
+    queries = serializers.ChoiceField(choices=_EXTENTS, help_text="Which queries succeed.")
     title = serializers.CharField(help_text="The state in a word or two.")
     summary = serializers.CharField()
     causes = CauseAnswer(many=True)
     since_ms = serializers.IntegerField(
-        allow_null=True, help_text="Unix time since when it is so; null if all is well or nobody knows."
+        allow_null=True, help_text="Unix time at which this state began; null if healthy or unknown."
     )
-    lines = serializers.ListField(child=serializers.CharField(), help_text="All of it for people.")
+    lines = serializers.ListField(child=serializers.CharField(), help_text="A human-readable summary.")

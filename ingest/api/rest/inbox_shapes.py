@@ -51,7 +51,7 @@ class InboxRow(serializers.Serializer):
     last_ms = serializers.IntegerField()
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in Verdict])
     reason = serializers.CharField(allow_blank=True)
-    message = serializers.CharField(allow_blank=True, help_text="What the sender was told.")
+    message = serializers.CharField(allow_blank=True, help_text="The message that the sender received.")
     words = serializers.ListField(child=serializers.CharField(), help_text="Explanation.")
     suspects = serializers.ListField(child=serializers.CharField(), help_text="What looks suspicious.")
     dropped = serializers.DictField(child=serializers.IntegerField(), help_text="How much was dropped, by reason.")
@@ -108,7 +108,7 @@ class InboxServiceAnswer(serializers.Serializer):
     client = serializers.CharField(allow_blank=True)
     version = serializers.CharField(allow_blank=True)
     last_ms = serializers.IntegerField(help_text="Time of its last push.")
-    text = serializers.CharField(help_text="What is known of it.")
+    text = serializers.CharField(help_text="What was observed.")
 
 
 class InboxFindingAnswer(serializers.Serializer):
@@ -116,7 +116,7 @@ class InboxFindingAnswer(serializers.Serializer):
 
     topic = serializers.ChoiceField(choices=[topic.value for topic in Topic])
     title = serializers.CharField()
-    advice = serializers.CharField(help_text="What to do if that is not as it should be.")
+    advice = serializers.CharField(help_text="How to fix it, if it is unintended.")
     services = InboxServiceAnswer(many=True)
 
 

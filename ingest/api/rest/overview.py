@@ -21,7 +21,7 @@ class AmountAnswer(serializers.Serializer):
     now = serializers.FloatField(allow_null=True, help_text="Null where there are no profiles.")
     before = serializers.FloatField(
         allow_null=True,
-        help_text="Of as much time with profiles before the range; null where there is too little to compare with.",
+        help_text="The average of an equally long period before the range; null if it has too few profiles.",
     )
 
 
@@ -40,7 +40,7 @@ class ServiceAnswer(serializers.Serializer):
     memory_by_step = serializers.ListField(child=serializers.FloatField(allow_null=True))
     release = serializers.CharField()
     previous_release = serializers.CharField(help_text="Empty unless the release began in the range.")
-    reasons = serializers.ListField(child=serializers.CharField(), help_text="Why to look at it.")
+    reasons = serializers.ListField(child=serializers.CharField(), help_text="Why the service needs attention.")
 
 
 class OverviewAnswer(shapes.QueryAnswer):

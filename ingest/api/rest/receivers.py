@@ -30,17 +30,19 @@ class ReceiverAnswer(serializers.Serializer):
     name = serializers.CharField()
     kind = serializers.ChoiceField(
         choices=["alertmanager", "webhook", "release-webhook"],
-        help_text="The last one is told of releases, the others of alerts.",
+        help_text="The last kind receives release notifications, the others alerts.",
     )
     state = serializers.ChoiceField(choices=["working", "failing", "untested"])
     address = serializers.CharField(help_text="Scheme, host and port.")
-    told_at = serializers.IntegerField(allow_null=True, help_text="When it last took a message.")
-    failing_since = serializers.IntegerField(allow_null=True, help_text="null while it takes messages.")
-    failures = serializers.IntegerField(help_text="Messages that it did not take since then.")
-    problem = serializers.CharField(help_text="Why it took none; empty while it does.")
+    told_at = serializers.IntegerField(allow_null=True, help_text="When it last accepted a message.")
+    failing_since = serializers.IntegerField(
+        allow_null=True, help_text="When deliveries began to fail; null while they succeed."
+    )
+    failures = serializers.IntegerField(help_text="Failed deliveries since then.")
+    problem = serializers.CharField(help_text="Why deliveries fail; empty while they succeed.")
     hint = serializers.CharField(help_text="What to do.")
     message = serializers.CharField(
-        help_text="All of it in sentences, with what it refused about the caller's tenant during the last day."
+        help_text="A summary, with the messages of the caller's tenant that were rejected in the last day."
     )
 
 
@@ -48,18 +50,20 @@ class ReceiversAnswer(serializers.Serializer):
     """All receivers."""
 
     receivers = ReceiverAnswer(many=True)
-    is_known = serializers.BooleanField(help_text="false after the first start until a worker names them.")
+    is_known = serializers.BooleanField(
+        help_text="false until a worker has reported its receivers after the first start."
+    )
     may_test = serializers.BooleanField(help_text="Whether the caller may test them.")
 
 
 class TestAnswer(serializers.Serializer):
     """Result of a test message."""
 
-    status = serializers.IntegerField(help_text="HTTP status of the answer; 0 without one.")
+    status = serializers.IntegerField(help_text="HTTP status of the response; 0 if there was none.")
     answer = serializers.CharField(help_text="Its beginning.")
-    problem = serializers.CharField(help_text="Why the test was not taken; empty when it was.")
+    problem = serializers.CharField(help_text="Why the test failed; empty if it succeeded.")
     hint = serializers.CharField(help_text="What to do.")
-    message = serializers.CharField(help_text="All of it in sentences.")
+    message = serializers.CharField(help_text="A human-readable summary.")
 
 
 class ReceiversView(ApiView):

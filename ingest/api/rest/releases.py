@@ -21,14 +21,14 @@ class ReleaseAnswer(serializers.Serializer):
 
     service_name = serializers.CharField()
     value = serializers.CharField()
-    first_seen_ms = serializers.IntegerField(help_text="When its first profiles are from, to a 120th of the range.")
+    first_seen_ms = serializers.IntegerField(help_text="Time of its first profiles, accurate to 1/120 of the range.")
     before = serializers.CharField(help_text="The release it follows.")
 
 
 class ReleasesAnswer(shapes.QueryAnswer):
     """Releases in the order of time."""
 
-    label = serializers.CharField(help_text="Label that has them, the tenant's setting `release_label`.")
+    label = serializers.CharField(help_text="The label that identifies releases: the tenant's setting `release_label`.")
     releases = ReleaseAnswer(many=True)
 
 

@@ -184,7 +184,7 @@ class LabelValuesView(RenderView):
         """List the values of a label as a JSON array."""
         label = request.query_params.get("label", "")
         if not label:
-            raise Refused(Rejection(Reason.BAD_REQUEST, "label is missing: which label?"))
+            raise Refused(Rejection(Reason.BAD_REQUEST, "label is missing. Set it to the name of a label."))
         matchers = parse_selector(request.query_params.get("query") or "{}")
         if isinstance(matchers, Rejection):
             raise Refused(matchers)

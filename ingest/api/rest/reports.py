@@ -59,7 +59,7 @@ class ReportQuery(RangeQuery):
         length_ms = round(length_ms, -3)
         if not 0 < length_ms <= min(_MOST_DAYS * DAY_MS, until_ms - DAY_MS):
             message = (
-                f"A report begins in the past, after 1970 and before its end, and is {_MOST_DAYS} days long at most."
+                f"A report must start in the past, after 1970 and before its end, and cover at most {_MOST_DAYS} days."
             )
             raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)
         return {**attrs, "period": Period.of(until_ms - length_ms, until_ms)}

@@ -82,7 +82,7 @@ class InstanceAnswer(serializers.Serializer):
     shown_state = serializers.CharField(help_text="The same, or UNHEALTHY without a recent heartbeat.")
     healthy = serializers.BooleanField(help_text="Whether its heartbeat is recent.")
     writable = serializers.BooleanField(help_text="Whether it takes pushes now.")
-    readable = serializers.BooleanField(help_text="Whether it answers queries now.")
+    readable = serializers.BooleanField(help_text="Whether it serves queries now.")
     registered_at = serializers.FloatField(allow_null=True, help_text="Seconds since the epoch; null = unknown.")
     versions = serializers.ListField(
         child=serializers.ListField(), help_text="Pairs of a protocol's name and its version."
@@ -126,7 +126,9 @@ class RingAnswer(serializers.Serializer):
         help_text="Ingesters that have left the ring and can be restarted.",
     )
     verdict = VerdictAnswer()
-    problems = serializers.ListField(child=serializers.CharField(), help_text="The lines of the verdict if there are.")
+    problems = serializers.ListField(
+        child=serializers.CharField(), help_text="The problems of the health status, if any."
+    )
     notices = serializers.ListField(child=serializers.CharField())
 
 

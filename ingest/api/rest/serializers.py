@@ -55,7 +55,7 @@ def partial_field() -> serializers.BooleanField:
     return serializers.BooleanField(
         required=False,
         default=False,
-        help_text="Answer with what there is when a source is away; `sources` says who. Without it that is an error.",
+        help_text="Return a partial result, not an error, if a source is unavailable; `sources` says which.",
     )
 
 
@@ -133,7 +133,7 @@ class SampleQuery(ProfileQuery):
         serializers.RegexField(_PROFILE_ID, error_messages={"invalid": "is not a UUID."}), "Only these profiles."
     )
     span = _many(
-        serializers.RegexField(_SPAN_ID, error_messages={"invalid": "is not 16 hex digits with one above 0."}),
+        serializers.RegexField(_SPAN_ID, error_messages={"invalid": "must be 16 hex digits, not all zero."}),
         "Only samples of these spans.",
     )
     min_value = CountField(
@@ -261,7 +261,7 @@ class SourcesAnswer(serializers.Serializer):
         help_text="Whether the result is guaranteed to contain every acknowledged profile."
     )
     resolution_ms = serializers.IntegerField(
-        help_text="Above 0: of deleted profiles sums of so long remain, which count whole at the ends of the range."
+        help_text="If above 0: resolution of the roll-ups used, which count in full at the ends of the range."
     )
     approximate = serializers.BooleanField(
         help_text="Whether roll-ups of expired profiles may count some twice, or lack the hour around deleted ones."
@@ -272,7 +272,7 @@ class ShownAnswer(serializers.Serializer):
     """Part of an answer that describes the request."""
 
     unread_parameters = serializers.ListField(
-        child=serializers.CharField(), required=False, help_text="Parameters that had no part in the answer."
+        child=serializers.CharField(), required=False, help_text="Parameters that were ignored."
     )
 
 
@@ -282,7 +282,7 @@ class QueryAnswer(ShownAnswer):
     sources = SourcesAnswer()
     profiles = serializers.IntegerField(help_text="Profiles merged, each counted once.")
     unread_parameters = serializers.ListField(
-        child=serializers.CharField(), required=False, help_text="Names in the address that no parameter has."
+        child=serializers.CharField(), required=False, help_text="Unknown parameters in the query string."
     )
 
 
@@ -358,7 +358,7 @@ class ValuesAnswer(QueryAnswer):
 
     unit = serializers.CharField()
     in_use = serializers.BooleanField(
-        help_text="Whether values are averages over time of what is in use, such as memory; others are sums."
+        help_text="Whether values are time-weighted averages of a gauge, such as memory in use, rather than sums."
     )
 
 
@@ -473,7 +473,7 @@ def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...])
     for one in matchers:
         if profile_type is not None and (one.name, one.op) == ("__name__", "=") and one.value != profile_type.name:
             service = json.dumps(one.value, ensure_ascii=False)
-            said = f"{one.value!r} is no name of {profile_type.id}. Did you mean {{service_name={service}}}?"
+            said = f"{one.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
             raise serializers.ValidationError({"query": said}, code=Reason.BAD_SELECTOR.value)
 
 

@@ -40,7 +40,10 @@ def understood(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
     for written, value in said:
         name = written.strip()
         if _is_credential(name, value):
-            message = f"{name} would be a label that everybody reads. Send credentials in the header Authorization."
+            message = (
+                f"{name} would be stored as a label that all users can read. Send credentials in the "
+                "Authorization header."
+            )
             return Rejection(Reason.BAD_REQUEST, message)
         if name == _APP_NAME:
             app_text = value

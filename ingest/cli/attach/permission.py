@@ -49,8 +49,8 @@ def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str
     """Return why process ``pid`` may not be looked into, and what to do; ``command`` does the same as root."""
     if found.scope >= 3:
         return (
-            "This kernel lets nobody look into another process: kernel.yama.ptrace_scope is 3, which holds until the "
-            "machine is started again. Start the program with `phlare run` instead."
+            "The kernel forbids attaching to processes: kernel.yama.ptrace_scope is 3, which only a reboot "
+            "resets. Start the program with `phlare run` instead."
         )
     if found.is_root and not found.has_capability:
         return (

@@ -21,7 +21,7 @@ from ingest.wiring.installation import require_consistency
 class Command(BaseCommand):
     """Shows and runs compaction."""
 
-    help = "Show which blocks are to be merged, merge them now, or retry merges that were set aside after failures."
+    help = "Show pending compaction jobs, run them now, or retry jobs that were set aside after failures."
     requires_system_checks = ("phlare",)  # all others load the whole web side
 
     def add_arguments(self, parser: ArgumentParser) -> None:

@@ -80,7 +80,7 @@ class Command(CommandWithExamples):
                 samples, are_all = count_deletable(selection)
             except (NotReady, QueryRefused, Unavailable) as error:
                 raise CommandError(str(error)) from error
-            note = "" if counted.sources.complete else " at least; some sources did not answer"
+            note = "" if counted.sources.complete else " at least; some sources did not respond"
             self.stdout.write(f"{counted.value} profiles, each counted once per sample type{note}")
             if names_metrics(matchers):
                 self.stdout.write(f"{samples} samples of metrics{'' if are_all else ' at least'}")

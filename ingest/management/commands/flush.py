@@ -17,14 +17,16 @@ class Command(BaseCommand):
     """Asks for a flush and returns once everything is uploaded."""
 
     help = (
-        "Have every ingester upload all that it has, and wait until that is done. Fails when something that was "
-        "acknowledged could not be uploaded."
+        "Make every ingester upload all its data, and wait until it has. Fails if acknowledged data could "
+        "not be uploaded."
     )
     requires_system_checks = ("phlare",)  # all others load the whole web side
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
-        parser.add_argument("--no-wait", action="store_true", help="return once the ingesters have heard it")
+        parser.add_argument(
+            "--no-wait", action="store_true", help="return once the ingesters have received the command"
+        )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Flush every ingester. One that does not answer does not stop the others."""

@@ -37,7 +37,7 @@ examples:
 def _label(text: str) -> tuple[str, str]:
     found = re.fullmatch(r"(?!__)([a-zA-Z_][a-zA-Z0-9_]*)=(.*)", text)
     if found is None:
-        raise ArgumentTypeError(f"{text!r} is no label; write it like cluster=eu")
+        raise ArgumentTypeError(f"{text!r} is not a label; write it like cluster=eu")
     return found[1], found[2]
 
 
@@ -60,7 +60,7 @@ class Command(CommandWithExamples):
             metavar="NAME=VALUE",
             help="add a label to series that lack it; give the external_labels that remote write adds",
         )
-        parser.add_argument("--again", action="store_true", help="do not pass over what was imported before")
+        parser.add_argument("--again", action="store_true", help="also import sources that were imported before")
         add_yes(parser)
 
     def handle(self, *_args: Any, **options: Any) -> None:

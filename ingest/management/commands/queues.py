@@ -80,7 +80,7 @@ class Command(CommandWithExamples):
     def _tell(self, done: QueueOutcome) -> None:
         self.stdout.write(
             f"{done.instance}: {done.messages} messages taken out, {done.records} records stored elsewhere, "
-            f"{done.refused} refused, {done.gone} payloads had expired, {done.damaged} damaged, "
+            f"{done.refused} rejected, {done.gone} payloads had expired, {done.damaged} damaged, "
             f"{done.reads} reads dropped"
         )
         if done.why_left:

@@ -43,9 +43,7 @@ examples:
 class Command(CommandWithExamples):
     """Loads, shows and deletes rules, and tests who is told of alerts."""
 
-    help = (
-        "Load alerting and recording rules from files as Prometheus has them, show or delete them, and test receivers."
-    )
+    help = "Load alerting and recording rules from Prometheus rule files, show or delete them, and test receivers."
     requires_system_checks = ("phlare",)  # all others load the whole web side
     examples = _EXAMPLES
 
@@ -106,7 +104,11 @@ class Command(CommandWithExamples):
             for named, record in known or ():
                 self.stdout.write(f"{named.name} ({named.origin}): {_fared(record)}")
             if not known:
-                why = "no worker has said yet whom it tells" if known is None else "nobody is told; see docs/alerts.md"
+                why = (
+                    "no worker has reported its receivers yet"
+                    if known is None
+                    else "no receivers are configured; see docs/alerts.md"
+                )
                 self.stdout.write(why)
             return
         receiver = next((named for named, _ in known or () if named.name == name), None)
@@ -132,4 +134,4 @@ def _fared(record: Record) -> str:
     """Return the state of a receiver in a sentence."""
     state, message = record.state({one.tenant for one in record.refused})
     told = f"{datetime.fromtimestamp(record.told_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC" if record.told_ms else "never"
-    return f"{state}, last told {told}. {message}".rstrip()
+    return f"{state}, last notified {told}. {message}".rstrip()

@@ -141,13 +141,11 @@ def _why_unsure(sides: Sequence[Side], steps: Sequence[Observed]) -> str:
     """Return why these observations tell nothing, or nothing."""
     for side, one in zip(sides, steps, strict=True):
         if not np.isclose(one.wholes.sum(), side.whole):
-            return (
-                "Some servers run an older version and cannot tell a change from chance. Ask again after the upgrade."
-            )
+            return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
     if min(map(len, steps)) < LEAST_STEPS:
         return (
-            f"There are profiles in {len(steps[0])} and {len(steps[1])} stretches of time; a change can be told from "
-            f"chance with {LEAST_STEPS} of each."
+            f"The two sides have profiles in {len(steps[0])} and {len(steps[1])} time intervals; a "
+            f"significance test needs {LEAST_STEPS} on each side."
         )
     return ""
 

@@ -47,5 +47,5 @@ def too_large(size: str, most: str) -> Rejection:
     """Return the refusal of an export of ``size``."""
     return Rejection(
         Reason.QUERY_LIMIT,
-        f"The export would have {size}, at most {most} are made. Narrow the query, or give max_nodes.",
+        f"The export would have {size}, and the limit is {most}. Narrow the query, or set max_nodes.",
     )

@@ -8,9 +8,9 @@ RECORD_PYTHON_STACKS = "record stacks with phlare run, py-spy record or python -
 _OF_MEMRAY = "a recording of memray; export it with memray transform csv"
 _OF_GPERFTOOLS = "of gperftools; convert it with pprof -proto PROGRAM FILE > profile.pb.gz"
 _BY_SPEEDSCOPE = "open it in speedscope, which exports a file that can be read"
-_PAGE = "a page; take the data it was made from"
-_DRAWING = "a drawing; take the data it was made from"
-_PICTURE = "a picture; take the data it was made from"
+_PAGE = "a web page; upload the profile it was made from"
+_DRAWING = "a drawing; upload the profile it was made from"
+_PICTURE = "a picture; upload the profile it was made from"
 _GO_TEXT = "Go's text for people to read; fetch the profile without debug= in its address"
 
 #: By how files begin.
@@ -23,7 +23,7 @@ _BEGINNINGS = (
     (b"\x04\x08", "marshalled by Ruby, as stackprof does; export it with stackprof --stackcollapse"),
     (b"JAVA PROFILE ", "a heap dump of Java, which has objects and no stacks; record allocations with JFR"),
     (b"gmon", "a profile of gprof; record with perf and export it with perf script"),
-    (b"\x7fELF", "a program; take the profile that was recorded of it"),
+    (b"\x7fELF", "a program; upload a profile of it"),
     (b"SQLite format 3", "a database"),
     (b"PK\x03\x04", "a zip archive; unpack it"),
     (b"7z\xbc\xaf", "a 7z archive; unpack it"),
@@ -35,7 +35,7 @@ _BEGINNINGS = (
     (b"\x89PNG", _PICTURE),
     (b"%PDF", _PICTURE),
     (b"<!", _PAGE),
-    (b"<?xml", "a drawing or a page; take the data it was made from"),
+    (b"<?xml", "a drawing or a web page; upload the profile it was made from"),
     (b"<html", _PAGE),
     (b"<svg", _DRAWING),
 )
@@ -66,7 +66,10 @@ _PATTERNS = tuple(
             f"a call tree copied from Instruments; {_BY_SPEEDSCOPE}",
         ),
         (rb"desc: [^\n]*\ncmd: ", "a recording of massif"),
-        (rb"[^\n]*\n?full thread dump", "a thread dump of Java, one moment of it; record with JFR or async-profiler"),
+        (
+            rb"[^\n]*\n?full thread dump",
+            "a Java thread dump, which is a single snapshot; record with JFR or async-profiler",
+        ),
         (rb"analysis of sampling ", "a report of macOS; record with samply, or export from Instruments"),
         (rb"flat profile:", "a report of gprof; record with perf and export it with perf script"),
         (rb"\s*[0-9]+ function calls", "a report of pstats; save the statistics with dump_stats"),

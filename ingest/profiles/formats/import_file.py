@@ -70,7 +70,7 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
 def check_text(chosen: FileFormat, plain: bytes) -> None:
     """Raise Refused for a binary file that is to be read as a format of text."""
     if chosen not in _BINARY and not is_text(plain):
-        raise malformed(f"{chosen.value} is text, and this begins with bytes that no text has")
+        raise malformed(f"{chosen.value} is a text format, but the file begins with binary data")
 
 
 def _told(rejection: Rejection, taken_for: str) -> Rejection:

@@ -108,7 +108,7 @@ def parse_position(text: str) -> DefaultRulesPosition | Rejection:
         return DefaultRulesPosition(text)
     except ValueError:
         return _refused(
-            f"{text[:100]!r} is no position of the default rules; there are {', '.join(DefaultRulesPosition)}."
+            f"{text[:100]!r} is not a position of the default rules; choose from {', '.join(DefaultRulesPosition)}."
         )
 
 
@@ -122,7 +122,7 @@ def _entries(text: str) -> list[Any] | str:
     if found is None:
         return []
     if not isinstance(found, list):
-        return "The rules have to be a list, each of them an object such as {action: drop, regex: ...}."
+        return "The rules must be a list of objects such as {action: drop, regex: ...}."
     if len(found) > MAX_RULES:
         return f"There are {len(found)} rules, at most {MAX_RULES} are allowed."
     return found
@@ -130,14 +130,14 @@ def _entries(text: str) -> list[Any] | str:
 
 def _rule(entry: Any) -> RelabelRule | str:
     if not isinstance(entry, dict):
-        return "it has to be an object with keys such as action and regex."
+        return "a rule must be an object with keys such as action and regex."
     unknown = sorted(str(key) for key in entry if key not in _KEYS)
     if unknown:
-        return f"{unknown[0][:100]!r} is no key of a rule; there are {', '.join(sorted(_KEYS))}."
+        return f"{unknown[0][:100]!r} is not a key of a rule; choose from {', '.join(sorted(_KEYS))}."
     try:
         action = Action(str(entry.get("action", Action.REPLACE.value)).lower())
     except ValueError:
-        return f"{str(entry['action'])[:100]!r} is no action; there are {', '.join(Action)}."
+        return f"{str(entry['action'])[:100]!r} is not an action; choose from {', '.join(Action)}."
     allowed = _ONLY_KEYS.get(action, _KEYS)
     for key in entry:
         if key != "action" and key not in allowed:
@@ -159,13 +159,13 @@ def _values(entry: dict[str, Any]) -> dict[str, Any] | str:
         if key in entry:
             value = entry[key]
             if isinstance(value, bool) or not isinstance(value, str | int | float):
-                return f"{key} has to be a text."
+                return f"{key} must be a string."
             values[key] = str(value)
             if key != "regex" and len(values[key]) > _MAX_PART_CHARS:
                 return f"{key} has more than {_MAX_PART_CHARS} characters."
     names = entry.get("source_labels", [])
     if not isinstance(names, list) or not all(isinstance(name, str) and _is_label(name) for name in names):
-        return "source_labels has to be a list of label names."
+        return "source_labels must be a list of label names."
     if len(names) > MAX_SOURCE_LABELS:
         return f"it has {len(names)} source labels, at most {MAX_SOURCE_LABELS} are allowed."
     values["source_labels"] = tuple(names)
@@ -174,7 +174,7 @@ def _values(entry: dict[str, Any]) -> dict[str, Any] | str:
     if modulus is None:
         return f"modulus: {no_count(written)}"
     if not 0 <= modulus <= _MAX_MODULUS:
-        return "modulus has to be a positive number."
+        return "modulus must be a positive number."
     values["modulus"] = modulus
     return values
 
@@ -184,11 +184,11 @@ def _incomplete(rule: RelabelRule) -> str:
     if rule.action in _NEEDS_TARGET and not rule.target_label:
         return f"{rule.action} needs a target_label."
     if rule.action is Action.REPLACE and not _LABEL_TEMPLATE.fullmatch(rule.target_label):
-        return f"{rule.target_label[:100]!r} is no label name."
+        return f"{rule.target_label[:100]!r} is not a valid label name."
     if rule.target_label and rule.action is not Action.REPLACE and not _is_label(rule.target_label):
-        return f"{rule.target_label[:100]!r} is no label name."
+        return f"{rule.target_label[:100]!r} is not a valid label name."
     if rule.action is Action.LABELMAP and not _LABEL_TEMPLATE.fullmatch(rule.replacement):
-        return f"{rule.replacement[:100]!r} makes no label name."
+        return f"{rule.replacement[:100]!r} does not produce a valid label name."
     if rule.action is Action.HASHMOD and not rule.modulus:
         return "hashmod needs a modulus above 0."
     return ""

@@ -142,7 +142,7 @@ def _flat_lists(lists: Any) -> tuple[I64, Any]:
     offsets = np.array(rows.offsets, np.int64)
     flat = rows.flatten()
     if rows.null_count or flat.null_count:
-        raise ValueError("a null where none may be")
+        raise ValueError("a null in a required column")
     if pa.types.is_fixed_size_binary(flat.type):
         halves = np.frombuffer(flat.buffers()[1], ">u8")[2 * flat.offset :][: 2 * len(flat)]
         return offsets - offsets[0], halves.astype(np.uint64).reshape(-1, 2)

@@ -143,6 +143,6 @@ class BlockSeries:
 def _coded(texts: Any) -> tuple[list[str], I64]:
     """Return the distinct texts, and int64[n], the place of each of ``texts`` among them."""
     if texts.null_count:
-        raise ValueError("a null where none may be")
+        raise ValueError("a null in a required column")
     encoded = texts if pa.types.is_dictionary(texts.type) else texts.dictionary_encode()
     return encoded.dictionary.to_pylist(), np.array(encoded.indices, np.int64)

@@ -164,7 +164,7 @@ def column(table: Any, name: str, dtype: Any) -> NDArray[Any]:
 def owned(values: Any, dtype: Any) -> NDArray[Any]:
     """Return values without nulls as a writable array of its own."""
     if values.null_count:
-        raise ValueError("a null where none may be")
+        raise ValueError("a null in a required column")
     return np.array(values.to_numpy(zero_copy_only=False) if isinstance(values, pa.Array) else values.to_numpy(), dtype)
 
 
@@ -191,7 +191,7 @@ def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
         places = [np.zeros(0, np.int64)]
         for chunk in texts.dictionary_encode().chunks:
             if chunk.null_count:
-                raise ValueError("a null where none may be")
+                raise ValueError("a null in a required column")
             places.append(chunk.indices.to_numpy().astype(np.int64) + known)
             dictionaries.append(chunk.dictionary.cast(pa.large_string()))
             known += len(chunk.dictionary)

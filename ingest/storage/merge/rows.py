@@ -91,7 +91,7 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
         _check_rows(len(rows), largest, bounds)
         size = _output_bytes(rows, sources)
         if size > bounds.output_bytes:
-            raise CompactionTooLarge(largest.block.part_id, f"{size} bytes at one moment of one service")
+            raise CompactionTooLarge(largest.block.part_id, f"{size} bytes at one timestamp of one service")
     return rows, read
 
 
@@ -153,7 +153,7 @@ def _distinct(held: list[Rows]) -> Rows:
 
 def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
     if count > bounds.rows:
-        raise CompactionTooLarge(source.block.part_id, f"more than {bounds.rows} rows at one moment of one service")
+        raise CompactionTooLarge(source.block.part_id, f"more than {bounds.rows} rows at one timestamp of one service")
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:

@@ -133,4 +133,4 @@ def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
 
 def _check(source: Source, size: int, most: int, what: str) -> None:
     if size > most:
-        raise CompactionTooLarge(source.block.part_id, f"more than {most} {what} at one moment of one service")
+        raise CompactionTooLarge(source.block.part_id, f"more than {most} {what} at one timestamp of one service")

@@ -41,7 +41,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--host",
             default="127.0.0.1",
-            help="address of this host that web processes and workers reach, and nobody else; default: %(default)s",
+            help="address of this host that only web processes and workers can reach; default: %(default)s",
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:

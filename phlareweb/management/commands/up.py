@@ -78,7 +78,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--replication-factor",
             type=whole_number,
-            help="copies of every profile (default: 3, or as many as there are ingesters)",
+            help="replicas of every profile (default: 3, or the number of ingesters if that is smaller)",
         )
         parser.add_argument(
             "--web-workers", type=whole_number, default=2, help="web server processes (default: %(default)s)"

@@ -188,7 +188,7 @@ def test_the_command_says_how_it_goes_with_receivers(site: Site) -> None:
     out = io.StringIO()
     call_command("rules", "receivers", stdout=out)
     assert out.getvalue() == (
-        "x (http://chat.example): failing, last told never. "
+        "x (http://chat.example): failing, last notified never. "
         "It failed (HTTP 500). Look. 3 messages failed since 2027-01-15 08:00:00 UTC.\n"
     )
     with pytest.raises(CommandError, match="there are x"):

@@ -100,7 +100,7 @@ def test_a_function_is_shown_between_its_callers_and_what_it_calls(shop: Site) -
 
 def test_two_releases_are_compared_and_one_says_how_sure_that_is(shop: Site) -> None:
     text = ask("compare", service="checkout{version=1.5.0}", base="version=1.4.0", **{"from": "now-2h"})
-    assert "Verdict: unsure. There are profiles in 1 and 1 stretches of time" in text
+    assert "Verdict: unsure. The two sides have profiles in 1 and 1 time intervals" in text
     assert 'Before: {service_name="checkout", version="1.4.0"}, process_cpu:cpu' in text
     assert "  0.0%  50.0%  may be chance: load_tax_rate (new), called by price_items" in text
     assert "/diff?type=process_cpu" in text

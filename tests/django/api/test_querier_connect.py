@@ -456,7 +456,7 @@ def test_who_allows_it_gets_the_rest_of_graphs_under_names_that_say_so(filled: S
     allowed = {"Phlare-Partial": "true"}
 
     graph = filled.query("SelectMergeStacktraces", select, **allowed).json()["flamegraph"]
-    assert graph["names"][0] == "INCOMPLETE total. Part of the answer is missing: bucket (a block is damaged)."
+    assert graph["names"][0] == "INCOMPLETE total. Part of the result is missing: bucket (a block is damaged)."
     (line,) = filled.query("SelectSeries", {**select, "step": 15}, **allowed).json()["series"]
     assert line["labels"] == [{"name": "incomplete", "value": "true"}]
     nothing = {**select, "labelSelector": '{service_name="nobody"}'}

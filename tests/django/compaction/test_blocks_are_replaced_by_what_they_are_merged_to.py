@@ -265,7 +265,7 @@ def test_a_merge_that_lost_something_replaces_nothing(scene: Scene, replicas: li
     done = scene.run(scene.plan()[0])
     assert done is not None
     assert done.outcome == "failed"
-    assert "rows were made of blocks with [60, 60, 60]" in done.reason
+    assert "rows, but its sources have [60, 60, 60]" in done.reason
     assert scene.visible() == sorted(PROFILES * 3)
 
 

@@ -88,7 +88,7 @@ def test_what_is_no_binary_or_another_or_too_large_is_refused_with_the_reason(se
 
 def test_binaries_without_symbols_are_listed_until_there_are_some() -> None:
     files = OrmDebugFiles()
-    files.want("anonymous", {"abcdef01": "libshop.so", "go/id": "no GNU build ID"}, 1_000)
+    files.want("anonymous", {"abcdef01": "libshop.so", "go/id": "not a GNU build ID"}, 1_000)
     files.put("anonymous", DebugFile("abcdef02", "shop\0", DebugState.READY, has_names=True, changed_at_ms=2_000))
     files.want("anonymous", {"abcdef02": "other"}, 3_000)
     listed = Client().get("/api/v1/binaries").json()["binaries"]

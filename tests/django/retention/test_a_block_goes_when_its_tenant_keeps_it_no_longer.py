@@ -121,8 +121,8 @@ def test_nothing_but_the_folder_of_the_block_is_touched(scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("wrong", "words"),
     [
-        pytest.param({"prefix": "theirs"}, "which is not its tenant's", id="the folder of another tenant"),
-        pytest.param({"max_time_ns": START_NS - 31 * DAY_NS}, "another tenant or time", id="an older time"),
+        pytest.param({"prefix": "theirs"}, "which belongs to another tenant", id="the folder of another tenant"),
+        pytest.param({"max_time_ns": START_NS - 31 * DAY_NS}, "differ in tenant, time", id="an older time"),
     ],
 )
 def test_a_row_that_says_something_else_than_its_block_deletes_nothing(
@@ -154,7 +154,7 @@ def test_a_block_whose_meta_is_damaged_is_left_for_somebody_to_look_at(scene: Sc
     scene.pass_days(1)
     done = scene.round()
     assert (done.deleted, done.failed) == (0, 1)
-    assert "its meta cannot be read" in done.problems[0]
+    assert "its meta.json cannot be read" in done.problems[0]
     assert len(scene.objects(block)) == 7
 
 

@@ -80,4 +80,4 @@ def test_a_range_of_weeks_is_answered_from_sums(scene: Scene) -> None:
     ]
     assert lines[-1].endswith("tenant=team-a")
     assert unknown is not None
-    assert "give its whole name" in unknown["content"][0]["text"]
+    assert "Give its full name" in unknown["content"][0]["text"]

@@ -172,7 +172,7 @@ def test_the_page_says_it_in_a_sentence_and_leads_to_the_source_in_the_same_tena
     ("asked", "said"),
     [
         ({"from": "yesteryear"}, "is not a time"),
-        ({"function": "dumps"}, "needs its library"),
+        ({"function": "dumps"}, "requires `library`"),
         ({"library": "python:<b>"}, "<code>&lt;b&gt;</code> took no CPU time"),
         ({"tenant": "other"}, "No CPU time in this time range"),
     ],

@@ -42,8 +42,8 @@ def test_saved_rules_are_those_of_the_tenant_alone() -> None:
 @pytest.mark.parametrize(
     ("option", "text", "message"),
     [
-        ("ingestion-relabeling-rules", "[{action: explode}]", "Rule 1: 'explode' is no action"),
-        ("ingestion-relabeling-default-rules-position", "middle", "there are first, last, disabled"),
+        ("ingestion-relabeling-rules", "[{action: explode}]", "Rule 1: 'explode' is not an action"),
+        ("ingestion-relabeling-default-rules-position", "middle", "choose from first, last, disabled"),
         ("sample-type-relabeling-rules", "[{target_label: a}]", "a rule for sample types can keep or drop"),
     ],
 )

@@ -80,7 +80,7 @@ def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(clie
 def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, inbox: FixedInbox) -> None:
     attention_records.write_state("anonymous", State(judged_ms=1, problem="The limit max_query_length is 1 ms."))
     found = page(client)
-    assert "Profiles cannot be looked at: The limit max_query_length is 1 ms." in found
+    assert "The profiles cannot be analysed: The limit max_query_length is 1 ms." in found
     assert "Nothing needs attention" not in found
 
 

@@ -152,14 +152,14 @@ def test_a_missing_block_is_listed_who_allows_it_gets_the_rest_and_one_command_l
     headers = {"Content-Type": "application/json", "Phlare-Partial": "true"}
     answer = cluster.request("POST", "/querier.v1.QuerierService/SelectMergeStacktraces", body, headers)[1]
     root, *names = json.loads(answer)["flamegraph"]["names"]
-    assert root.startswith("INCOMPLETE total. Part of the answer is missing: ")
+    assert root.startswith("INCOMPLETE total. Part of the result is missing: ")
     assert set(names) == {"main", *rest}
 
     asked = urlencode({"query": "profile_value", "start": start_ms // 1000, "end": end_ms // 1000, "step": "5m"})
     assert cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}")[0] == 503
     allowed = json.loads(cluster.request("GET", f"/prometheus/api/v1/query_range?{asked}&partial_response=true")[1])
     assert allowed["data"]["result"]
-    assert allowed["warnings"][0].startswith("Part of the answer is missing: ")
+    assert allowed["warnings"][0].startswith("Part of the result is missing: ")
 
     cluster.manage("catalogue", "set-aside", lost.name)
     assert found(cluster, 2, days=2) == (rest, True)

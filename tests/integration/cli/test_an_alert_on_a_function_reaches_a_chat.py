@@ -84,7 +84,7 @@ def test_people_see_who_is_told_and_test_it(cluster: Cluster) -> None:
     assert (chat["name"], chat["kind"], chat["problem"], chat["failing_since"]) == ("webhook", "webhook", "", None)
     before = len(Chat.messages)
     status, body, _ = cluster.request("POST", "/api/v1/receivers/webhook/test")
-    assert (status, json.loads(body)["message"]) == (200, "webhook has taken the test (HTTP 200).")
-    assert cluster.manage("rules", "receivers", "--test", "webhook") == "webhook has taken the test (HTTP 200).\n"
+    assert (status, json.loads(body)["message"]) == (200, "webhook accepted the test (HTTP 200).")
+    assert cluster.manage("rules", "receivers", "--test", "webhook") == "webhook accepted the test (HTTP 200).\n"
     assert [message["commonLabels"]["alertname"] for message in Chat.messages[before:]] == ["TestAlert"] * 2
     assert cluster.request("POST", "/api/v1/receivers/http:%2F%2F127.0.0.1/test")[0] == 404

@@ -92,7 +92,7 @@ def test_what_is_too_old_is_counted_with_its_reason(cluster: Cluster) -> None:
     ended = demo(url_of(cluster), "--hours", "1.1", "--interval", "300")
 
     assert ended.returncode == 1
-    assert "refused as not_in_ingestion_window" in ended.stdout
+    assert "rejected as not_in_ingestion_window" in ended.stdout
 
 
 def test_ctrl_c_ends_it_with_a_summary(cluster: Cluster) -> None:

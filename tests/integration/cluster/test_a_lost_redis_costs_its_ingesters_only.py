@@ -63,7 +63,7 @@ def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
     wait_until_well(cluster)
     assert "redis zone-a" in {one["name"] for one in asked(cluster, "status")["components"]}
     book, started_ms = Book(), time.time_ns() // 1_000_000 - 1000
-    words = "Redis zone-a does not answer, so no pushes reach ingester-0."
+    words = "Redis zone-a does not respond, so no pushes reach ingester-0."
     with Pushers(cluster, book, "counted", pushers=8) as pushers:
         pushers.wait_for_more(20, PATIENCE_SECONDS)
         with servers["zone-a"].lost():

@@ -55,11 +55,11 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
     ),
     "the database is away": (
         lambda cluster: displaced(cluster, "phlareweb.sqlite3", Path.mkdir), "all", "none",
-        "The database does not answer. Start it, or correct PHLARE_DATABASE_URL.", set(),
+        "The database does not respond. Start it, or correct PHLARE_DATABASE_URL.", set(),
     ),
     "Redis is away": (
         lambda cluster: cluster.halted("redis"), "none", "none",
-        "Redis does not answer. Start it, or correct PHLARE_REDIS_URL.", set(),
+        "Redis does not respond. Start it, or correct PHLARE_REDIS_URL.", set(),
     ),
     "a zone is gone": (
         lambda cluster: cluster.halted("ingester-2"), "all", "all",

@@ -87,7 +87,7 @@ def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script
             receivers.get_sender().deliver(endpoint, subject, {})
     assert [(line["event"], line["about"]) for line in lines] == [("message_refused", "SlowTaxes")]
     records = {named.name: record for named, record in receivers.listed() or ()}
-    assert records["webhook"].refused == {TAXES: 'It does not take the message (HTTP 400). "so"'}
+    assert records["webhook"].refused == {TAXES: 'The receiver rejects the message (HTTP 400). "so"'}
     receivers.get_sender().deliver(endpoint, TAXES, {})
     assert not any(record.refused for _, record in receivers.listed() or ())
 
@@ -117,6 +117,6 @@ def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Re
     monkeypatch.setattr("ingest.adapters.receiver_records._TEST_SECONDS", 0.1)
     receivers.announce()
     ((named, _), *_rest) = receivers.listed() or ()
-    assert receivers.send_test(named, "", "root").problem == "No worker has sent it in time."
+    assert receivers.send_test(named, "", "root").problem == "No worker sent the test in time."
     carry_out_one(client)
     assert chat.requests == []

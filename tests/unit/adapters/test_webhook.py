@@ -21,11 +21,11 @@ from tests.support.cluster.cluster import free_port
     [
         (200, "", ""),
         (204, "", ""),
-        (302, "another address", "nobody follows"),
+        (302, "another URL", "not followed"),
         (401, "credentials", "user and password"),
-        (404, "nothing at this path", "path"),
-        (422, "does not take", "answer says why"),
-        (503, "failed", "told again"),
+        (404, "no endpoint at this path", "path"),
+        (422, "rejects the message", "gives the reason"),
+        (503, "failed", "retried"),
     ],
 )
 def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str, advice: str) -> None:
@@ -43,14 +43,14 @@ def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str
 
 def test_without_anybody_there_the_system_says_why() -> None:
     answer = post(parse_address(f"http://127.0.0.1:{free_port()}/secret7"), "", {}, {})
-    assert answer.problem == "It cannot be reached: Connection refused."
+    assert answer.problem == "The receiver cannot be reached: Connection refused."
 
 
 def test_a_server_that_never_answers_is_left(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         answer = post(parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}"), "", {}, {})
-    assert answer == Answer(problem="It does not answer in time.", advice=webhook._AWAY)
+    assert answer == Answer(problem="The receiver did not respond in time.", advice=webhook._AWAY)
 
 
 def test_an_answer_without_an_end_is_one() -> None:

@@ -93,7 +93,7 @@ FAULTS = {
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), State.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
         facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,
-        ["Redis x does not answer, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
+        ["Redis x does not respond, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
         facts(on("x", "x", "y"), redis_faults={"x": AWAY}), State.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
@@ -107,7 +107,7 @@ FAULTS = {
         ["Redis main is nearly full, so no pushes reach i0."],
     ),
     "the main Redis is away, the queues are not": (
-        facts(on("x", "y", "main"), away={Service.REDIS: 5}), State.DOWN, ALL, NONE, ["Redis does not answer"]
+        facts(on("x", "y", "main"), away={Service.REDIS: 5}), State.DOWN, ALL, NONE, ["Redis does not respond"]
     ),
     "this process knows the main Redis only": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), State.DEGRADED, ALL, ALL,
@@ -115,7 +115,7 @@ FAULTS = {
     ),
     "and that is away": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
-        State.DOWN, NONE, NONE, ["Redis does not answer"],
+        State.DOWN, NONE, NONE, ["Redis does not respond"],
     ),
     "an ingester cannot read its Redis": (
         facts(on("x", "y", "z"), words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,

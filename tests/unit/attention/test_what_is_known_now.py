@@ -51,7 +51,7 @@ REFUSED = {"reason": "malformed_profile", "message": 'not a profile; the series 
 def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
     hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, Verdict.REJECTED, "malformed_profile", 3, 0)]
     (found,) = of_inbox([row(Verdict.REJECTED, 3, **REFUSED), row(Verdict.ACCEPTED, 9)], hours, NOW_MS)
-    assert found.text == "Profiles of shop are refused: not a profile"
+    assert found.text == "Profiles of shop are rejected: not a profile"
     assert found.path == "/inbox?show=rejected&service_name=shop"
     assert found.chart is not None
     assert found.chart.values[-2:] == (0.0, 3.0)

@@ -35,7 +35,7 @@ def test_what_is_wrong_with_one_file_does_not_stop_the_others(tmp_path: Path) ->
     assert ended.exit_code == 1, ended.output
     assert [(one["state"], one["problem"]) for one in json.loads(ended.output)["files"]] == [
         ("", "No such file or directory"),
-        ("", "the file is no ELF binary"),
+        ("", "the file is not an ELF binary"),
         ("", "No."),
         ("unusable", "The file is stripped."),
         ("ready", ""),

@@ -56,7 +56,7 @@ def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_hours_that_may_count_twice_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     _, result = run(monkeypatch, {**ANSWER, "repeated": ANSWER["missing"]})
-    assert "May count profiles twice: 2024-10-04 22:00 to 2024-10-05 00:00" in result.stderr
+    assert "Totals for 2024-10-04 22:00 to 2024-10-05 00:00" in result.stderr
 
 
 def test_each_release_that_has_a_function_is_told_with_its_times(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -77,4 +77,4 @@ def test_each_release_that_has_a_function_is_told_with_its_times(monkeypatch: py
 
 def test_a_function_that_is_nowhere_is_no_empty_table(monkeypatch: pytest.MonkeyPatch) -> None:
     _, result = run(monkeypatch, {**ANSWER, "series": []})
-    assert result.stdout == "work is in none of the sums.\n"
+    assert result.stdout == "work was not found in the roll-ups of this range.\n"

@@ -80,7 +80,7 @@ def test_the_summary_names_every_kind_and_every_reason() -> None:
 
     assert tally.lines() == [
         "  checkout     process_cpu       2 stored, 1 not stored",
-        "  refused as not_in_ingestion_window 1 times: too old",
-        "  refused as invalid_labels 1 times",
+        "  rejected as not_in_ingestion_window 1 times: too old",
+        "  rejected as invalid_labels 1 times",
         "  2 pushes were retried because the server asked for it or was unreachable",
     ]

@@ -263,7 +263,7 @@ def test_closing_sends_what_gathered_behind_an_unanswered_batch(patient: Batcher
 
 
 class StuckWire(Wire):
-    """Redis does not answer until the test says so, by which time its time-out has passed."""
+    """Redis does not respond until the test says so, by which time its time-out has passed."""
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()

@@ -61,7 +61,7 @@ def test_the_refusal_names_the_limit_the_number_and_the_series(tenant: Tenant) -
         tenant.push(one_series(number))
     (item,) = tenant.push(one_series(7))
     assert item.reason is Reason.SERIES_LIMIT
-    for words in ("3 active series of at most 3", "max_global_series_per_tenant", 'number="7"', "20 minutes"):
+    for words in ("3 of 3 active", "max_global_series_per_tenant", 'number="7"', "20 minutes"):
         assert words in item.message
 
 

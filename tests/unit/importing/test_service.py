@@ -231,7 +231,7 @@ def test_text_has_escapes_exemplars_quoted_names_and_any_order(target: Target) -
         (b"a 1 1\n\na{b=c} 1 2\n# EOF\n", "line 3: .* is not like"),
         (b"a 1 1700000000\na 1 17", "the last line is not '# EOF'"),
         (b"", "the last line is not '# EOF'"),
-        (b"\x1f\x8b\x08", "line 1: this is no text"),
+        (b"\x1f\x8b\x08", "line 1: not UTF-8 text"),
     ],
 )
 def test_what_is_wrong_in_a_text_is_named_with_its_line(target: Target, content: bytes, said: str) -> None:

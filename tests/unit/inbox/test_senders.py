@@ -76,7 +76,7 @@ def test_of_a_program_without_work_it_is_told_what_it_did() -> None:
     (note,) = notes_on(sender, quiet, True, NOW_MS)
 
     assert note.text == "In the last 10 minutes it used 1.5 s of CPU time."
-    assert note.advice.startswith("That is right for a program that rests or has ended.")
+    assert note.advice.startswith("This is expected if the program is idle or has exited.")
     assert "phlare attach PID --children" in note.advice
     assert topics(sender, quiet, is_latest=False) == []
     assert topics(sender, Work(2e9)) == []

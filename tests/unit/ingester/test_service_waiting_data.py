@@ -62,4 +62,4 @@ def test_a_deletion_that_does_not_wait_for_queries_is_refused(
         tmp_path, query_deadline_seconds=30, retention_delay_seconds=delay_seconds
     ).validate_retention()
     assert len(found) == problems
-    assert all("shorter than a query may read a block" in sentence for sentence in found)
+    assert all("for which a query may read a block" in sentence for sentence in found)

@@ -62,7 +62,7 @@ def test_only_cpu_time_over_the_budget_fails(pytester: pytest.Pytester) -> None:
         r"The test took 2\d\.\d ms of CPU; the budget is 10 ms\.",
         r"The test took 2\d\.\d ms of CPU, 2\d\.\d ms of it in other threads; the budget is 10 ms\.",
         r"load_tax_rate took 2\d\.\d ms of CPU; the budget is 5 ms\.",
-        r"load_tax_rate never ran in this test, so its budget says nothing\. .*",
+        r"load_tax_rate never ran in this test, so its budget cannot be checked\. .*",
     ])  # fmt: skip
 
 

@@ -43,7 +43,7 @@ def test_an_ingester_finds_its_redis(urls: str, zone: str, own: str, others: dic
         (f"a={A},a={B}", "", "the name of entry 2 is taken"),
         (f"main={A}", "", "the name of entry 1 is taken"),
         (f"a={A}", "b", "Write one of main, a."),
-        (f"a={A}", A, "is no name in PHLARE_QUEUE_REDIS_URLS"),
+        (f"a={A}", A, "is not a name in PHLARE_QUEUE_REDIS_URLS"),
     ],
 )
 def test_a_mistake_is_named_without_the_password(urls: str, own: str, words: str) -> None:

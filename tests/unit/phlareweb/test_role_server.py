@@ -36,7 +36,7 @@ def test_a_loop_that_stands_needs_a_restart_only_while_redis_answers() -> None:
     world.seconds = 60
     assert told(pulse) == ("", "")
     world.seconds = 61
-    assert told(pulse) == ("Its main loop has stood for 61 s.",) * 2
+    assert told(pulse) == ("The main loop has been stalled for 61 s.",) * 2
     world.has_redis = False
     assert told(pulse) == ("Redis is unavailable.", "")
     world.has_redis = True

@@ -115,7 +115,7 @@ def test_an_answer_that_cannot_be_complete_ends_when_all_have_spoken() -> None:
 def test_a_negative_delay_and_an_answer_that_needs_nobody_are_refused() -> None:
     with pytest.raises(ValueError, match="must not be negative"):
         Asking(groups("a1"), 1, -0.1)
-    with pytest.raises(ValueError, match="needs nobody"):
+    with pytest.raises(ValueError, match="at least one source"):
         Asking(groups("a1"), 0, 1.0)
 
 

@@ -139,7 +139,7 @@ def test_a_series_ends_at_the_first_step_without_a_profile() -> None:
 
 
 def test_a_metric_of_functions_asks_for_one(sources: MemorySources) -> None:
-    with pytest.raises(QueryError, match="name it"):
+    with pytest.raises(QueryError, match="requires a function"):
         ask(sources, "profile_function_self")
 
 

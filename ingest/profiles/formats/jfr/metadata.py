@@ -88,5 +88,5 @@ def _classes(rows: list[list[int]], texts: list[str]) -> dict[int, JfrClass]:
 def _number(text: str) -> int:
     """Return the number that a string says; Refused when it says none."""
     if not text.isascii() or not text.isdigit() or len(text) > _MAX_ID_DIGITS:
-        raise malformed(f"the metadata says {text[:40]!r} where a number is due")
+        raise malformed(f"the metadata has {text[:40]!r} where a number is expected")
     return int(text)

@@ -109,7 +109,7 @@ def test_text_of_the_user_is_no_sql(tmp_path: Path) -> None:
 
 
 def test_no_time_is_refused_with_an_example(tmp_path: Path) -> None:
-    with pytest.raises(ArchiveError, match="'yesterday' is no time: write it as 2026-12-20 08:00"):
+    with pytest.raises(ArchiveError, match="'yesterday' is not a time: write it as 2026-12-20 08:00"):
         phlareweb.open(tmp_path, since="yesterday")
 
 

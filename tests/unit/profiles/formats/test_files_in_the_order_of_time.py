@@ -195,7 +195,7 @@ def test_of_too_many_calls_and_threads_the_largest_are_kept_and_the_rest_is_told
 def test_a_picture_that_is_said_to_be_text_is_refused() -> None:
     refused = time_order_of_file(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", DEFAULT_LIMITS, "perf_script", MAX_BARS)
     assert isinstance(refused, Rejection)
-    assert "is text" in refused.message
+    assert "is a text format" in refused.message
 
 
 def test_a_file_without_times_has_no_threads_and_one_of_years_is_refused() -> None:

@@ -53,16 +53,16 @@ def test_a_modulus_is_a_number() -> None:
     [
         pytest.param("x" * (MAX_TEXT_CHARS + 1), "at most 65536", id="a text too long"),
         pytest.param(json.dumps([{"target_label": "a"}] * (MAX_RULES + 1)), "at most 100", id="too many rules"),
-        pytest.param("{a: b}", "have to be a list", id="an object"),
-        pytest.param("just words", "have to be a list", id="words"),
+        pytest.param("{a: b}", "must be a list", id="an object"),
+        pytest.param("just words", "must be a list", id="words"),
         pytest.param("- [", "neither YAML nor JSON", id="broken YAML"),
         pytest.param("[" * 30_000, "nested too deeply", id="lists too deep to read"),
         pytest.param("- " * 30_000, "nested too deeply", id="items too deep to read"),
         pytest.param("a: &x [1]\nb: *x", "anchors and aliases", id="an alias"),
-        pytest.param("- 5", "Rule 1: it has to be an object", id="a number"),
-        pytest.param("[{regexp: a}]", "Rule 1: 'regexp' is no key", id="an unknown key"),
+        pytest.param("- 5", "Rule 1: a rule must be an object", id="a number"),
+        pytest.param("[{regexp: a}]", "Rule 1: 'regexp' is not a key", id="an unknown key"),
         pytest.param(
-            "[{target_label: a}, {action: explode}]", "Rule 2: 'explode' is no action", id="an unknown action"
+            "[{target_label: a}, {action: explode}]", "Rule 2: 'explode' is not an action", id="an unknown action"
         ),
         pytest.param(
             "[{target_label: a, regex: '('}]", "regular expression '(' is not valid", id="a broken expression"
@@ -76,10 +76,14 @@ def test_a_modulus_is_a_number() -> None:
         ),
         pytest.param("[{regex: a}]", "replace needs a target_label", id="a replacement of nothing"),
         pytest.param("[{action: lowercase, source_labels: [a]}]", "lowercase needs a target_label", id="lowercase"),
-        pytest.param("[{target_label: 'a b'}]", "'a b' is no label name", id="a target that is no name"),
-        pytest.param("[{action: uppercase, target_label: '$1'}]", "'$1' is no label name", id="a target of groups"),
-        pytest.param("[{action: labelmap, replacement: '-'}]", "makes no label name", id="a name that is none"),
-        pytest.param(f"[{{target_label: '{'$aa' * 50}!'}}]", "is no label name", id="a target of many groups"),
+        pytest.param("[{target_label: 'a b'}]", "'a b' is not a valid label name", id="a target that is no name"),
+        pytest.param(
+            "[{action: uppercase, target_label: '$1'}]", "'$1' is not a valid label name", id="a target of groups"
+        ),
+        pytest.param(
+            "[{action: labelmap, replacement: '-'}]", "does not produce a valid label name", id="a name that is none"
+        ),
+        pytest.param(f"[{{target_label: '{'$aa' * 50}!'}}]", "is not a valid label name", id="a target of many groups"),
         pytest.param("[{action: hashmod, target_label: a}]", "needs a modulus", id="hashmod without modulus"),
         pytest.param("[{action: hashmod, target_label: a, modulus: -1}]", "positive number", id="a negative modulus"),
         pytest.param("[{action: hashmod, target_label: a, modulus: true}]", "whole number", id="a modulus of yes"),
@@ -90,7 +94,7 @@ def test_a_modulus_is_a_number() -> None:
         pytest.param(
             json.dumps([{"action": "drop", "source_labels": ["a"] * 65}]), "at most 64", id="too many source labels"
         ),
-        pytest.param("[{action: drop, separator: [a]}]", "separator has to be a text", id="a list as separator"),
+        pytest.param("[{action: drop, separator: [a]}]", "separator must be a string", id="a list as separator"),
         pytest.param(
             json.dumps([{"target_label": "a", "replacement": "x" * 1025}]), "more than 1024", id="a long replacement"
         ),

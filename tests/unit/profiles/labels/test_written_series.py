@@ -35,7 +35,7 @@ def test_a_metric_name_may_stand_before_the_brace_and_order_does_not_matter() ->
     ("text", "reason", "part"),
     [
         ("{", Reason.BAD_SELECTOR, "character 2"),
-        ('process_cpu{service_name=~"w.*"}', Reason.BAD_SELECTOR, "may mean many series"),
+        ('process_cpu{service_name=~"w.*"}', Reason.BAD_SELECTOR, "can match several series"),
         ('{service_name="web"}', Reason.INVALID_LABELS, "__name__"),
         ("process_cpu{}", Reason.MISSING_LABELS, "service_name"),
         ('process_cpu{service_name="web", service_name="shop"}', Reason.DUPLICATE_LABEL_NAMES, "more than once"),

@@ -64,7 +64,7 @@ def test_more_than_fits_at_one_moment_of_one_service_is_refused(
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
-    with pytest.raises(CompactionTooLarge, match="more than 17 rows at one moment of one service") as refused:
+    with pytest.raises(CompactionTooLarge, match="more than 17 rows at one timestamp of one service") as refused:
         compact([block], HOUR_NS, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
     assert refused.value.block == LARGE
 

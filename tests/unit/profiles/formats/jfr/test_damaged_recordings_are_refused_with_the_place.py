@@ -133,11 +133,11 @@ DAMAGES: dict[str, tuple[bytes, str]] = {
     "metadata nested too deep": (with_elements(nested(40)), "nested more than 16 deep"),
     "a class without an id": (
         with_elements(("root", {}, [("metadata", {}, [("class", {"name": "x"}, [])])])),
-        "says '' where a number is due",
+        "has '' where a number is expected",
     ),
     "a class with an id that is too large": (
         with_elements(("root", {}, [("metadata", {}, [("class", {"id": "9" * 40}, [])])])),
-        "where a number is due",
+        "where a number is expected",
     ),
     "an event of a class that is not there": (
         with_classes({"jdk.ThreadPark": [("stackTrace", "test.Missing")]}),
