@@ -12,6 +12,7 @@ Django projects list ``"phlareweb.agent"`` in INSTALLED_APPS instead of calling 
 from __future__ import annotations
 
 import sys
+from importlib import import_module
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,9 +29,7 @@ def start(application: str = "", url: str = "") -> bool:
 
     ``url`` is the server's URL, by default ``PHLARE_AGENT_URL`` or that of the server on this machine.
     """
-    from phlareweb.agent.process import profile_program
-
-    return profile_program(application, url)
+    return import_module("phlareweb.agent.process").profile_program(application, url)
 
 
 class labelled:
@@ -48,9 +47,8 @@ class labelled:
 
     def __exit__(self, *_error: object) -> None:
         if (outer := self._outer.pop()) is not None:
-            from phlareweb.agent.labels import current
-
-            current.set(outer)  # not by a token: a block may end in another context than it began in
+            # Not by a token: a block may end in another context than it began in.
+            sys.modules["phlareweb.agent.labels"].current.set(outer)
 
     def __call__(self, function: Function) -> Function:
         """Label each call of ``function``."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from dataclasses import replace
+from importlib import import_module
 
 from phlareweb.agent import otel
 from phlareweb.agent.config import AgentConfig, agent_config
@@ -70,6 +71,4 @@ def profile_program(application: str = "", url: str = "") -> bool:
 
 
 def _local_server() -> str:
-    from phlareweb.local_servers import server_url  # slow to import, and `phlare run` has looked already
-
-    return server_url()
+    return import_module("phlareweb.local_servers").server_url()  # slow to import, and `phlare run` does not need it

@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
+from importlib import import_module
 from typing import Any, NoReturn
 
 from phlareweb.agent import schemas
@@ -231,18 +232,16 @@ class ProcessProfiler:
 
 
 def _best_sampler(config: AgentConfig, import_hooks: ImportHooks) -> StackSampler:
+    """Import only the sampler that is used: one needs the compiled part, the other ``ctypes``."""
     try:
-        from phlareweb.agent.native_sampler import NativeSampler
-
-        return NativeSampler(config, import_hooks)
+        return import_module("phlareweb.agent.native_sampler").NativeSampler(config, import_hooks)
     except ImportError:
         cause = "the profiler's compiled part is missing (reinstall phlareweb with a C compiler and Python's headers)"
     except OSError as error:
         cause = f"the profiler's compiled part cannot be used ({error})"
-    from phlareweb.agent.python_sampler import LIMITS, PythonSampler
-
-    report_once(f"{cause}: {LIMITS}")
-    return PythonSampler(config)
+    fallback = import_module("phlareweb.agent.python_sampler")
+    report_once(f"{cause}: {fallback.LIMITS}")
+    return fallback.PythonSampler(config)
 
 
 def _memory_gauges(sampler: StackSampler, is_short_program: bool) -> SamplesBySchema:
