@@ -20,12 +20,12 @@ _LEAST_SECRET: Final = 4
 _LONGEST_WORD: Final = 12
 
 
-class BadAddress(ValueError):
+class InvalidUrlError(ValueError):
     """Nobody can be reached at an address. Says why, and nothing of the address: it may have a password anywhere."""
 
 
 @dataclass(frozen=True, slots=True)
-class Address:
+class ServerUrl:
     """Address of a server, with user and password."""
 
     #: Without user and password. What remains may be a secret still: those of chats are.
@@ -42,23 +42,23 @@ class Address:
         return text
 
 
-def parse_address(text: str) -> Address:
-    """Take an address apart. Raises BadAddress."""
+def parse_address(text: str) -> ServerUrl:
+    """Take an address apart. Raises InvalidUrlError."""
     if any(one.isspace() or not one.isprintable() for one in text):
-        raise BadAddress("the URL contains a space")
+        raise InvalidUrlError("the URL contains a space")
     try:
         parts = urlsplit(text)
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        raise BadAddress("the URL has an invalid host or port") from error
+        raise InvalidUrlError("the URL has an invalid host or port") from error
     if parts.scheme not in _SCHEMES:
-        raise BadAddress("the URL does not begin with http:// or https://")
+        raise InvalidUrlError("the URL does not begin with http:// or https://")
     if not host:
-        raise BadAddress("the URL has no host")
+        raise InvalidUrlError("the URL has no host")
     shown_host = f"[{host}]" if ":" in host else host
     netloc = shown_host if port is None else f"{shown_host}:{port}"
     url = parts._replace(netloc=netloc, fragment="").geturl()
-    return Address(url, f"{parts.scheme}://{netloc}", host, _sign_in(parts), _secrets(parts))
+    return ServerUrl(url, f"{parts.scheme}://{netloc}", host, _sign_in(parts), _secrets(parts))
 
 
 def _sign_in(parts: SplitResult) -> Mapping[str, str]:

@@ -17,7 +17,7 @@ from celery import bootsteps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from ingest.adapters.earlier_queues import EarlierQueues
+from ingest.adapters.earlier_queues import LegacyQueues
 from ingest.adapters.ingester_process import IngesterProcess
 from ingest.adapters.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
 from ingest.adapters.push_queue import PushQueue
@@ -114,7 +114,7 @@ class IngesterStep(bootsteps.StartStopStep):
         self.stop(parent)
 
 
-class EarlierQueuesStep(bootsteps.StartStopStep):
+class LegacyQueuesStep(bootsteps.StartStopStep):
     """Takes over what waits for this worker under the names of older versions."""
 
     requires = ("celery.worker.components:Pool",)
@@ -122,7 +122,7 @@ class EarlierQueuesStep(bootsteps.StartStopStep):
     def __init__(self, parent: Any, **kwargs: Any) -> None:
         """Start nothing yet."""
         super().__init__(parent, **kwargs)
-        self._earlier: EarlierQueues | None = None
+        self._earlier: LegacyQueues | None = None
 
     def start(self, parent: Any) -> None:
         """Start looking, unless the names are still in use."""

@@ -27,7 +27,7 @@ class Setting:
     modified_at_ms: int
 
 
-class Stored(Enum):
+class SaveResult(Enum):
     """Result of a change of a setting."""
 
     DONE = "done"
@@ -36,7 +36,7 @@ class Stored(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Upload:
+class AdHocUpload:
     """A profile that somebody uploaded to look at, without its content."""
 
     key: str  #: ULID and name, joined by a dash

@@ -17,9 +17,9 @@ from ingest.profiles.units import (
     parse_price,
 )
 from ingest.token_text import clean_token, header_problem
-from phlareweb.variables import Declared, InForce, Problem, ProblemId, Variables
+from phlareweb.variables import DeclaredVariable, EffectiveVariable, Problem, ProblemId, Variables
 
-__all__ = ["Declared", "Environment", "InForce", "Problem", "ProblemId"]
+__all__ = ["DeclaredVariable", "EffectiveVariable", "Environment", "Problem", "ProblemId"]
 
 
 @dataclass(slots=True)

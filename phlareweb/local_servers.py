@@ -26,7 +26,7 @@ DEFAULT_URL = "http://127.0.0.1:4040"
 _OF_THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
-class SeveralServers(Exception):
+class AmbiguousServerError(Exception):
     """Several servers fit. The message says how to choose one."""
 
 
@@ -44,7 +44,7 @@ def server_url() -> str:
     """Return the address of the server that is meant where nobody named one: that of this machine, whatever its port.
 
     It may still be starting. Without any it is :data:`DEFAULT_URL`, where a server of another user may listen. Raises
-    SeveralServers.
+    AmbiguousServerError.
     """
     server = meant(running(), str(HOME))
     return DEFAULT_URL if server is None else server.url
@@ -52,14 +52,14 @@ def server_url() -> str:
 
 def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:
     """Return the only one of ``servers`` that runs the code in ``home``, or else the only one, or else that at the
-    usual address; None if there is none. Raises SeveralServers."""
+    usual address; None if there is none. Raises AmbiguousServerError."""
     ours = [server for server in servers if server.home == home] or servers
     if len(ours) <= 1:
         return next(iter(ours), None)
     if (usual := at(DEFAULT_URL, ours)) is not None:
         return usual
     listed = "\n".join(f"  PHLARE_URL={server.url}  # data in {server.data_dir}" for server in ours)
-    raise SeveralServers(f"Several servers run here. Say which one is meant by setting one of:\n{listed}")
+    raise AmbiguousServerError(f"Several servers run here. Say which one is meant by setting one of:\n{listed}")
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from http.server import BaseHTTPRequestHandler
 from prometheus_client import REGISTRY
 from prometheus_client.exposition import choose_encoder
 
-from ingest.adapters.gauges import WithoutUnset
+from ingest.adapters.gauges import SetGaugesCollector
 
 #: After so long a client that sends nothing gives its thread back.
 _SILENCE_SECONDS = 10
@@ -104,7 +104,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self._tell(self.server.checks.why_restart(), "ok")
             case "/metrics" if self.server.admits(self.headers.get("Authorization", "")):
                 encode, content_type = choose_encoder(self.headers.get("Accept", ""))
-                self._answer(HTTPStatus.OK, encode(WithoutUnset(REGISTRY)), content_type)
+                self._answer(HTTPStatus.OK, encode(SetGaugesCollector(REGISTRY)), content_type)
             case "/metrics":
                 self._answer(HTTPStatus.UNAUTHORIZED, b"Send PHLARE_METRICS_TOKEN as a bearer token.\n")
             case _:

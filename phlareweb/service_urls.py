@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from ingest.addresses import ESCAPES, BadAddress, parse_address
+from ingest.addresses import ESCAPES, InvalidUrlError, parse_address
 from phlareweb.env import Environment, Problem, ProblemId
 
 #: How long a connection waits for a lock of the SQLite file. Writers hold it for milliseconds.
@@ -159,7 +159,7 @@ def _is_server(env: Environment, variable: str, url: str) -> bool:
     try:
         if url:
             parse_address(url)
-    except BadAddress as error:
+    except InvalidUrlError as error:
         hint = f"Write http://host:port or https://user:password@host/path. {ESCAPES}"
         env.problems.append(Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {error}.", hint))
         return False

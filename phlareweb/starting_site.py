@@ -17,7 +17,7 @@ from django.shortcuts import render
 
 from ingest.api.http.refusals import refusal
 from ingest.profiles.budget import allow_body
-from ingest.profiles.compiling import Progress
+from ingest.profiles.compiling import CompilationProgress
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.ui.page_headers import PageHeadersMiddleware
 from phlareweb.base_path import Application
@@ -35,7 +35,10 @@ class StartingSite:
     """A WSGI application that is ``application`` from the moment on in which ``has_started`` says so."""
 
     def __init__(
-        self, application: Application, has_started: Callable[[], bool], progress: Callable[[], Progress | None]
+        self,
+        application: Application,
+        has_started: Callable[[], bool],
+        progress: Callable[[], CompilationProgress | None],
     ) -> None:
         self._application = application
         self._has_started = has_started

@@ -4,7 +4,7 @@ What is wrong with a value is remembered as a :class:`Problem` and the default t
 all mistakes at once. The problems come out as Django system checks (:mod:`phlareweb.checks`); no process serves while
 there is one.
 
-Every variable that is read is remembered as a :class:`Declared`, against which the documentation is tested and
+Every variable that is read is remembered as a :class:`DeclaredVariable`, against which the documentation is tested and
 misspelt names are found.
 
 The profiler of Django projects reads its variables with this as well, so it imports the standard library only.
@@ -65,7 +65,7 @@ class Problem:
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class DeclaredVariable:
     """One variable that the project reads: its name, default and unit as the documentation has to give them."""
 
     name: str
@@ -74,7 +74,7 @@ class Declared:
 
 
 @dataclass(frozen=True, slots=True)
-class InForce:
+class EffectiveVariable:
     """One variable as a person may see it: without what is secret."""
 
     name: str
@@ -92,7 +92,7 @@ class Variables:
 
     variables: Mapping[str, str]
     problems: list[Problem] = field(default_factory=list)
-    declared: dict[str, Declared] = field(default_factory=dict)
+    declared: dict[str, DeclaredVariable] = field(default_factory=dict)
 
     def env_bool(self, name: str, default: bool) -> bool:
         """Return 1/true/yes/on as True and 0/false/no/off as False, in any case."""
@@ -162,13 +162,13 @@ class Variables:
             self.problems.append(Problem(ProblemId.SECRET_UNREADABLE, file_name, f"{file!r} cannot be read: {reason}."))
             return ""
 
-    def in_force(self) -> tuple[InForce, ...]:
+    def in_force(self) -> tuple[EffectiveVariable, ...]:
         """Return every variable that was read. Of a secret only whether it is set, of an address no password."""
         found = []
         for one in self.declared.values():
             text = self._get(one.name)
             shown = (_SET if text else "") if one.unit == "secret" else _without_passwords(text or one.default)
-            found.append(InForce(one.name, shown, one.default, bool(text)))
+            found.append(EffectiveVariable(one.name, shown, one.default, bool(text)))
         return tuple(found)
 
     def unknown_variables(self) -> Iterator[Problem]:
@@ -184,7 +184,7 @@ class Variables:
         return int(text) if _DIGITS.fullmatch(text) else f"{text!r} is not a whole number: write digits only."
 
     def _declare(self, name: str, default: str, unit: str) -> None:
-        self.declared[name] = Declared(name, default, unit)
+        self.declared[name] = DeclaredVariable(name, default, unit)
 
     def _get(self, name: str) -> str:
         return self.variables.get(name, "").strip()

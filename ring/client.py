@@ -23,7 +23,7 @@ from ring.config import RingConfig
 from ring.core.desc import Instance, RingDesc
 from ring.core.findings import placement_findings
 from ring.core.hashring import Snapshot
-from ring.errors import NotReady, RingError
+from ring.errors import NotReadyError, RingError
 from ring.redis_store import LoadedRing, RedisRingStore
 
 logger = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ _MAX_MISSED_POLLS = 4
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedRing:
     """Result of one successful read. It is replaced atomically, so readers need no lock."""
 
     snapshot: Snapshot
@@ -80,7 +80,7 @@ class RingClient:
         self.store = RedisRingStore(client, config.name)
         self._poll_seconds = poll_seconds
         self._clock_seconds = clock_seconds
-        self._known = _Known(Snapshot(RingDesc(), config.rules), -1, "", 0, clock_seconds())
+        self._known = _CachedRing(Snapshot(RingDesc(), config.rules), -1, "", 0, clock_seconds())
         self._unavailable_since: float | None = clock_seconds()
         self._last_error = "the ring has not been read yet"
         self._changed = threading.Condition()
@@ -137,7 +137,7 @@ class RingClient:
         since = self.stale_since
         return 0.0 if since is None else self._clock_seconds() - since
 
-    def _is_unavailable(self, known: _Known, now: float) -> bool:
+    def _is_unavailable(self, known: _CachedRing, now: float) -> bool:
         return self._unavailable_since is not None or now - known.at_seconds > self._poll_seconds * _MAX_MISSED_POLLS
 
     def wait_for_first_read(self, timeout_seconds: float) -> None:
@@ -145,18 +145,18 @@ class RingClient:
         self._has_tried.wait(timeout_seconds)
 
     def wait_until_ready(self, timeout_seconds: float) -> None:
-        """Wait until the ring has an instance with tokens. Raises NotReady on timeout."""
+        """Wait until the ring has an instance with tokens. Raises NotReadyError on timeout."""
         self.wait_for(lambda: not self.snapshot.is_empty, timeout_seconds)
 
     def wait_for(self, condition: Callable[[], bool], timeout_seconds: float) -> None:
-        """Wait until ``condition`` is true, checking after each read. Raises NotReady on timeout."""
+        """Wait until ``condition`` is true, checking after each read. Raises NotReadyError on timeout."""
         deadline = self._clock_seconds() + timeout_seconds
         with self._changed:
             while not condition():
                 left = deadline - self._clock_seconds()
                 if left <= 0:
                     why = self.last_error or f"{len(self.snapshot)} instances, revision {self.revision}"
-                    raise NotReady(f"the ring {self.config.name!r} was not ready in {timeout_seconds:g} s: {why}")
+                    raise NotReadyError(f"the ring {self.config.name!r} was not ready in {timeout_seconds:g} s: {why}")
                 self._changed.wait(min(left, _SLICE_SECONDS))
 
     # ------------------------------------------------------------------------------------------------ life cycle
@@ -290,7 +290,7 @@ class RingClient:
             carried = tuple(instance for instance in before if loaded.view.ring.get(instance.id) is None)
         ring = RingDesc.of((*loaded.view.ring, *carried))
         self._swap(
-            _Known(
+            _CachedRing(
                 snapshot=known.snapshot.updated(ring),
                 revision=loaded.view.revision,
                 epoch=loaded.epoch,
@@ -304,7 +304,7 @@ class RingClient:
             )
         )
 
-    def _swap(self, known: _Known) -> None:
+    def _swap(self, known: _CachedRing) -> None:
         if known.revision != self._known.revision:
             self._moved_at = self._clock_seconds()
         if known.revision != self._known.revision or self._unavailable_since is not None:

@@ -11,7 +11,7 @@ from typing import Any
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.states import InstanceState
 from ring.core.tokens import normalised
-from ring.errors import EntryDamaged
+from ring.errors import EntryDamagedError
 
 
 def encode_entry(instance: Instance) -> str:
@@ -33,7 +33,7 @@ def encode_entry(instance: Instance) -> str:
 
 
 def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
-    """Decode an entry. Raises EntryDamaged if it is invalid or has no state."""
+    """Decode an entry. Raises EntryDamagedError if it is invalid or has no state."""
     try:
         fields: dict[str, Any] = json.loads(text)
         return Instance(
@@ -50,4 +50,4 @@ def decode_entry(instance_id: str, text: str, heartbeat_ms: int) -> Instance:
             queue_redis=str(fields.get("queue_redis", MAIN_REDIS)),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise EntryDamaged(f"the ring entry of {instance_id} cannot be read: {error}") from error
+        raise EntryDamagedError(f"the ring entry of {instance_id} cannot be read: {error}") from error

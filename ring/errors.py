@@ -1,6 +1,6 @@
 """The exceptions of the ring.
 
-A key without a usable replica set is not an exception but a result: :class:`ring.core.replication.Refusal`.
+A key without a usable replica set is not an exception but a result: :class:`ring.core.replication.RingRejection`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ class RingError(Exception):
     """Base class of the ring's exceptions."""
 
 
-class IllegalTransition(RingError):
+class IllegalTransitionError(RingError):
     """An instance cannot reach the requested state from its current one."""
 
     def __init__(self, current: str, target: str) -> None:
@@ -27,9 +27,9 @@ class RingStoreError(RingError):
     """The store's content is invalid, or could not be updated."""
 
 
-class EntryDamaged(RingStoreError):
+class EntryDamagedError(RingStoreError):
     """One entry of the ring cannot be read."""
 
 
-class NotReady(RingError):
+class NotReadyError(RingError):
     """The ring did not become usable before the timeout."""

@@ -20,7 +20,7 @@ from ring.config import RingConfig
 from ring.core import lifecycle
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.join_order import predecessor
-from ring.core.lifecycle import Membership, Plan, Publish, Remove, SaveTokens, Step
+from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveTokens, Step
 from ring.core.readiness import why_not_ready
 from ring.core.spread_tokens import SpreadMinimizing
 from ring.core.states import InstanceState
@@ -35,12 +35,12 @@ _FIRST_RETRY_SECONDS = 0.1
 _LAST_RETRY_SECONDS = 2.0
 
 
-class _Overtaken(Exception):
+class _ConflictError(Exception):
     """The ring changed between the read and the write, so the event must be retried."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class ShutdownOptions:
     """What an instance does with its ring entry and tokens at shutdown."""
 
     unregister: bool
@@ -79,7 +79,7 @@ class Lifecycler:
         self._unbroken_since = clock_seconds()
         self._leave_wanted = False
         self._left = False
-        self._finish_wanted: Ending | None = None
+        self._finish_wanted: ShutdownOptions | None = None
         self._finished = False
         self._ready_since: float | None = None
         self._is_ready = False
@@ -153,7 +153,7 @@ class Lifecycler:
         """
         if self.config.final_sleep_seconds and not self._finished:
             self._wait_for(lambda: self._stop, self.config.final_sleep_seconds)
-        wanted = Ending(
+        wanted = ShutdownOptions(
             self.config.unregister_on_shutdown if unregister is None else unregister,
             self.config.clear_tokens_on_shutdown if clear_tokens is None else clear_tokens,
         )
@@ -183,7 +183,7 @@ class Lifecycler:
         while not self._stop:
             try:
                 self._advance()
-            except _Overtaken:
+            except _ConflictError:
                 pause = self._rng.uniform(0.0, 0.05)
             except (redis.RedisError, OSError) as error:
                 pause = retry_seconds = self._failed(error, retry_seconds)
@@ -276,7 +276,7 @@ class Lifecycler:
         match instruction:
             case Publish(entry, expected, reason, revision):
                 if not self.store.publish(entry, expected, reason, revision):
-                    raise _Overtaken
+                    raise _ConflictError
             case Remove(instance_id, reason, heartbeat_ms):
                 self.store.remove(instance_id, reason, heartbeat_ms)
             case SaveTokens(tokens):
@@ -310,9 +310,11 @@ class Lifecycler:
         return round(self._clock_seconds() * 1000)
 
 
-def _plan(config: RingConfig, instance_id: str, addr: str, zone: str, versions: tuple[tuple[str, int], ...]) -> Plan:
+def _plan(
+    config: RingConfig, instance_id: str, addr: str, zone: str, versions: tuple[tuple[str, int], ...]
+) -> InstancePlan:
     spread = config.token_strategy == "spread-minimizing"
-    return Plan(
+    return InstancePlan(
         id=instance_id,
         addr=addr,
         zone=zone,

@@ -28,7 +28,7 @@ from ring.core.desc import Instance, RingDesc
 from ring.core.lifecycle import View
 from ring.core.states import UNHEALTHY
 from ring.entry import decode_entry, encode_entry
-from ring.errors import EntryDamaged, RingStoreError
+from ring.errors import EntryDamagedError, RingStoreError
 
 #: Maximum length of the history.
 HISTORY_ENTRIES = 1000
@@ -159,7 +159,7 @@ class RedisRingStore:
             try:
                 heartbeat_ms = _number(fields.get(f"heartbeat:{instance_id}"))
                 instances.append(decode_entry(instance_id, text, heartbeat_ms))
-            except EntryDamaged:
+            except EntryDamagedError:
                 damaged.append(instance_id)
         view = View(RingDesc.of(instances), _milliseconds(time), _number(fields.get("revision")))
         silent = {
@@ -337,7 +337,7 @@ def _decoded(instance_id: str, text: bytes | str | None, heartbeat: bytes | str 
         return None
     try:
         return decode_entry(instance_id, _text(text), _number(_text(heartbeat)) if heartbeat is not None else 0)
-    except EntryDamaged:
+    except EntryDamagedError:
         return None
 
 

@@ -6,9 +6,9 @@ from collections.abc import Collection
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from ring.core.availability import Extent, read_extent, write_shares
+from ring.core.availability import Coverage, read_extent, write_shares
 from ring.core.desc import MAIN_REDIS, Instance
-from ring.core.findings import Weight, placement_findings
+from ring.core.findings import Severity, placement_findings
 from ring.core.hashring import Snapshot
 from ring.core.states import READ, REPORTING, UNHEALTHY, WRITE, InstanceState
 from ring.core.tenant_shards import write_shard
@@ -117,8 +117,8 @@ def ring_status(
         tokens=len(snapshot.topology.tokens),
         by_state=by_state,
         writable_share=write_shares(write_shard(snapshot, "", 0), now_ms, unhealthy.union(refusing)).writable,
-        readable=read_extent(snapshot, now_ms, unhealthy) is Extent.ALL,
-        notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Weight.NOTICE)),
+        readable=read_extent(snapshot, now_ms, unhealthy) is Coverage.ALL,
+        notices=(*_notices(rows), *(one.sentence for one in findings if one.weight is Severity.NOTICE)),
         revision=revision,
         stale_seconds=stale_seconds,
     )

@@ -26,7 +26,7 @@ def source_of(address: str) -> str:
     return str(ipaddress.IPv6Network((int(parsed) >> 64 << 64, 64)))
 
 
-class Attempts:
+class AttemptLimiter:
     """Limits the failed attempts of each source. An attempt counts from its beginning, so that parallel ones are
     bounded.
     """
@@ -60,7 +60,7 @@ class Attempts:
             self._counts.pop(source, None)
 
 
-class Sparing:
+class LogThrottle:
     """Lets one line through for each source and period, and a bounded number over all of them."""
 
     def __init__(self, period_seconds: float, most: int, max_sources: int = MAX_SOURCES) -> None:

@@ -21,9 +21,9 @@ import structlog
 from ingest.adapters import alertmanager_records as records
 from ingest.adapters.alertmanager_log import AlertmanagerLog
 from ingest.adapters.alertmanager_program import environment, request, write_config
-from ingest.alertmanager.config import CONFIG_FILE, BadConfig
+from ingest.alertmanager.config import CONFIG_FILE, InvalidConfigError
 from ingest.alertmanager.deliveries import DeliveryFailure
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.storage.files.fs import escape_component
 
 log = structlog.get_logger(__name__)
@@ -56,7 +56,7 @@ class Alertmanagers:
         self._paused: dict[str, float] = {}
 
     def adjust(self) -> None:
-        """Start, reload and stop processes until they are what the database says. Raises Unavailable."""
+        """Start, reload and stop processes until they are what the database says. Raises UnavailableError."""
         states = records.states()
         for tenant in self._running.keys() - states.keys():
             _stop([self._running.pop(tenant).process])
@@ -65,7 +65,7 @@ class Alertmanagers:
             if time.monotonic() >= self._paused.get(tenant, 0):
                 try:
                     self._adjust(tenant, state)
-                except (BadConfig, OSError) as error:
+                except (InvalidConfigError, OSError) as error:
                     log.error("alertmanager_failed", tenant=tenant, problem=str(error))
                     self._paused[tenant] = time.monotonic() + _PAUSE_SECONDS
 
@@ -76,11 +76,11 @@ class Alertmanagers:
     def stop(self) -> None:
         """End all processes, which save their silences."""
         _stop([one.process for one in self._running.values()])
-        with suppress(Unavailable):
+        with suppress(UnavailableError):
             for tenant in self._running:
                 records.note_running(tenant, "", "")
 
-    def _adjust(self, tenant: str, state: records.State) -> None:
+    def _adjust(self, tenant: str, state: records.AlertmanagerState) -> None:
         running = self._running.get(tenant)
         if running is not None and running.process.poll() is not None:
             del self._running[tenant]
@@ -125,10 +125,10 @@ class Alertmanagers:
             write_config(config, self._folder_of(tenant) / "config")
             running.log.reset()
             reply = request(running.address, "POST", "/-/reload")
-        except Unavailable:  # it does not listen yet
+        except UnavailableError:  # it does not listen yet
             return
         if reply.status != 200:
-            raise BadConfig(reply.body.decode(errors="replace").strip())
+            raise InvalidConfigError(reply.body.decode(errors="replace").strip())
         running.digest = config.digest
         records.note_running(tenant, running.digest, running.address)
 

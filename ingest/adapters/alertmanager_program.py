@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 
 import urllib3
 
-from ingest.alertmanager.config import CONFIG_FILE, BadConfig, Config, files_of
-from ingest.querier.types import Unavailable
+from ingest.alertmanager.config import CONFIG_FILE, AlertmanagerConfig, InvalidConfigError, files_of
+from ingest.querier.types import UnavailableError
 
 _CHECK_SECONDS: Final = 30
 #: Limits of amtool: a few kilobytes of regular expressions can compile to gigabytes. They also protect the tenant's
@@ -33,7 +33,7 @@ _LINE: Final = re.compile(r"\bline \d+: ")
 _checking = threading.Lock()
 
 
-class Reply(NamedTuple):
+class AlertmanagerResponse(NamedTuple):
     """A response of Alertmanager."""
 
     status: int
@@ -47,8 +47,8 @@ def environment(folder: Path) -> Mapping[str, str]:
     return {**{name: os.environ[name] for name in _PASSED_ON if name in os.environ}, **own}
 
 
-def write_config(config: Config, folder: Path) -> None:
-    """Make the files of a configuration the only ones in a folder. Raises BadConfig and OSError."""
+def write_config(config: AlertmanagerConfig, folder: Path) -> None:
+    """Make the files of a configuration the only ones in a folder. Raises InvalidConfigError and OSError."""
     files = files_of(config)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
@@ -57,30 +57,36 @@ def write_config(config: Config, folder: Path) -> None:
         (folder / name).write_text(text, encoding="utf-8")
 
 
-def check(program: str, config: Config) -> None:
-    """Raise BadConfig unless Alertmanager would accept a configuration, and Unavailable if amtool cannot be run."""
+def check(program: str, config: AlertmanagerConfig) -> None:
+    """Raise InvalidConfigError unless Alertmanager would accept a configuration, and UnavailableError if amtool cannot
+    be run.
+    """
     tool = shutil.which("amtool", path=Path(shutil.which(program) or program).parent) or shutil.which("amtool")
     if tool is None:
-        raise Unavailable("The configuration cannot be checked: install amtool, which comes with Alertmanager.")
+        raise UnavailableError("The configuration cannot be checked: install amtool, which comes with Alertmanager.")
     if not _checking.acquire(timeout=_CHECK_SECONDS):
-        raise Unavailable("Too many configurations are being checked; try again.")
+        raise UnavailableError("Too many configurations are being checked; try again.")
     try:
         done = _run_check(tool, config)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"amtool, which comes with Alertmanager, cannot check the configuration: {error}") from error
+        raise UnavailableError(
+            f"amtool, which comes with Alertmanager, cannot check the configuration: {error}"
+        ) from error
     finally:
         _checking.release()
     if done.returncode < 0 or _OUT_OF_MEMORY.search(done.stderr):
-        raise BadConfig(
+        raise InvalidConfigError(
             f"The configuration needs more than {_CHECK_CPU_SECONDS} s of CPU time or {_CHECK_BYTES >> 20} MiB to "
             "load. Simplify its regular expressions and templates."
         )
     if done.returncode:
         why = (done.stdout.partition(b"FAILED:")[2] or done.stderr).decode(errors="replace")
-        raise BadConfig(f"Alertmanager rejects the configuration: {_LINE.sub('', ' '.join(why.split()))[:800]}")
+        raise InvalidConfigError(
+            f"Alertmanager rejects the configuration: {_LINE.sub('', ' '.join(why.split()))[:800]}"
+        )
 
 
-def _run_check(tool: str, config: Config) -> subprocess.CompletedProcess[bytes]:
+def _run_check(tool: str, config: AlertmanagerConfig) -> subprocess.CompletedProcess[bytes]:
     # A shell sets the limits, because preexec_fn is not safe in a process with threads.
     limited = f'ulimit -c 0; ulimit -t {_CHECK_CPU_SECONDS}; ulimit -d {_CHECK_BYTES >> 10}; exec "$@"'
     with tempfile.TemporaryDirectory(prefix="phlare-alertmanager-") as scratch:
@@ -97,14 +103,14 @@ def _run_check(tool: str, config: Config) -> subprocess.CompletedProcess[bytes]:
         )
 
 
-def request(address: str, method: str, path: str, body: bytes | None = None) -> Reply:
-    """Return the response of the Alertmanager at a URL. Raises Unavailable, whose message omits the secret URL."""
+def request(address: str, method: str, path: str, body: bytes | None = None) -> AlertmanagerResponse:
+    """Return the response of the Alertmanager at a URL. Raises UnavailableError, whose message omits the secret URL."""
     try:
         with urllib3.PoolManager(timeout=_TIMEOUT, retries=False) as pool:
             headers = {"Content-Type": "application/json"} if body else {}
             answer = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
     except urllib3.exceptions.HTTPError as error:
-        raise Unavailable(
+        raise UnavailableError(
             "The tenant's Alertmanager does not respond. Check that `manage.py alertmanagers` is running."
         ) from error
-    return Reply(answer.status, answer.headers.get("Content-Type", "text/plain"), answer.data)
+    return AlertmanagerResponse(answer.status, answer.headers.get("Content-Type", "text/plain"), answer.data)

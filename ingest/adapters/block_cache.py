@@ -13,13 +13,13 @@ from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
+from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.reading.messages import BlockRef
 from ingest.storage.block.open_blocks import OpenBlocks
 from ingest.storage.block.reader import Block
 from ingest.storage.block.shipper import block_keys
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import BucketError, NotFound, StorageError
+from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
 from ingest.storage.files.fs import TMP_SUFFIX
 
 #: What open blocks keep between reads, all together.
@@ -35,7 +35,7 @@ def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
         lock = DirectoryLock(parent / str(number))
         try:
             lock.acquire()
-        except DirectoryInUse:
+        except DirectoryInUseError:
             continue
         return lock, parent / str(number) / "blocks"
     raise AssertionError("counting has no end")
@@ -70,7 +70,11 @@ class BlockCache:
                 block = self.open(ref)
             except (StorageError, OSError) as error:
                 damaged.append(f"{ref.part_id} {error}")
-                if unreachable is not None and isinstance(error, BucketError) and not isinstance(error, NotFound):
+                if (
+                    unreachable is not None
+                    and isinstance(error, BucketError)
+                    and not isinstance(error, ObjectNotFoundError)
+                ):
                     unreachable.add(ref.part_id)
                 continue
             try:

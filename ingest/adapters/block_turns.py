@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ingest.adapters.keys import TURNS_KEY, turns_key
-from ingest.adapters.redis_line import Command, RedisLine
+from ingest.adapters.redis_line import Command, PinnedConnection
 
 #: KEYS: tenants, slices of this one. ARGV: the tenant, seconds to keep, then the slices in order.
 _ADD = """
@@ -63,7 +63,7 @@ def adding(tenant: str, slices: Sequence[Slice], keep_seconds: int) -> Command:
     return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, keep_seconds, *encoded
 
 
-def take_turn(line: RedisLine) -> Slice | None:
+def take_turn(line: PinnedConnection) -> Slice | None:
     """Return the slice whose turn it is; it is the caller's now. Raises redis.RedisError."""
     [found] = line.ask(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
     return None if found is None else _decoder.decode(found)

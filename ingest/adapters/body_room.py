@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 
-class BodyRoom:
+class InflightUploadLimiter:
     """Bytes that may be in memory at once, and how many requests may be there or wait: each holds a thread."""
 
     def __init__(self, most_bytes: int, most_requests: int, wait_seconds: float) -> None:

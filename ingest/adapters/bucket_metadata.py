@@ -17,7 +17,7 @@ import structlog
 from ingest.administration.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
 from ingest.models import ProfileDeletion, Tenant
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
 
 log = structlog.get_logger(__name__)
@@ -123,5 +123,5 @@ def _current_retention() -> dict[str, RetentionSettings]:
 def _recorded_retention(bucket: Bucket) -> Mapping[str, RetentionSettings] | None:
     try:
         return _RETENTION_DECODER.decode(bucket.get(RETENTION_SETTINGS_KEY))
-    except (NotFound, msgspec.DecodeError, UnicodeDecodeError):
+    except (ObjectNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
         return None

@@ -18,17 +18,17 @@ from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_metrics import add_metric_blocks, remove_lost_metrics
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, RollupRecord
 from ingest.retention.plan import BlockState
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 
 #: Rows written in one statement.
 _ROWS_AT_ONCE = 200
 
 
 @dataclass(frozen=True, slots=True)
-class Rebuilt:
+class RebuildResult:
     """Result of a rebuild."""
 
     blocks: int  #: complete blocks found
@@ -37,7 +37,7 @@ class Rebuilt:
 
 
 @dataclass(slots=True)
-class _Found:
+class _BucketScan:
     """What metas say."""
 
     profiles: set[str] = field(default_factory=set)  #: ULIDs of complete blocks
@@ -48,7 +48,7 @@ class _Found:
 
 def rebuild_catalogue(
     bucket: Bucket, catalogue: OrmCatalogue, progress: Callable[[Sequence[str]], Iterable[str]]
-) -> Rebuilt:
+) -> RebuildResult:
     """Make the catalogue say what the bucket holds. ``progress`` passes the keys through that are read.
 
     Raises BucketError when the bucket cannot be read; then no row was removed, and those written are right.
@@ -59,7 +59,7 @@ def rebuild_catalogue(
     removed = tuple(ulid for ulid, prefix in doomed if _remove(bucket, catalogue, ulid, prefix))
     remove_lost_metrics(found.metrics, bucket.exists)
     look_again_for_all()
-    return Rebuilt(len(found.profiles), removed, tuple(found.left_out))
+    return RebuildResult(len(found.profiles), removed, tuple(found.left_out))
 
 
 def discard_interrupted_compactions(bucket: Bucket) -> None:
@@ -76,7 +76,7 @@ def discard_interrupted_compactions(bucket: Bucket) -> None:
                 row.delete()
 
 
-def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> Rebuilt:
+def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
     """Add the blocks that the bucket has and the catalogue does not know, and change nothing else.
 
     Raises BucketError and django.db.DatabaseError.
@@ -93,16 +93,16 @@ def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> Rebuilt:
     if unlisted:
         _put_compacted(catalogue, found.compacted, catalogue.visible_sources())
         look_again_for_all()
-    return Rebuilt(len(found.profiles) + len(found.metrics), (), tuple(found.left_out))
+    return RebuildResult(len(found.profiles) + len(found.metrics), (), tuple(found.left_out))
 
 
 def _metas(bucket: Bucket) -> list[str]:
     return [key for key in bucket.list("") if key.endswith(f"/{META_FILE}")]
 
 
-def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _Found:
+def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _BucketScan:
     """Write what these metas say to the catalogue, except for compacted blocks."""
-    found = _Found()
+    found = _BucketScan()
     waiting: list[tuple[BlockMeta, str]] = []
     for key in keys:
         read = _read(bucket, key)
@@ -146,12 +146,12 @@ def _read(bucket: Bucket, key: str) -> BlockMeta | str | None:
     """Return the meta under the key, why it is none, or None when it is not there. Raises BucketError."""
     try:
         content = bucket.get(key)
-    except NotFound:
+    except ObjectNotFoundError:
         return None
     folder, _, ulid = key.removesuffix(f"/{META_FILE}").rpartition("/")
     try:
         meta = BlockMeta.from_json(content, ulid)
-    except BlockDamaged as error:
+    except BlockDamagedError as error:
         return str(error)
     if folder != meta.folder:
         return f"is in the folder {folder!r}, which belongs to another tenant"

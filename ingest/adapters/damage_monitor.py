@@ -16,11 +16,11 @@ from ingest.adapters.unreadable_blocks import clear_unreadable, note_unreadable,
 from ingest.compaction.plan import JobState
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord
 from ingest.retention.plan import BlockState
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.verification.check_block import check_block
 
 #: Average rate at which blocks that are still damaged are downloaded again, to bound the cost of a long outage.
@@ -86,9 +86,9 @@ class DamageMonitor:
         for folder in (folder for folder, found in names.items() if META_FILE in found):
             try:
                 self._meta(folder)
-            except NotFound:
+            except ObjectNotFoundError:
                 continue
-            except BlockDamaged as error:
+            except BlockDamagedError as error:
                 notes.append(f"{folder} {error}")
         if notes:
             note_unreadable(self._client, notes)
@@ -108,8 +108,8 @@ class DamageMonitor:
                     self._bucket.download(f"{folder}/{name}", copy / name)
                     read_bytes += (copy / name).stat().st_size
                 check_block(Block.open(copy))
-        except NotFound as error:
+        except ObjectNotFoundError as error:
             return f"{error.key} is not in the bucket", read_bytes
-        except BlockDamaged as error:
+        except BlockDamagedError as error:
             return str(error), read_bytes
         return "", read_bytes

@@ -54,7 +54,7 @@ end
 """
 
 
-class EarlierQueues:
+class LegacyQueues:
     """Moves messages to the queues of this ring, once or on a thread until it is closed."""
 
     def __init__(self, client: redis.Redis, prefix: str, keep_seconds: float, queues: Sequence[str] = ()) -> None:

@@ -13,14 +13,14 @@ from django.db import DatabaseError, connection
 from prometheus_client import Counter
 
 from ingest.adapters.database import give_back
-from ingest.adapters.redis_copy import Dated, RedisCopy
+from ingest.adapters.redis_copy import RecordsSnapshot, RedisCopy
 
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
 
-class FollowedRecords(ABC, Generic[T]):
+class PolledCache(ABC, Generic[T]):
     """Keeps records current. ``start`` it once.
 
     While the database is away the last known ones stay, or later ones that another process has left in Redis.
@@ -42,11 +42,11 @@ class FollowedRecords(ABC, Generic[T]):
         """Read the records if they have changed. Raises DatabaseError."""
 
     @abstractmethod
-    def _dated(self) -> Dated[T] | None:
+    def _dated(self) -> RecordsSnapshot[T] | None:
         """Return the records in use; None until there are any."""
 
     @abstractmethod
-    def _take(self, copy: Dated[T]) -> None:
+    def _take(self, copy: RecordsSnapshot[T]) -> None:
         """Use these records until the database answers."""
 
     @property

@@ -14,7 +14,7 @@ NEVER_ZERO = frozenset(
 )
 
 
-class WithoutUnset(Collector):
+class SetGaugesCollector(Collector):
     """A registry of one process as it is shown."""
 
     def __init__(self, registry: Collector) -> None:

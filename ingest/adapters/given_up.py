@@ -12,8 +12,8 @@ from uuid import UUID
 import redis
 
 from ingest.adapters.keys import given_up_key
-from ingest.querier.types import Unavailable
-from ingest.storage.parts.interruption import Watch
+from ingest.querier.types import UnavailableError
+from ingest.storage.parts.interruption import CancellationCheck
 
 #: How long it is known that a query was given up; whoever answers it looks several times a second.
 KEEP_SECONDS = 60
@@ -21,20 +21,20 @@ KEEP_SECONDS = 60
 LOOK_SECONDS = 0.25
 
 
-class GivenUpQueries:
+class CancelledQueries:
     """Named by their pages."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
     def add(self, query: UUID) -> None:
-        """Mark a query as abandoned. Raises Unavailable when Redis cannot be reached."""
+        """Mark a query as abandoned. Raises UnavailableError when Redis cannot be reached."""
         try:
             self._client.set(given_up_key(query), b"", ex=KEEP_SECONDS)
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
 
-    def watch(self, query: UUID) -> Watch:
+    def watch(self, query: UUID) -> CancellationCheck:
         """Return a watch that says whether a query is still wanted; while Redis is away it may be."""
 
         def is_wanted() -> bool:
@@ -43,4 +43,4 @@ class GivenUpQueries:
             except redis.RedisError:
                 return True
 
-        return Watch(is_wanted, LOOK_SECONDS, time.monotonic)
+        return CancellationCheck(is_wanted, LOOK_SECONDS, time.monotonic)

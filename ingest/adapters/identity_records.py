@@ -23,7 +23,7 @@ from ingest.administration.identity import IDENTITY_KEY, BucketIdentity, Databas
 from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
 from ingest.retention.plan import BlockState
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from ingest.storage.files.errors import AccessRefused, BucketError, NotFound
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
 _ROW_ID: Final = 1
 _DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import: preparing a type is not thread-safe
@@ -37,11 +37,11 @@ def read_pairing(bucket: Bucket) -> Pairing:
         stored = _decode(bucket.get(IDENTITY_KEY))
     except ValueError:
         return Pairing(database_identity(), None, lacks_blocks=True)
-    except (NotFound, AccessRefused) as error:
+    except (ObjectNotFoundError, AccessDeniedError) as error:
         own = database_identity()
         if not own.bucket_id:  # S3 reports a missing object as forbidden if the client may not list the bucket
             return Pairing(own, None, _lacks_blocks(bucket))
-        if isinstance(error, AccessRefused):
+        if isinstance(error, AccessDeniedError):
             raise
         # Another process may have paired the two since the first read.
         return read_pairing(bucket) if bucket.exists(IDENTITY_KEY) else Pairing(own, None)
@@ -52,7 +52,7 @@ def bucket_identity(bucket: Bucket) -> BucketIdentity | None:
     """Return the identity of the bucket without using the database; None if it is missing or damaged."""
     try:
         return _decode(bucket.get(IDENTITY_KEY))
-    except (NotFound, ValueError):
+    except (ObjectNotFoundError, ValueError):
         return None
 
 

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import structlog
 
 from ingest.adapters.status_publisher import StatusPublisher
-from ingest.administration.types import SLOW_ORDERS, Order, Outcome, Result
+from ingest.administration.types import SLOW_ORDERS, ActionOutcome, ActionResult, IngesterCommand
 from ingest.ingester.service import Ingester, Phase
 from ingest.ingester.shutdown import HAND_OVER, ShutdownMarker, ShutdownPlan, shutdown_plan
 from ring.lifecycler import Lifecycler
@@ -58,7 +58,7 @@ class IngesterProcess:
     def start(self, prepare: Callable[[], object], settle: Callable[[], object]) -> None:
         """Take the data directory, ``prepare``, replay, ``settle``, join.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUse` when another process has the directory.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` when another process has the directory.
         """
         self._ingester.lock()
         prepare()
@@ -107,93 +107,99 @@ class IngesterProcess:
 
     # ------------------------------------------------------------------------------------------------------ orders
 
-    def follow(self, order: Order, reply: Callable[[Result], None]) -> None:
+    def follow(self, order: IngesterCommand, reply: Callable[[ActionResult], None]) -> None:
         """Follow an order; ``reply`` gets what came of it, from this thread or another."""
         log.info("ingester_ordered", ingester=self._ingester.instance, order=order.value)
         if order not in SLOW_ORDERS:
             result = self._guarded(order)
             reply(result)
-            if order is Order.RESTART and result.outcome is Outcome.ACCEPTED:
+            if order is IngesterCommand.RESTART and result.outcome is ActionOutcome.ACCEPTED:
                 self._end_process()
         elif self._ending.is_set():
-            reply(Result(Outcome.FAILED, f"{self._ingester.instance} is stopping."))
+            reply(ActionResult(ActionOutcome.FAILED, f"{self._ingester.instance} is stopping."))
         else:
             self._orders.submit(lambda: reply(self._guarded(order)))
 
-    def _guarded(self, order: Order) -> Result:
+    def _guarded(self, order: IngesterCommand) -> ActionResult:
         try:
             return self._followed(order)
         except Exception as error:  # the one who gave the order has to hear of it, whatever it is
             log.exception("order_failed", order=order.value)
-            return Result(Outcome.FAILED, f"{self._ingester.instance} failed: {type(error).__name__}: {error}")
+            return ActionResult(
+                ActionOutcome.FAILED, f"{self._ingester.instance} failed: {type(error).__name__}: {error}"
+            )
 
-    def _followed(self, order: Order) -> Result:
+    def _followed(self, order: IngesterCommand) -> ActionResult:
         name = self._ingester.instance
         match order:
-            case Order.FLUSH:
+            case IngesterCommand.FLUSH:
                 self._ingester.maintenance.wake(flush=True)
-                return Result(Outcome.ACCEPTED, f"{name} is flushing and uploading its data.")
-            case Order.FLUSH_AND_WAIT:
+                return ActionResult(ActionOutcome.ACCEPTED, f"{name} is flushing and uploading its data.")
+            case IngesterCommand.FLUSH_AND_WAIT:
                 return self._flushed()
-            case Order.GET_PREPARED:
-                return self._prepared(Outcome.DONE)
-            case Order.PREPARE_SHUTDOWN:
-                return self._prepared(Outcome.DONE if self._marker.set() else Outcome.UNCHANGED)
-            case Order.CANCEL_SHUTDOWN:
-                return self._prepared(Outcome.DONE if self._marker.unset() else Outcome.UNCHANGED)
-            case Order.SHUTDOWN:
+            case IngesterCommand.GET_PREPARED:
+                return self._prepared(ActionOutcome.DONE)
+            case IngesterCommand.PREPARE_SHUTDOWN:
+                return self._prepared(ActionOutcome.DONE if self._marker.set() else ActionOutcome.UNCHANGED)
+            case IngesterCommand.CANCEL_SHUTDOWN:
+                return self._prepared(ActionOutcome.DONE if self._marker.unset() else ActionOutcome.UNCHANGED)
+            case IngesterCommand.SHUTDOWN:
                 return self._shut_down()
-            case Order.RESTART if self._ingester.phase is Phase.LEFT:
-                return Result(
-                    Outcome.ACCEPTED, f"{name} is exiting, and rejoins the ring when its supervisor restarts it."
+            case IngesterCommand.RESTART if self._ingester.phase is Phase.LEFT:
+                return ActionResult(
+                    ActionOutcome.ACCEPTED, f"{name} is exiting, and rejoins the ring when its supervisor restarts it."
                 )
-            case Order.RESTART:
-                return Result(Outcome.UNCHANGED, f"{name} has not been shut down.")
-            case Order.GET_UNREGISTER:
-                return self._unregisters(Outcome.DONE)
-            case Order.UNREGISTER | Order.KEEP_REGISTERED | Order.UNREGISTER_AS_CONFIGURED:
+            case IngesterCommand.RESTART:
+                return ActionResult(ActionOutcome.UNCHANGED, f"{name} has not been shut down.")
+            case IngesterCommand.GET_UNREGISTER:
+                return self._unregisters(ActionOutcome.DONE)
+            case (
+                IngesterCommand.UNREGISTER | IngesterCommand.KEEP_REGISTERED | IngesterCommand.UNREGISTER_AS_CONFIGURED
+            ):
                 return self._switch_unregister(order)
 
-    def _flushed(self) -> Result:
+    def _flushed(self) -> ActionResult:
         name = self._ingester.instance
         if self._ingester.flush():
-            return Result(Outcome.DONE, f"{name} has uploaded all its data.")
+            return ActionResult(ActionOutcome.DONE, f"{name} has uploaded all its data.")
         why = self._ingester.maintenance.last_error
-        return Result(Outcome.FAILED, f"{name} could not upload everything and keeps retrying: {why}")
+        return ActionResult(ActionOutcome.FAILED, f"{name} could not upload everything and keeps retrying: {why}")
 
-    def _prepared(self, outcome: Outcome) -> Result:
+    def _prepared(self, outcome: ActionOutcome) -> ActionResult:
         is_set = self._marker.is_set
         name = self._ingester.instance
         text = "uploads everything, unregisters and discards its tokens" if is_set else "follows its settings"
-        return Result(outcome, f"The next shutdown of {name} {text}.", {"state": "set" if is_set else "unset"})
+        return ActionResult(outcome, f"The next shutdown of {name} {text}.", {"state": "set" if is_set else "unset"})
 
-    def _switch_unregister(self, order: Order) -> Result:
-        wanted = {Order.UNREGISTER: True, Order.KEEP_REGISTERED: False}.get(order)
-        outcome = Outcome.UNCHANGED if wanted == self._unregister else Outcome.DONE
+    def _switch_unregister(self, order: IngesterCommand) -> ActionResult:
+        wanted = {IngesterCommand.UNREGISTER: True, IngesterCommand.KEEP_REGISTERED: False}.get(order)
+        outcome = ActionOutcome.UNCHANGED if wanted == self._unregister else ActionOutcome.DONE
         self._unregister = wanted
         return self._unregisters(outcome)
 
-    def _unregisters(self, outcome: Outcome) -> Result:
+    def _unregisters(self, outcome: ActionOutcome) -> ActionResult:
         unregister = self._plan().unregister
         word = "leaves the ring on shutdown once everything is uploaded" if unregister else "stays in the ring"
-        return Result(outcome, f"{self._ingester.instance} {word}.", {"unregister": unregister})
+        return ActionResult(outcome, f"{self._ingester.instance} {word}.", {"unregister": unregister})
 
-    def _shut_down(self) -> Result:
+    def _shut_down(self) -> ActionResult:
         """Hand everything over and stay as a process that takes nothing. Can be repeated until it went through."""
         name = self._ingester.instance
         if self._ingester.phase is Phase.LEFT:
-            return Result(Outcome.UNCHANGED, f"{name} has left already and can be stopped.")
+            return ActionResult(ActionOutcome.UNCHANGED, f"{name} has left already and can be stopped.")
         self.announce_leaving()
         self._ending.wait(NOTICE_SECONDS)
         if not self._ingester.leave(flush=True):
             why = self._ingester.maintenance.last_error or "not everything was uploaded"
-            return Result(Outcome.FAILED, f"{name} could not upload everything and stays in the ring: {why}")
+            return ActionResult(
+                ActionOutcome.FAILED, f"{name} could not upload everything and stays in the ring: {why}"
+            )
         told = self._finish(HAND_OVER, shipped=True)
         self._ingester.left()
         log.info("ingester_left", ingester=name, told=told)
         if not told:
-            return Result(
-                Outcome.FAILED,
+            return ActionResult(
+                ActionOutcome.FAILED,
                 f"{name} has uploaded everything, but its ring entry could not be removed: forget the instance.",
             )
-        return Result(Outcome.DONE, f"{name} has uploaded everything and left the ring. It can be stopped.")
+        return ActionResult(ActionOutcome.DONE, f"{name} has uploaded everything and left the ring. It can be stopped.")

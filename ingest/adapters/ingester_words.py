@@ -11,20 +11,20 @@ import redis
 
 from ingest.adapters.keys import GENERAL_QUEUE, TICK_KEY, ingester_status_key
 from ingest.administration.causes import DISK_ADVICE
-from ingest.administration.facts import Service, Word
+from ingest.administration.facts import IngesterReport, Service
 from ring.core.desc import Instance
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class StatusSnapshot:
     """The reports at one moment."""
 
-    words: Mapping[str, Word]  #: by the ids of ingesters
+    words: Mapping[str, IngesterReport]  #: by the ids of ingesters
     tick_left_ms: int | None  #: what is left of the life of the last word of a periodic round; None: there is none
     waiting_rounds: int  #: messages that wait for a general worker
 
 
-def listen(client: redis.Redis, members: Collection[Instance], max_queue_messages: int) -> Heard:
+def listen(client: redis.Redis, members: Collection[Instance], max_queue_messages: int) -> StatusSnapshot:
     """Ask about these members of the ring. Raises redis.RedisError."""
     pipeline = client.pipeline(transaction=False)
     pipeline.pttl(TICK_KEY)
@@ -37,12 +37,12 @@ def listen(client: redis.Redis, members: Collection[Instance], max_queue_message
         one.id: word_of(parsed(said), depth > max_queue_messages)
         for one, said, depth in zip(members, answers[0::2], answers[1::2], strict=True)
     }
-    return Heard(words, left_ms if left_ms >= 0 else None, waiting)
+    return StatusSnapshot(words, left_ms if left_ms >= 0 else None, waiting)
 
 
-def word_of(said: Mapping[str, Any], is_behind: bool = False) -> Word:
+def word_of(said: Mapping[str, Any], is_behind: bool = False) -> IngesterReport:
     """Return the part of an ingester's status that matters; nothing of one that has been silent."""
-    return Word(
+    return IngesterReport(
         is_starting=said.get("phase") == "starting",
         refusal=str(said.get("read_only_reason", "")),
         refuses_since_ms=said.get("read_only_since_ms"),
@@ -79,7 +79,7 @@ class PeriodicWork:
         self._from_ms = None if listens_anew else 0  #: since when nothing was missed of what was to be heard
         self._latest_ms = 0
 
-    def away(self, heard: Heard, now_ms: int) -> dict[Service, int]:
+    def away(self, heard: StatusSnapshot, now_ms: int) -> dict[Service, int]:
         """Return the services that do not work, and since when."""
         if self._from_ms is None or 0 < self._latest_ms < now_ms - self._patience_ms // 2:  # Redis was away
             self._from_ms = now_ms

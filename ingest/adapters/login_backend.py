@@ -16,7 +16,7 @@ from django.db import DatabaseError
 from django.http import HttpRequest
 from prometheus_client import Counter
 
-from ingest.access.attempts import Attempts, Sparing, source_of
+from ingest.access.attempts import AttemptLimiter, LogThrottle, source_of
 from ingest.access.types import UNKNOWN, AccessAction
 from ingest.adapters.database import give_back, renew
 from ingest.adapters.orm_audit import record_access
@@ -41,8 +41,8 @@ class LoginLimiter:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._attempts = Attempts(ALLOWED_FAILURES, FAILURE_PERIOD_SECONDS)
-        self._sparing = Sparing(AUDIT_PERIOD_SECONDS, AUDIT_LINES)
+        self._attempts = AttemptLimiter(ALLOWED_FAILURES, FAILURE_PERIOD_SECONDS)
+        self._sparing = LogThrottle(AUDIT_PERIOD_SECONDS, AUDIT_LINES)
 
     def begin(self, address: str) -> float:
         """Count the check of a password; returns 0, or the seconds for which this source may try none."""

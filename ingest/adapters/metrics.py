@@ -12,13 +12,13 @@ from prometheus_client import Counter, Gauge
 
 from ingest.adapters.workers import ReadOutcome
 from ingest.compaction.plan import JobState
-from ingest.compaction.ports import KeptJob
-from ingest.compaction.worker import Done
+from ingest.compaction.ports import StoredJob
+from ingest.compaction.worker import JobResult
 from ingest.distributor.reroute import QueueOutcome
 from ingest.ingester.service import IngesterStatus
 from ingest.profiles.record.acks import AckCode
-from ingest.retention.service import Round
-from ingest.storage.block.shipper import Shipped
+from ingest.retention.service import RetentionResult
+from ingest.storage.block.shipper import UploadStats
 
 _RECORDS = Counter("phlare_ingester_records", "Push records processed, by result.", ["ingester", "answer"])
 _COMMITS = Counter("phlare_ingester_commits", "Flushes of the write-ahead log.", ["ingester"])
@@ -105,7 +105,7 @@ def count_commit(ingester: str, codes: list[bytes]) -> None:
         _records(ingester, AckCode.from_wire(code).name.lower()).inc(count)
 
 
-def count_shipped(shipped: Shipped) -> None:
+def count_shipped(shipped: UploadStats) -> None:
     """Count what an upload put into the bucket."""
     _OBJECTS.inc(shipped.objects_put)
     _BYTES.inc(shipped.bytes_put)
@@ -118,7 +118,7 @@ def count_rerouted(done: QueueOutcome) -> None:
         _REROUTED.labels(outcome).inc(getattr(done, outcome))
 
 
-def count_retention(done: Round, now_seconds: float) -> None:
+def count_retention(done: RetentionResult, now_seconds: float) -> None:
     """Count what a round of retention did."""
     for outcome in ("marked", "unmarked", "deleted", "failed"):
         _RETENTION.labels(outcome).inc(getattr(done, outcome))
@@ -127,7 +127,7 @@ def count_retention(done: Round, now_seconds: float) -> None:
         _RETENTION_SUCCESS.set(now_seconds)
 
 
-def count_compaction(done: Done) -> None:
+def count_compaction(done: JobResult) -> None:
     """Count what became of a merge."""
     _COMPACTION.labels(done.outcome).inc()
     if done.blocks:
@@ -145,7 +145,7 @@ def show_rule_delay(seconds: float) -> None:
     _RULE_DELAY.set(seconds)
 
 
-def show_compaction(jobs: Sequence[KeptJob]) -> None:
+def show_compaction(jobs: Sequence[StoredJob]) -> None:
     """Set the gauges of the merges that are to be done."""
     for state in JobState:
         _COMPACTION_LEFT.labels(state.value).set(sum(job.state is state for job in jobs))

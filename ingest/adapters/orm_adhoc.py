@@ -14,26 +14,26 @@ from django.db.models import QuerySet
 
 from ingest.adapters.database import database
 from ingest.models import AdHocProfile
-from ingest.querier.types import Unavailable
-from ingest.saved_items import KEEP_UPLOADS_MS, MAX_UPLOADS, MAX_UPLOADS_BYTES, Upload
+from ingest.querier.types import UnavailableError
+from ingest.saved_items import KEEP_UPLOADS_MS, MAX_UPLOADS, MAX_UPLOADS_BYTES, AdHocUpload
 
 _ZSTD = pa.Codec("zstd", compression_level=3)
 
 
 class OrmAdHocProfiles:
-    """Reads and writes :class:`ingest.models.AdHocProfile`. Every method raises Unavailable without a database."""
+    """Reads and writes :class:`ingest.models.AdHocProfile`. Every method raises UnavailableError without a database."""
 
     def __init__(self, now_ms: Callable[[], int], new_ulid: Callable[[], str]) -> None:
         self._now_ms = now_ms
         self._new_ulid = new_ulid
 
-    def add(self, tenant: str, name: str, content: bytes) -> Upload | None:
+    def add(self, tenant: str, name: str, content: bytes) -> AdHocUpload | None:
         """Store a file and remove what has no room beside it; None when the file alone is too large."""
         packed = _ZSTD.compress(content, asbytes=True)
         if len(packed) > MAX_UPLOADS_BYTES:
             return None
-        entry = Upload(f"{self._new_ulid()}-{name}", name, self._now_ms())
-        with database(Unavailable), transaction.atomic():
+        entry = AdHocUpload(f"{self._new_ulid()}-{name}", name, self._now_ms())
+        with database(UnavailableError), transaction.atomic():
             AdHocProfile.objects.create(
                 tenant=tenant,
                 key=entry.key,
@@ -46,20 +46,20 @@ class OrmAdHocProfiles:
             self._make_room(tenant)
         return entry
 
-    def all(self, tenant: str) -> tuple[Upload, ...]:
+    def all(self, tenant: str) -> tuple[AdHocUpload, ...]:
         """Return the uploads of a tenant, the newest first."""
-        with database(Unavailable):
+        with database(UnavailableError):
             rows = self._kept(tenant).defer("content")
-            return tuple(Upload(row.key, row.name, row.uploaded_at_ms) for row in rows)
+            return tuple(AdHocUpload(row.key, row.name, row.uploaded_at_ms) for row in rows)
 
-    def get(self, tenant: str, key: str) -> tuple[Upload, bytes] | None:
+    def get(self, tenant: str, key: str) -> tuple[AdHocUpload, bytes] | None:
         """Return an upload with its content, or None when there is none of that id."""
-        with database(Unavailable):
+        with database(UnavailableError):
             row = self._kept(tenant).filter(key=key).first()
         if row is None:
             return None
         content: bytes = _ZSTD.decompress(bytes(row.content), row.plain_bytes, asbytes=True)
-        return Upload(row.key, row.name, row.uploaded_at_ms), content
+        return AdHocUpload(row.key, row.name, row.uploaded_at_ms), content
 
     def _kept(self, tenant: str) -> QuerySet:
         rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - KEEP_UPLOADS_MS)

@@ -7,7 +7,7 @@ from django.db import DatabaseError
 
 from ingest.access.types import BY_ITSELF, BY_STRANGERS, AccessAction
 from ingest.adapters.database import give_back, renew
-from ingest.administration.types import Action, Actor, Outcome, Unreachable
+from ingest.administration.types import ActionOutcome, Actor, RingAction, ServiceUnreachableError
 from ingest.models import AuditEntry
 from ingest.token_text import without_tokens
 
@@ -36,9 +36,9 @@ class OrmAuditLog:
     def __init__(self, max_entries: int = MAX_ENTRIES) -> None:
         self._max_entries = max_entries
 
-    def begin(self, actor: Actor, action: Action, instance: str) -> int:
-        """Write a line for an action that begins; returns its number. Raises Unreachable: then the action must not be
-        done.
+    def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
+        """Write a line for an action that begins; returns its number. Raises ServiceUnreachableError: then the action
+        must not be done.
         """
         try:
             renew()
@@ -51,13 +51,13 @@ class OrmAuditLog:
             )
             _delete_beyond(self._max_entries, _NO_KIND)
         except DatabaseError as error:
-            raise Unreachable(f"the audit log cannot be written: {error}") from error
+            raise ServiceUnreachableError(f"the audit log cannot be written: {error}") from error
         give_back()  # the action may take a minute
         log.info("admin_action", actor=actor.name, source=actor.source, action=action.value, instance=instance)
         number: int = entry.id
         return number
 
-    def end(self, number: int, outcome: Outcome, detail: str) -> None:
+    def end(self, number: int, outcome: ActionOutcome, detail: str) -> None:
         """Write the result of an action; a failure is only logged, because the action is done by then."""
         log.info("admin_action_ended", audit=number, outcome=outcome.value, detail=detail)
         try:

@@ -17,7 +17,7 @@ from ingest.adapters.orm_metrics import add_metric_blocks
 from ingest.adapters.retention_preview import database_now_ns
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
@@ -30,7 +30,7 @@ _BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level {_IN_RANGE} AND {_IS_K
 _SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_KEPT}) AND is_superseded AND level = 1"
 
 
-class CatalogueUnavailable(StorageError):
+class CatalogueUnavailableError(StorageError):
     """The catalogue could not be written now."""
 
 
@@ -58,7 +58,7 @@ class OrmCatalogue:
             BlockRecord.objects.bulk_create(rows, ignore_conflicts=True)  # a rebuild may add them at the same time
             look_again([(block.tenant, block.min_time_ns, block.max_time_ns + 1) for block, _ in (*new, *metrics)])
         except DatabaseError as error:
-            raise CatalogueUnavailable(f"the catalogue cannot be written: {error}") from error
+            raise CatalogueUnavailableError(f"the catalogue cannot be written: {error}") from error
         finally:
             give_back()
 
@@ -92,7 +92,7 @@ class OrmCatalogue:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``.
 
-        Raises Unavailable when the catalogue cannot be read: an answer without it could miss blocks in silence.
+        Raises UnavailableError when the catalogue cannot be read: an answer without it could miss blocks in silence.
         """
         with _reading():
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
@@ -105,18 +105,20 @@ class OrmCatalogue:
         """Return the ULIDs of ingesters' blocks that overlap the range and whose profiles compacted blocks hold.
 
         They are told for as long as an ingester may still have them. Ask before :meth:`blocks`: a replacement between
-        the two calls is then read twice, the other way around not at all. Raises Unavailable like :meth:`blocks`.
+        the two calls is then read twice, the other way around not at all. Raises UnavailableError like :meth:`blocks`.
         """
         with _reading():
             return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
-        """Return the tenant's deletions in the range. Raises Unavailable like :meth:`blocks`."""
+        """Return the tenant's deletions in the range. Raises UnavailableError like :meth:`blocks`."""
         with _reading():
             return deletions_in(tenant, start_ns, end_ns)
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
-        """Return the totals of the tenant's blocks that overlap the range. Raises Unavailable like :meth:`blocks`."""
+        """Return the totals of the tenant's blocks that overlap the range. Raises UnavailableError like
+        :meth:`blocks`.
+        """
         sums = {name: Sum(name, default=0) for name in ("series", "profiles", "samples", "size_bytes")}
         overlapping = BlockRecord.objects.filter(
             tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns
@@ -142,7 +144,7 @@ def _reading() -> Iterator[None]:
     try:
         yield
     except DatabaseError as error:
-        raise Unavailable(f"The catalogue of blocks cannot be read: {error}") from error
+        raise UnavailableError(f"The catalogue of blocks cannot be read: {error}") from error
 
 
 def block_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:

@@ -16,11 +16,11 @@ from ingest.adapters.orm_catalogue import block_columns
 from ingest.adapters.orm_metrics import metric_columns
 from ingest.adapters.orm_rollups import stale_rollups, swap_rollups
 from ingest.adapters.retention_preview import database_now_ns
-from ingest.compaction.plan import DAY_NS, Candidate, JobState, PlannedJob, turn_ns
-from ingest.compaction.ports import Claim, KeptJob, NotAsPlanned, Unreadable
+from ingest.compaction.plan import DAY_NS, CompactionCandidate, JobState, PlannedJob, turn_ns
+from ingest.compaction.ports import Claim, CompactionDatabaseError, StaleJobError, StoredJob
 from ingest.compaction.rebuild import RolledUpBlock
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, ProfileDeletion, RollupRecord
-from ingest.retention.plan import Action, BlockState, step
+from ingest.retention.plan import BlockState, RetentionAction, step
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
@@ -53,7 +53,7 @@ class OrmCompaction:
 
     def now_ns(self) -> int:
         """Return the time of the database's clock."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             return database_now_ns()
 
     def recover(self) -> int:
@@ -61,7 +61,7 @@ class OrmCompaction:
         planned again.
         """
         now_ms = self.now_ns() // _MS_NS
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             late = CompactionJob.objects.filter(until_ms__lte=now_ms)
             if not late.exclude(state=JobState.WAITING).exists():  # nearly always, and needs no lock
                 return 0
@@ -75,30 +75,30 @@ class OrmCompaction:
 
     def tenants(self) -> Sequence[str]:
         """Return the tenants with blocks below the last level, by name."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             rows = self._kept().filter(level__lt=_LAST_LEVEL).order_by("tenant")
             return list(rows.values_list("tenant", flat=True).distinct())
 
-    def candidates(self, tenant: str) -> tuple[Sequence[Candidate], Collection[str]]:
+    def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
         """Return the blocks that queries see, without those of jobs set aside, and which of them are in a job."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             aside, busy = _in_jobs(tenant)
             rows = self._kept().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
-            found = [Candidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
+            found = [CompactionCandidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
             if found:
                 since_ns = min(block.min_time_ns for block in found) // DAY_NS * DAY_NS
                 days = rows.filter(level=_LAST_LEVEL, max_time_ns__gte=since_ns)[:_MAX_BLOCKS]
-                found += [Candidate(*row) for row in days]
+                found += [CompactionCandidate(*row) for row in days]
         return [block for block in found if block.ulid not in aside], busy
 
-    def to_rewrite(self) -> Mapping[str, Sequence[Candidate]]:
+    def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
         """Return blocks by tenant that may hold deleted profiles, are in no job, and will not be merged by themselves.
 
         Notes which deletions no block is left for.
         """
         now_ms = self.now_ns() // _MS_NS
-        found: dict[str, dict[str, Candidate]] = {}
-        with database(Unreadable):
+        found: dict[str, dict[str, CompactionCandidate]] = {}
+        with database(CompactionDatabaseError):
             every = ProfileDeletion.objects.filter(removed_ms=0, created_ms__lte=now_ms - COMMIT_MS)
             waiting = [one for one in every if not self._of_metrics or is_of_metrics(one)]
             jobs = CompactionJob.objects.values_list("sources", flat=True) if waiting else []
@@ -110,7 +110,7 @@ class OrmCompaction:
                 blocks = _may_hold(self._records, one).filter(is_left, state=BlockState.KEPT)
                 for row in blocks.order_by("-max_time_ns")[:_MAX_BLOCKS].values_list(*_CANDIDATE):
                     if row[0] not in busy:
-                        found.setdefault(one.tenant, {})[row[0]] = Candidate(*row)
+                        found.setdefault(one.tenant, {})[row[0]] = CompactionCandidate(*row)
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
@@ -120,18 +120,18 @@ class OrmCompaction:
         if self._of_metrics:
             return {}
         found = {}
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             for tenant in stale_rollups().order_by("tenant").values_list("tenant", flat=True).distinct():
                 stale = stale_rollups().filter(tenant=tenant).order_by("min_time_ns")[:_MAX_BLOCKS]
                 rollups = {row.ulid: row for row in stale}
                 aside, busy = _in_jobs(tenant)
                 blocks = self._kept().filter(ulid__in=rollups.keys() - aside).values_list(*_CANDIDATE)
-                found[tenant] = [_rolled_up(Candidate(*row), rollups[row[0]]) for row in blocks], busy
+                found[tenant] = [_rolled_up(CompactionCandidate(*row), rollups[row[0]]) for row in blocks], busy
         return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
         """Return the claim without these sources, of which nothing is deleted, and note that of them."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             for records in (self._records, RollupRecord):
                 records.objects.filter(ulid__in=untouched).update(deletions_ms=claim.deletions_ms)
         return replace(claim, sources=tuple(ulid for ulid in claim.sources if ulid not in untouched))
@@ -154,13 +154,13 @@ class OrmCompaction:
             )
             for place, job in enumerate(planned)
         ]
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             CompactionJob.objects.bulk_create(rows, ignore_conflicts=True)
 
     def next(self, most_at_once: int) -> Sequence[int]:
         """Return the jobs whose turn it is, now SENT, so that with those at work there are ``most_at_once``."""
         now_ms = self.now_ns() // _MS_NS
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             at_work = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
             waiting = CompactionJob.objects.filter(state=JobState.WAITING, until_ms__lte=now_ms)
             chosen = list(waiting.values_list("id", flat=True)[: max(0, most_at_once - at_work)])
@@ -169,14 +169,14 @@ class OrmCompaction:
 
     def running(self) -> Collection[tuple[int, int]]:
         """Return job and token of each job that a worker has."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             return set(CompactionJob.objects.filter(state=JobState.RUNNING).values_list("id", "token"))
 
     def take(self, job: int) -> Claim | None:
         """Claim a job; None if it is not to be had."""
         now_ms = self.now_ns() // _MS_NS
         until_ms = now_ms + LEASE_SECONDS * 1000
-        with database(Unreadable), transaction.atomic():
+        with database(CompactionDatabaseError), transaction.atomic():
             free = CompactionJob.objects.filter(
                 id=job, of_metrics=self._of_metrics, state__in=[JobState.WAITING, JobState.SENT]
             )
@@ -202,17 +202,17 @@ class OrmCompaction:
     def renew(self, claim: Claim) -> None:
         """Renew the claim of a running job. Called on a thread that has a connection for this alone."""
         until_ms = self._lease_ms()
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             _held(claim).update(until_ms=until_ms)
             if not connection.in_atomic_block:
                 connection.close()
 
     def prefix(self, claim: Claim) -> str:
-        """Return the folder of its tenant in the bucket. Raises NotAsPlanned unless queries see every source."""
-        with database(Unreadable):
+        """Return the folder of its tenant in the bucket. Raises StaleJobError unless queries see every source."""
+        with database(CompactionDatabaseError):
             prefixes = list(self._sources(claim).values_list("prefix", flat=True))
         if len(prefixes) != len(claim.sources) or len(set(prefixes)) != 1:
-            raise NotAsPlanned("A source was deleted or replaced before the job began.")
+            raise StaleJobError("A source was deleted or replaced before the job began.")
         return str(prefixes[0])
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
@@ -223,7 +223,7 @@ class OrmCompaction:
             "is_superseded": True,
             "deletions_ms": claim.deletions_ms,
         }
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             self._records.objects.bulk_create(
                 self._records(ulid=block.ulid, **self._columns(block, prefix), **state) for block in outputs
             )
@@ -231,17 +231,17 @@ class OrmCompaction:
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
         """Let queries see the outputs in place of the sources, and end the job: all of it or, raising, nothing."""
         since_ms = self.now_ns() // _MS_NS
-        with database(Unreadable), transaction.atomic():
+        with database(CompactionDatabaseError), transaction.atomic():
             if not _held(claim).delete()[0]:
-                raise NotAsPlanned("Another worker has taken the job.")
-            replaced = step(BlockState.KEPT, Action.REPLACE)
+                raise StaleJobError("Another worker has taken the job.")
+            replaced = step(BlockState.KEPT, RetentionAction.REPLACE)
             sources = self._sources(claim)
             if sources.update(state=replaced, state_since_ms=since_ms, is_superseded=True) != len(claim.sources):
-                raise NotAsPlanned("A source was deleted or replaced while the job ran.")
-            published = step(BlockState.PENDING, Action.PUBLISH)
+                raise StaleJobError("A source was deleted or replaced while the job ran.")
+            published = step(BlockState.PENDING, RetentionAction.PUBLISH)
             pending = self._pending(outputs)
             if pending.update(state=published, state_since_ms=since_ms, is_superseded=False) != len(outputs):
-                raise NotAsPlanned("The job's output was deleted before the job finished.")
+                raise StaleJobError("The job's output was deleted before the job finished.")
             if not self._of_metrics:
                 swap_rollups(claim.tenant, [block.ulid for block in outputs], since_ms)
 
@@ -249,18 +249,20 @@ class OrmCompaction:
         """Have the objects of those deleted that are still PENDING."""
         if outputs:
             since_ms = self.now_ns() // _MS_NS
-            with database(Unreadable):
-                self._pending(outputs).update(state=step(BlockState.PENDING, Action.DELETE), state_since_ms=since_ms)
+            with database(CompactionDatabaseError):
+                self._pending(outputs).update(
+                    state=step(BlockState.PENDING, RetentionAction.DELETE), state_since_ms=since_ms
+                )
 
     def drop(self, claim: Claim) -> None:
         """Forget a job that is void."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             _held(claim).delete()
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
         """Count a failure and return what becomes of the job. ``damaged``: the source that alone is to blame."""
         now_ms = self.now_ns() // _MS_NS
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             row = _held(claim).first()
             if row is None:
                 return JobState.WAITING
@@ -271,11 +273,11 @@ class OrmCompaction:
             )
             return JobState.ASIDE
 
-    def jobs(self) -> Sequence[KeptJob]:
+    def jobs(self) -> Sequence[StoredJob]:
         """Return all jobs, in the order of their turns."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             return [
-                KeptJob(
+                StoredJob(
                     row.id,
                     row.tenant,
                     row.level,
@@ -291,7 +293,7 @@ class OrmCompaction:
 
     def retry(self, job: int | None) -> int:
         """Let a job that was set aside, or all of them, be planned again; returns how many."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             aside = CompactionJob.objects.filter(state=JobState.ASIDE)
             return int((aside if job is None else aside.filter(id=job)).delete()[0])
 
@@ -356,7 +358,7 @@ def _in_jobs(tenant: str) -> tuple[set[str], set[str]]:
     return aside, busy
 
 
-def _rolled_up(block: Candidate, rollup: RollupRecord) -> RolledUpBlock:
+def _rolled_up(block: CompactionCandidate, rollup: RollupRecord) -> RolledUpBlock:
     return RolledUpBlock(block, rollup.gauge_version < GAUGE_VERSION, rollup.state_since_ms)
 
 

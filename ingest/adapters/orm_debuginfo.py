@@ -10,7 +10,7 @@ from django.db.models import Q
 from ingest.adapters.database import database
 from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugState, is_build_id
 from ingest.models import DebugFileRecord
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 _COLUMNS: Final = ("name", "state", "has_names", "problem", "size_bytes", "changed_at_ms")
 _MAX_NAME_CHARS: Final = 255
@@ -22,25 +22,25 @@ class OrmDebugFiles:
     """Reads and writes :class:`ingest.models.DebugFileRecord`, as :class:`ingest.debuginfo.types.DebugFiles`."""
 
     def get(self, tenant: str, build_id: str) -> DebugFile | None:
-        with database(Unavailable):
+        with database(UnavailableError):
             row = DebugFileRecord.objects.filter(tenant=tenant, build_id=build_id).first()
             return None if row is None else _file(row)
 
     def all(self, tenant: str) -> Sequence[DebugFile]:
-        with database(Unavailable):
+        with database(UnavailableError):
             return [_file(row) for row in DebugFileRecord.objects.filter(tenant=tenant).order_by("-changed_at_ms")]
 
     def put(self, tenant: str, file: DebugFile) -> None:
-        with database(Unavailable):
+        with database(UnavailableError):
             values = {column: getattr(file, column) for column in _COLUMNS} | {"name": _name(file.name)}
             DebugFileRecord.objects.update_or_create(tenant=tenant, build_id=file.build_id, defaults=values)
 
     def remove(self, tenant: str, build_id: str) -> None:
-        with database(Unavailable):
+        with database(UnavailableError):
             DebugFileRecord.objects.filter(tenant=tenant, build_id=build_id).delete()
 
     def want(self, tenant: str, names: Mapping[str, str], now_ms: int) -> None:
-        with database(Unavailable):
+        with database(UnavailableError):
             there = DebugFileRecord.objects.filter(tenant=tenant, state=DebugState.WANTED.value).count()
             rows = [
                 DebugFileRecord(
@@ -63,7 +63,7 @@ class OrmDebugFiles:
             | Q(state=DebugState.UPLOADING.value, size_bytes=0, changed_at_ms__lt=now_ms - STALE_MS)
         )
         claimed = []
-        with database(Unavailable):
+        with database(UnavailableError):
             for row in DebugFileRecord.objects.filter(is_due).order_by("changed_at_ms")[:most]:
                 same = DebugFileRecord.objects.filter(pk=row.pk, state=row.state, changed_at_ms=row.changed_at_ms)
                 if same.update(state=DebugState.UPLOADING.value, changed_at_ms=now_ms):
@@ -71,12 +71,12 @@ class OrmDebugFiles:
         return claimed
 
     def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
-        with database(Unavailable):
+        with database(UnavailableError):
             rows = DebugFileRecord.objects.filter(tenant__in=tenants, has_names=True, build_id__in=list(build_ids))
             return {one.build_id: (one.tenant, one.changed_at_ms) for one in rows}
 
     def has_names(self, tenants: Collection[str]) -> bool:
-        with database(Unavailable):
+        with database(UnavailableError):
             return bool(DebugFileRecord.objects.filter(tenant__in=tenants, has_names=True).exists())
 
 

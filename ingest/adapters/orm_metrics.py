@@ -13,7 +13,7 @@ from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.limits import Limits
 from ingest.querier.kept_steps import Stored
 from ingest.querier.ports import BlockTotals
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import META_FILE, BlockMeta
@@ -38,7 +38,7 @@ class OrmMetrics:
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
-        with database(Unavailable):
+        with database(UnavailableError):
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
 
@@ -48,12 +48,12 @@ class OrmMetrics:
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
         """Return the deletions of the tenant's metrics in the range."""
-        with database(Unavailable):
+        with database(UnavailableError):
             return metric_deletions_in(tenant, start_ns, end_ns)
 
     def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
         """Return the tenant's blocks and deletions that have a part in a range, both ends inclusive."""
-        with database(Unavailable):
+        with database(UnavailableError):
             rows = rows_of(_STORED, *(tenant, start_ms * _MS_NS, (end_ms + 1) * _MS_NS) * 2)
         return frozenset([(name, first_ns // _MS_NS, last_ns // _MS_NS) for name, first_ns, last_ns in rows])
 

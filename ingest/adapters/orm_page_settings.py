@@ -6,25 +6,25 @@ from django.db import IntegrityError, transaction
 
 from ingest.adapters.database import database
 from ingest.models import PageSetting
-from ingest.querier.types import Unavailable
-from ingest.saved_items import MAX_SETTINGS, Setting, Stored
+from ingest.querier.types import UnavailableError
+from ingest.saved_items import MAX_SETTINGS, SaveResult, Setting
 
 #: How often a write is tried again that met another one of the same name.
 _ATTEMPTS = 3
 
 
 class OrmPageSettings:
-    """Reads and writes :class:`ingest.models.PageSetting`. Every method raises Unavailable without a database."""
+    """Reads and writes :class:`ingest.models.PageSetting`. Every method raises UnavailableError without a database."""
 
     def all(self, tenant: str) -> tuple[Setting, ...]:
         """Return the settings of a tenant, sorted by name."""
-        with database(Unavailable):
+        with database(UnavailableError):
             rows = PageSetting.objects.filter(tenant=tenant).order_by("name")
             return tuple(Setting(row.name, row.value, row.modified_at_ms) for row in rows)
 
-    def put(self, tenant: str, setting: Setting) -> Stored:
+    def put(self, tenant: str, setting: Setting) -> SaveResult:
         """Store a setting unless the stored one was changed later; equal times replace."""
-        with database(Unavailable):
+        with database(UnavailableError):
             for _ in range(_ATTEMPTS - 1):
                 try:
                     return self._put(tenant, setting)
@@ -34,21 +34,21 @@ class OrmPageSettings:
 
     def remove(self, tenant: str, name: str) -> None:
         """Forget a setting; one that is not there is no error."""
-        with database(Unavailable):
+        with database(UnavailableError):
             PageSetting.objects.filter(tenant=tenant, name=name).delete()
 
-    def _put(self, tenant: str, setting: Setting) -> Stored:
+    def _put(self, tenant: str, setting: Setting) -> SaveResult:
         with transaction.atomic():
             same = PageSetting.objects.filter(tenant=tenant, name=setting.name)
             if same.filter(modified_at_ms__lte=setting.modified_at_ms).update(
                 value=setting.value, modified_at_ms=setting.modified_at_ms
             ):
-                return Stored.DONE
+                return SaveResult.DONE
             if same.exists():
-                return Stored.OLDER
+                return SaveResult.OLDER
             if PageSetting.objects.filter(tenant=tenant).count() >= MAX_SETTINGS:
-                return Stored.FULL
+                return SaveResult.FULL
             PageSetting.objects.create(
                 tenant=tenant, name=setting.name, value=setting.value, modified_at_ms=setting.modified_at_ms
             )
-            return Stored.DONE
+            return SaveResult.DONE

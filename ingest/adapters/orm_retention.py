@@ -19,8 +19,8 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.profiles.units import counted, shown_ns
-from ingest.retention.plan import BlockState, HeldBlock
-from ingest.retention.service import Unreadable
+from ingest.retention.plan import BlockState, CatalogueBlock
+from ingest.retention.service import RetentionDatabaseError
 
 #: Who the audit log says it was.
 RETENTION = Actor("retention", "worker")
@@ -41,7 +41,7 @@ class OrmRetention:
 
     def now_ns(self) -> int:
         """Return the time of the database's clock."""
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return database_now_ns()
 
     def due(
@@ -54,7 +54,7 @@ class OrmRetention:
         each setting that there is, however many tenants have it.
         """
         found: set[str] = set()
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             for limits, rows in self._by_setting():
                 periods = periods_of(limits)
                 kinds = [rows] if isinstance(periods, str) else _kinds(rows, periods, now_ns, waited_since_ns)
@@ -64,35 +64,35 @@ class OrmRetention:
 
     def limits(self, tenant: str) -> Limits:
         """Return the limits of a tenant, its own before the defaults."""
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return self._for_these(limits_in_force(tenant))
 
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
-    ) -> Sequence[HeldBlock]:
+    ) -> Sequence[CatalogueBlock]:
         """Return the blocks for which a step may be due: so many of each kind at most, those due longest first."""
         kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return [_held(row) for kind in kinds for row in kind[:most]]
 
-    def move(self, blocks: Sequence[HeldBlock], to: BlockState, since_ns: int) -> int:
+    def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
         """Write the state of those blocks that are still as they were read; return how many that were."""
-        with database(Unreadable), transaction.atomic():
+        with database(RetentionDatabaseError), transaction.atomic():
             return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // _MS_NS) for block in blocks)
 
-    def forget(self, block: HeldBlock) -> bool:
+    def forget(self, block: CatalogueBlock) -> bool:
         """Remove the row of a block that is still as it was read; return whether it was."""
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return self._as_read(block).delete()[0] == 1
 
-    def tell(self, tenant: str, deleted: Sequence[HeldBlock]) -> None:
+    def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
         """Write into the audit log what was deleted."""
         size_bytes = sum(block.size_bytes for block in deleted)
         first = shown_ns(min(block.min_time_ns for block in deleted))
         last = shown_ns(max(block.max_time_ns for block in deleted))
         blocks = counted(len(deleted), self._noun)
         detail = f"deleted {blocks} of {size_bytes} bytes, with profiles from {first} UTC to {last} UTC"
-        with database(Unreadable), transaction.atomic():
+        with database(RetentionDatabaseError), transaction.atomic():
             record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
 
     def _for_these(self, limits: Limits) -> Limits:
@@ -113,7 +113,7 @@ class OrmRetention:
                 self._records.objects.filter(tenant__in=whose.values("name")),
             )
 
-    def _as_read(self, block: HeldBlock) -> QuerySet:
+    def _as_read(self, block: CatalogueBlock) -> QuerySet:
         return self._records.objects.filter(
             ulid=block.ulid, state=block.state, state_since_ms=block.since_ns // _MS_NS, max_time_ns=block.max_time_ns
         )
@@ -137,8 +137,8 @@ def _kinds(
     )
 
 
-def _held(row: BlockRecord | RollupRecord | MetricBlockRecord) -> HeldBlock:
-    return HeldBlock(
+def _held(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock:
+    return CatalogueBlock(
         row.ulid,
         row.tenant,
         row.prefix,

@@ -12,13 +12,13 @@ from ingest.adapters.database import database, rows_of
 from ingest.adapters.deletion_records import dated_deletions
 from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.retention_preview import database_now_ns
-from ingest.compaction.ports import Unreadable
+from ingest.compaction.ports import CompactionDatabaseError
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.querier.history import StoredRollup
 from ingest.querier.rolled_up import StoredFlameGraphs
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
@@ -41,7 +41,7 @@ class OrmRollups:
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         """Add the roll-up of a block as PENDING, with the bytes of each file."""
-        with database(Unreadable):
+        with database(CompactionDatabaseError):
             applied = BlockRecord.objects.filter(ulid=block.ulid).values_list("deletions_ms", flat=True)
             RollupRecord.objects.create(
                 ulid=block.ulid,
@@ -61,7 +61,7 @@ class OrmRollups:
     def rollups(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredRollup]:
         """Return the roll-ups with profiles of ``start_ns <= time < end_ns``."""
         rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).order_by("min_time_ns", "ulid")
-        with database(Unavailable):
+        with database(UnavailableError):
             found = list(rows)
             deletions = dated_deletions(tenant, start_ns, end_ns) if found else []
         return [
@@ -77,7 +77,7 @@ class OrmRollups:
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
         """Return the flame graphs of blocks with profiles of ``start_ns <= time < end_ns``, also of deleted blocks."""
-        with database(Unavailable):
+        with database(UnavailableError):
             found = rows_of(_FLAMEGRAPHS, tenant, start_ns, end_ns)
             has_all = all(state == BlockState.KEPT for *_, state in found)
             deletions = [] if has_all else dated_deletions(tenant, start_ns, end_ns)
@@ -97,7 +97,7 @@ class OrmRollups:
     def first_ns(self, tenant: str) -> int | None:
         """Return the time of the oldest profile that a roll-up of the tenant has; None without any."""
         rows = RollupRecord.objects.filter(tenant=tenant, state=BlockState.KEPT)
-        with database(Unavailable):
+        with database(UnavailableError):
             first: int | None = rows.aggregate(first=Min("min_time_ns"))["first"]
         return first
 
@@ -105,7 +105,7 @@ class OrmRollups:
         """Return the times of the oldest and newest profile of each block in the range that has no roll-up."""
         has_one = RollupRecord.objects.filter(ulid=OuterRef("ulid"), state=BlockState.KEPT)
         rows = _in_range(BlockRecord.objects, tenant, start_ns, end_ns).filter(~Exists(has_one))
-        with database(Unavailable):
+        with database(UnavailableError):
             return list(rows.values_list("min_time_ns", "max_time_ns"))
 
 

@@ -9,9 +9,9 @@ from ingest.adapters.orm_catalogue import block_columns
 from ingest.adapters.retention_preview import database_now_ns
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
-from ingest.retention.service import Unreadable
+from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.block.meta import BlockMeta
-from ingest.verification.service import Listed
+from ingest.verification.service import CatalogueRow
 
 #: Columns that rows have from the metas of their blocks. Others, such as the level, earlier versions did not write.
 _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]] = {
@@ -25,18 +25,18 @@ class OrmVerification:
 
     def now_ns(self) -> int:
         """Return the time of the database's clock."""
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return database_now_ns()
 
-    def rows(self, ulids: Collection[str]) -> Mapping[str, Listed]:
+    def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
         """Return the rows of these blocks."""
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
 
     def readable(self, after: str, most: int) -> Sequence[str]:
         """Return the next ULIDs of blocks that queries may read, or may read again."""
         found: list[str] = []
-        with database(Unreadable):
+        with database(RetentionDatabaseError):
             for records in _DESCRIBED:
                 rows = records.objects.filter(ulid__gt=after, state__in=[BlockState.KEPT, BlockState.MARKED])
                 found += rows.order_by("ulid").values_list("ulid", flat=True)[:most]
@@ -49,8 +49,8 @@ def described(meta: BlockMeta) -> Mapping[str, object]:
     return {name: columns[name] for name in _DESCRIBED[MetricBlockRecord if meta.is_of_samples else BlockRecord]}
 
 
-def _listed(row: BlockRecord | MetricBlockRecord) -> Listed:
-    return Listed(
+def _listed(row: BlockRecord | MetricBlockRecord) -> CatalogueRow:
+    return CatalogueRow(
         f"{row.prefix}/{row.ulid}",
         BlockState(row.state),
         row.state_since_ms * 10**6,

@@ -10,11 +10,11 @@ from functools import partial
 import redis
 import structlog
 
-from ingest.adapters.earlier_queues import EarlierQueues
+from ingest.adapters.earlier_queues import LegacyQueues
 from ingest.adapters.keys import write_queue
 from ingest.adapters.metrics import count_rerouted
 from ingest.adapters.redis_queues import RedisQueues
-from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, QueuesUnreachable, Rerouter, purge
+from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, QueuesUnreachableError, Rerouter, purge
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 from ring.errors import RingError
@@ -31,7 +31,7 @@ class Orphans:
         queues: RedisQueues,
         rerouter: Rerouter,
         watch: AbsenceWatch,
-        earlier: EarlierQueues | None = None,
+        earlier: LegacyQueues | None = None,
         redis_name: str = MAIN_REDIS,
     ) -> None:
         """``earlier``: takes over what older processes left for an ingester that is gone. ``redis_name``: where the
@@ -62,7 +62,7 @@ class Orphans:
         try:
             self._take_over()
             queued = self._queues.instances()
-        except (QueuesUnreachable, redis.RedisError) as error:
+        except (QueuesUnreachableError, redis.RedisError) as error:
             log.warning("queues_unreadable", error=str(error))
             return
         readers = [one.id for one in ring.snapshot.instances if one.reads_from(self._redis_name)]

@@ -18,7 +18,7 @@ from ingest.adapters.celery_messages import parse_task_message
 from ingest.adapters.keys import payload_key
 from ingest.adapters.queue_reader import PAUSE_SECONDS, QueueReader
 from ingest.adapters.redis_acks import ack_commands
-from ingest.adapters.redis_line import POLL_SECONDS, Command, RedisLine
+from ingest.adapters.redis_line import POLL_SECONDS, Command, PinnedConnection
 from ingest.ingester.committer import AddressedAck, WriteMessage
 
 log = structlog.get_logger(__name__)
@@ -57,7 +57,7 @@ class PushQueue(QueueReader):
 
     def __init__(
         self,
-        line: RedisLine,
+        line: PinnedConnection,
         queue: str,
         write: Callable[[Sequence[WriteMessage]], Sequence[AddressedAck]],
         fetch_seconds: float = FETCH_SECONDS,

@@ -10,7 +10,7 @@ import redis
 import structlog
 
 from ingest.adapters.keys import progress_key
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.progress import Progress
 
 log = structlog.get_logger(__name__)
@@ -43,10 +43,10 @@ class QueryProgress:
     def of(self, query: UUID) -> tuple[int, int]:
         """Return the number of blocks that were read and their total, zeros while that is not known.
 
-        Raises Unavailable when Redis cannot be reached.
+        Raises UnavailableError when Redis cannot be reached.
         """
         try:
             found = self._client.get(progress_key(query))
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         return (0, 0) if found is None else _decoder.decode(found)  # type: ignore[arg-type]

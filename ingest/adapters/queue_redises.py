@@ -12,11 +12,11 @@ import redis
 
 from ingest.adapters.metrics import show_redis
 from ingest.adapters.redis_memory import RedisMemory
-from ingest.administration.facts import Facts, RedisFault, Trouble
+from ingest.administration.facts import HealthFacts, RedisFault, RedisFaultKind
 from ring.core.desc import MAIN_REDIS, RingDesc
 
 
-class QueueRedises:
+class RedisShardMonitor:
     """Watches each on a thread of its own, so that one that hangs hides nothing of the others. Thread-safe."""
 
     def __init__(self, clients: Mapping[str, redis.Redis], bound_bytes: int, ring: Callable[[], RingDesc]) -> None:
@@ -66,10 +66,10 @@ class QueueRedises:
         """Return the fault that the last look at a Redis found."""
         memory = self.memories.get(name)
         if memory is None:
-            return RedisFault(Trouble.UNKNOWN)
+            return RedisFault(RedisFaultKind.UNKNOWN)
         if memory.away_since_ms is not None:
-            return RedisFault(Trouble.AWAY, memory.away_since_ms)
-        return None if memory.refusal() is None else RedisFault(Trouble.FULL)
+            return RedisFault(RedisFaultKind.AWAY, memory.away_since_ms)
+        return None if memory.refusal() is None else RedisFault(RedisFaultKind.FULL)
 
     def _readers(self, name: str) -> list[str]:
         return [one.id for one in self._ring() if one.reads_from(name)]
@@ -80,14 +80,14 @@ class QueueRedises:
         show_redis(max(shares, default=0.0), self.depths())
 
 
-def with_queue_redises(facts: Facts, several: QueueRedises | None, max_queue_messages: int) -> Facts:
+def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, max_queue_messages: int) -> HealthFacts:
     """Return the facts with the faults of each Redis that the ring names, and with the queues that are too long there.
 
     ``several`` is None in a process that knows the main Redis only.
     """
     names = {one.queue_redis for one in facts.ring.instances}
     if several is None:
-        return replace(facts, redis_faults=dict.fromkeys(names - {MAIN_REDIS}, RedisFault(Trouble.UNKNOWN)))
+        return replace(facts, redis_faults=dict.fromkeys(names - {MAIN_REDIS}, RedisFault(RedisFaultKind.UNKNOWN)))
     faults = {name: fault for name in names if (fault := several.fault(name)) is not None}
     depths = several.depths()
     words = {

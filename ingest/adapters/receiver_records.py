@@ -17,10 +17,10 @@ import redis
 
 from ingest.adapters.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
 from ingest.adapters.redis_orders import give_order
-from ingest.adapters.webhook import Answer
+from ingest.adapters.webhook import DeliveryResult
 from ingest.alertmanager.deliveries import DeliveryFailure
 from ingest.profiles.units import counted
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 TEST_TASK: Final = "ingest.test_receiver"
 _KEPT_SECONDS: Final = 30 * 86_400
@@ -35,7 +35,7 @@ _TEST_SECONDS: Final = 25.0
 _NO_WORKER: Final = "Check the status page: the workers are unavailable or busy."
 
 
-class Kind(StrEnum):
+class ReceiverKind(StrEnum):
     """Kind of a receiver, which decides the messages it gets."""
 
     ALERTMANAGER = "alertmanager"
@@ -43,23 +43,23 @@ class Kind(StrEnum):
     RELEASE_WEBHOOK = "release-webhook"
 
 
-class Named(msgspec.Struct, frozen=True):
+class ReceiverInfo(msgspec.Struct, frozen=True):
     """A receiver as people know it."""
 
     name: str
-    kind: Kind
+    kind: ReceiverKind
     origin: str  #: scheme, host and port of its address
     digest: str  #: of its whole address: another one begins anew
 
 
-class Subject(msgspec.Struct, frozen=True, array_like=True):
+class NotificationSubject(msgspec.Struct, frozen=True, array_like=True):
     """The alert or release of a message."""
 
     tenant: str  #: empty = there is only one
     name: str  #: of an alert or a service
 
 
-class Record(msgspec.Struct, frozen=True):
+class ReceiverState(msgspec.Struct, frozen=True):
     """State of a receiver. Times are Unix milliseconds, 0 = never."""
 
     told_ms: int = 0  #: when it last took a message
@@ -67,7 +67,7 @@ class Record(msgspec.Struct, frozen=True):
     failures: int = 0  #: messages that it did not take since then
     problem: str = ""
     advice: str = ""
-    refused: dict[Subject, str] = {}  #: messages that it does not take though it takes others, and why
+    refused: dict[NotificationSubject, str] = {}  #: messages that it does not take though it takes others, and why
     undelivered: tuple[DeliveryFailure, ...] = ()  #: of a tenant's Alertmanager, which accepted the alerts
 
     def state(self, tenants: Collection[str]) -> tuple[str, str]:
@@ -86,7 +86,7 @@ class Record(msgspec.Struct, frozen=True):
         return state, " ".join(sentences)
 
 
-class Order(msgspec.Struct, frozen=True):
+class ReceiverTestRequest(msgspec.Struct, frozen=True):
     """A test that somebody asked for."""
 
     receiver: str
@@ -94,31 +94,31 @@ class Order(msgspec.Struct, frozen=True):
     by: str
 
 
-_named = msgspec.json.Decoder(tuple[Named, ...])
-_answers = msgspec.json.Decoder(Answer)
-_subjects = msgspec.json.Decoder(Subject)
+_named = msgspec.json.Decoder(tuple[ReceiverInfo, ...])
+_answers = msgspec.json.Decoder(DeliveryResult)
+_subjects = msgspec.json.Decoder(NotificationSubject)
 _undelivered = msgspec.json.Decoder(tuple[DeliveryFailure, ...])
-_orders = msgspec.json.Decoder(Order)
+_orders = msgspec.json.Decoder(ReceiverTestRequest)
 
 
 class ReceiverRecords:
-    """Stores the state of receivers. All methods raise Unavailable while Redis is away."""
+    """Stores the state of receivers. All methods raise UnavailableError while Redis is away."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
-    def announce(self, receivers: Sequence[Named]) -> None:
+    def announce(self, receivers: Sequence[ReceiverInfo]) -> None:
         """Store the list of receivers that workers send messages to."""
         with _redis():
             self._client.set(RECEIVERS_KEY, msgspec.json.encode(receivers))
 
-    def listed(self) -> Sequence[tuple[Named, Record]] | None:
+    def listed(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
         """Return the receivers and how it goes with them; None before any worker has named them."""
         with _redis():
             raw: Any = self._client.get(RECEIVERS_KEY)
         return None if raw is None else self.states(_named.decode(raw))
 
-    def states(self, receivers: Sequence[Named]) -> Sequence[tuple[Named, Record]]:
+    def states(self, receivers: Sequence[ReceiverInfo]) -> Sequence[tuple[ReceiverInfo, ReceiverState]]:
         """Return some receivers, each with how it goes with it."""
         with _redis():
             pipeline = self._client.pipeline(transaction=False)
@@ -128,7 +128,7 @@ class ReceiverRecords:
             found = pipeline.execute()
             return [(one, _record(*found[2 * at : 2 * at + 2])) for at, one in enumerate(receivers)]
 
-    def note(self, receiver: Named, answer: Answer, now_ms: int) -> str:
+    def note(self, receiver: ReceiverInfo, answer: DeliveryResult, now_ms: int) -> str:
         """Write down what became of a message; returns the problem there was before, empty = none.
 
         Of several processes that meet the same problem one alone finds it new.
@@ -148,7 +148,7 @@ class ReceiverRecords:
             before: bytes | None = pipeline.execute()[0]
         return (before or b"").decode()
 
-    def note_refusal(self, receiver: Named, subject: Subject, why: str) -> bool:
+    def note_refusal(self, receiver: ReceiverInfo, subject: NotificationSubject, why: str) -> bool:
         """Write down that a receiver does not take what others sent it; returns whether that is new."""
         key = _refused_key(receiver)
         pipeline = self._client.pipeline(transaction=True)
@@ -158,7 +158,7 @@ class ReceiverRecords:
         with _redis():
             return bool(pipeline.execute()[0])
 
-    def forget_refusal(self, receiver: Named, subject: Subject) -> None:
+    def forget_refusal(self, receiver: ReceiverInfo, subject: NotificationSubject) -> None:
         """Write down that a receiver takes messages about a subject."""
         with _redis():
             self._client.hdel(_refused_key(receiver), msgspec.json.encode(subject))
@@ -179,20 +179,26 @@ class ReceiverRecords:
             raw: Any = self._client.hget(_UNDELIVERED_KEY, tenant)
         return () if raw is None else _undelivered.decode(raw)
 
-    def test(self, receiver: Named, tenant: str, by: str) -> Answer:
+    def test(self, receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
         """Have a worker send a test, one at a time; returns what became of it."""
         lock, name = f"{RECEIVER_PREFIX}{receiver.digest}:test", new_name()
-        order = msgspec.json.encode(Order(receiver.name, tenant, by))
+        order = msgspec.json.encode(ReceiverTestRequest(receiver.name, tenant, by))
         with _redis():
             if not self._client.set(lock, b"", nx=True, ex=math.ceil(_TEST_SECONDS)):
-                return Answer(problem="Another test of this receiver is running.", advice="Wait for it to finish.")
+                return DeliveryResult(
+                    problem="Another test of this receiver is running.", advice="Wait for it to finish."
+                )
             try:
                 raw = give_order(self._client, name, GENERAL_QUEUE, TEST_TASK, order, _TEST_SECONDS)
             finally:
                 self._client.delete(lock)
-        return _answers.decode(raw) if raw else Answer(problem="No worker sent the test in time.", advice=_NO_WORKER)
+        return (
+            _answers.decode(raw)
+            if raw
+            else DeliveryResult(problem="No worker sent the test in time.", advice=_NO_WORKER)
+        )
 
-    def take_test(self, name: str) -> Order | None:
+    def take_test(self, name: str) -> ReceiverTestRequest | None:
         """Return the test to be sent; None once nobody waits for it."""
         with _redis():
             raw: Any = self._client.getdel(payload_key(name))
@@ -203,12 +209,14 @@ def _utc(unix_ms: int) -> str:
     return f"{datetime.fromtimestamp(unix_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _refused_key(receiver: Named) -> str:
+def _refused_key(receiver: ReceiverInfo) -> str:
     return f"{RECEIVER_PREFIX}{receiver.digest}:refused"
 
 
-def _record(found: dict[bytes, bytes], refused: dict[bytes, bytes]) -> Record:
-    record = msgspec.convert({name.decode(): text.decode() for name, text in found.items()}, Record, strict=False)
+def _record(found: dict[bytes, bytes], refused: dict[bytes, bytes]) -> ReceiverState:
+    record = msgspec.convert(
+        {name.decode(): text.decode() for name, text in found.items()}, ReceiverState, strict=False
+    )
     why = {_subjects.decode(subject): text.decode() for subject, text in refused.items()}
     return msgspec.structs.replace(record, refused=why)
 
@@ -218,4 +226,4 @@ def _redis() -> Iterator[None]:
     try:
         yield
     except redis.RedisError as error:
-        raise Unavailable(f"Redis does not respond: {error}") from error
+        raise UnavailableError(f"Redis does not respond: {error}") from error

@@ -11,18 +11,24 @@ from typing import Any, Final
 import structlog
 
 from ingest.adapters.metrics import count_message
-from ingest.adapters.receiver_records import Kind, Named, Order, ReceiverRecords, Subject
-from ingest.adapters.webhook import Answer, post
-from ingest.addresses import Address
+from ingest.adapters.receiver_records import (
+    NotificationSubject,
+    ReceiverInfo,
+    ReceiverKind,
+    ReceiverRecords,
+    ReceiverTestRequest,
+)
+from ingest.adapters.webhook import DeliveryResult, post
+from ingest.addresses import ServerUrl
 from ingest.profiles.chat_text import Escape, escape_for
-from ingest.profiles.comparison.comparison import Comparison, Size, Verdict
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.release_watch import message_of
 from ingest.querier.releases import Release
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.rules import notices
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.telling import About
+from ingest.rules.telling import AlertOrigin
 from ingest.rules.templates import Piece
 
 log = structlog.get_logger(__name__)
@@ -33,11 +39,11 @@ _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanosecon
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class ReceiverEndpoint:
     """A receiver as workers reach it."""
 
-    named: Named
-    address: Address
+    named: ReceiverInfo
+    address: ServerUrl
 
     @property
     def escape(self) -> Escape:
@@ -46,31 +52,33 @@ class Endpoint:
 
 
 @dataclass(frozen=True, slots=True)
-class Sender:
+class NotificationSender:
     """Sends messages to endpoints."""
 
     records: ReceiverRecords
 
-    def tell_of_alerts(self, endpoint: Endpoint, about: About, alerts: Sequence[Alert], now_ms: int) -> Answer:
+    def tell_of_alerts(
+        self, endpoint: ReceiverEndpoint, about: AlertOrigin, alerts: Sequence[Alert], now_ms: int
+    ) -> DeliveryResult:
         """Send the alerts of one rule to an Alertmanager or a webhook."""
-        subject = Subject(about.tenant, dict(alerts[0].labels)["alertname"])
-        if endpoint.named.kind is Kind.WEBHOOK:
+        subject = NotificationSubject(about.tenant, dict(alerts[0].labels)["alertname"])
+        if endpoint.named.kind is ReceiverKind.WEBHOOK:
             return self.deliver(endpoint, subject, notices.for_webhook(about, alerts, endpoint.escape))
         headers = {"X-Scope-OrgID": about.tenant} if about.tenant else {}
         return self.deliver(endpoint, subject, notices.for_alertmanager(about, alerts, now_ms), _ALERTS_PATH, headers)
 
     def deliver(
         self,
-        endpoint: Endpoint,
-        subject: Subject,
+        endpoint: ReceiverEndpoint,
+        subject: NotificationSubject,
         message: Any,
         path: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
-    ) -> Answer:
+    ) -> DeliveryResult:
         """Send a message, and write down what became of it."""
         return self.note(endpoint, subject, post(endpoint.address, path, message, headers))
 
-    def note(self, endpoint: Endpoint, subject: Subject, answer: Answer) -> Answer:
+    def note(self, endpoint: ReceiverEndpoint, subject: NotificationSubject, answer: DeliveryResult) -> DeliveryResult:
         """Write down the fate of a message, and say aloud when a receiver begins or ceases to fail."""
         named = endpoint.named
         if not answer.problem:
@@ -88,7 +96,7 @@ class Sender:
             say(event, receiver=named.name, address=named.origin, **told)
         return answer
 
-    def _is_news(self, named: Named, subject: Subject, answer: Answer) -> bool:
+    def _is_news(self, named: ReceiverInfo, subject: NotificationSubject, answer: DeliveryResult) -> bool:
         """Write down what became of a message; returns whether the one before fared otherwise."""
         try:
             if answer.is_refusal:
@@ -96,23 +104,27 @@ class Sender:
             before = self.records.note(named, answer, time.time_ns() // 1_000_000)
             if not answer.problem:
                 self.records.forget_refusal(named, subject)
-        except Unavailable:
+        except UnavailableError:
             return bool(answer.problem)
         return answer.problem != before
 
-    def send_test(self, endpoint: Endpoint, order: Order, site: str, now_ms: int) -> Answer:
+    def send_test(
+        self, endpoint: ReceiverEndpoint, order: ReceiverTestRequest, site: str, now_ms: int
+    ) -> DeliveryResult:
         """Send a message that reads like any other of its kind."""
         summary = (Piece("Test by ", True), Piece(order.by, False), Piece(" from phlareweb; nothing is wrong.", True))
-        if endpoint.named.kind is Kind.RELEASE_WEBHOOK:
-            nothing = Comparison(Size(0, 0), Size(0, 0), Verdict.EQUAL)
+        if endpoint.named.kind is ReceiverKind.RELEASE_WEBHOOK:
+            nothing = Comparison(SideSize(0, 0), SideSize(0, 0), ComparisonVerdict.EQUAL)
             message = message_of(order.tenant, Release("test", "2", now_ms, "1"), nothing, _CPU, endpoint.escape)
             return self.deliver(
-                endpoint, Subject(order.tenant, "test"), {**message, "text": notices.sentence(summary, endpoint.escape)}
+                endpoint,
+                NotificationSubject(order.tenant, "test"),
+                {**message, "text": notices.sentence(summary, endpoint.escape)},
             )
         text = "".join(piece.text for piece in summary)
         labels = (("alertname", "TestAlert"), ("severity", "none"))
         alert = Alert(
             labels, (("summary", text),), 1.0, now_ms, state=AlertState.FIRING, fired_ms=now_ms, summary=summary
         )
-        about = About(site, order.tenant, notices.AGAIN_MS)
+        about = AlertOrigin(site, order.tenant, notices.AGAIN_MS)
         return self.tell_of_alerts(endpoint, about, [alert], now_ms)

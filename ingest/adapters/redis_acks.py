@@ -13,7 +13,7 @@ import redis
 import structlog
 
 from ingest.adapters.keys import REPLY_KEEP_SECONDS, payload_key
-from ingest.adapters.redis_line import POLL_SECONDS, Command, RedisLine
+from ingest.adapters.redis_line import POLL_SECONDS, Command, PinnedConnection
 from ingest.profiles.record.acks import Ack
 
 log = structlog.get_logger(__name__)
@@ -57,7 +57,7 @@ class AckReader:
         deliver: Callable[[Ack], None],
         take_discarded: Callable[[], Sequence[str]],
     ) -> None:
-        self._line = RedisLine(client)
+        self._line = PinnedConnection(client)
         self._key = key
         self._deliver = deliver
         self._take_discarded = take_discarded

@@ -26,11 +26,11 @@ _START_SECONDS = 1.0
 _DEMOTED = "UNBLOCKED"
 
 
-class WrongServer(redis.ConnectionError):
+class UnusableServerError(redis.ConnectionError):
     """The server cannot be used as it is now: it is a replica, or too old."""
 
 
-class OldServer(WrongServer):
+class OutdatedServerError(UnusableServerError):
     """The server is older than :data:`MIN_VERSION`."""
 
     def __init__(self, version: str) -> None:
@@ -47,7 +47,7 @@ class _Demotions:
     count = 0
 
 
-class _Checked:
+class _ServerCheckMixin:
     """Common part of the connections below; goes before one of the library's classes."""
 
     renews_idle = True  #: whether a connection from before the last demotion is made again when it is used next
@@ -63,7 +63,7 @@ class _Checked:
         finally:
             self._signs_in = False
         if version and version_numbers(version) < MIN_VERSION:
-            raise OldServer(version)
+            raise OutdatedServerError(version)
 
     def _signed_in(self, check_health: bool) -> str:
         """Sign in; returns the server's version, empty where nobody may ask."""
@@ -73,7 +73,7 @@ class _Checked:
             super().on_connect_check_health(check_health)  # type: ignore[misc]
         except redis.ResponseError as error:
             if "unknown command" in str(error).lower() and "HELLO" in str(error).upper():
-                raise OldServer("5 or older, or a proxy that needs ?protocol=2 in the URL") from error
+                raise OutdatedServerError("5 or older, or a proxy that needs ?protocol=2 in the URL") from error
             raise
         return version_of(connection.handshake_metadata) or self._asked_version()
 
@@ -93,7 +93,7 @@ class _Checked:
             if self._demotions_before == _Demotions.count:
                 _Demotions.count += 1
             self.disconnect()  # type: ignore[attr-defined]
-            raise WrongServer(f"Redis became a replica: {error}") from error
+            raise UnusableServerError(f"Redis became a replica: {error}") from error
 
     def _asked_version(self) -> str:
         """Ask Redis for its version, which RESP2 does not send on its own; empty if that is forbidden."""
@@ -107,15 +107,15 @@ class _Checked:
         return found[1].decode() if found else ""
 
 
-class Connection(_Checked, redis.Connection):
+class Connection(_ServerCheckMixin, redis.Connection):
     """Over TCP."""
 
 
-class TLSConnection(_Checked, redis.SSLConnection):
+class TLSConnection(_ServerCheckMixin, redis.SSLConnection):
     """Over TCP with TLS."""
 
 
-class SocketConnection(_Checked, redis.UnixDomainSocketConnection):
+class SocketConnection(_ServerCheckMixin, redis.UnixDomainSocketConnection):
     """Over a socket file."""
 
 
@@ -171,7 +171,7 @@ def refuse_old_server(url: str) -> None:
     client = redis_client(url, _START_SECONDS, _START_SECONDS)
     try:
         client.ping()
-    except OldServer as error:
+    except OutdatedServerError as error:
         sys.exit(str(error))
     except redis.RedisError:
         return

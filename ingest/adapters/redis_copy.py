@@ -42,7 +42,7 @@ return redis.call('EXPIRE', KEYS[1], ARGV[5])
 
 
 @dataclass(frozen=True, slots=True)
-class Dated(Generic[T]):
+class RecordsSnapshot(Generic[T]):
     """Records with every change that was made until a moment."""
 
     records: T
@@ -60,7 +60,7 @@ class RedisCopy(Generic[T]):
         self._signed: tuple[T, bytes] | None = None  #: the records offered last, and their signature
         self._refused = b""  #: signature of the copy that the log has told of
 
-    def offer(self, own: Dated[T], is_fresh: bool) -> None:
+    def offer(self, own: RecordsSnapshot[T], is_fresh: bool) -> None:
         """Store records unless later ones are there. ``is_fresh``: they were read from the database just now."""
         signed = self._signed
         if signed is None or signed[0] is not own.records:
@@ -69,7 +69,7 @@ class RedisCopy(Generic[T]):
         if not self._offer([self._key], arguments):
             self._offer([self._key], [*arguments, _encoded(own.records)])
 
-    def later_than(self, at_ms: int) -> Dated[T] | None:
+    def later_than(self, at_ms: int) -> RecordsSnapshot[T] | None:
         """Return the copy if it is later than ``at_ms`` and can be trusted."""
         found: Any = self._client.hmget(self._key, ["at_ms", "signature", "content"])
         kept_ms, signature, content = found
@@ -78,7 +78,7 @@ class RedisCopy(Generic[T]):
         problem = "The cached copy is signed with another PHLARE_SECRET_KEY."
         if is_signed(self._key, content, signature):
             try:
-                return Dated(self._decoder.decode(content), int(kept_ms))
+                return RecordsSnapshot(self._decoder.decode(content), int(kept_ms))
             except msgspec.DecodeError as error:
                 problem = f"The cached copy was written by another version: {error}"
         if signature != self._refused:

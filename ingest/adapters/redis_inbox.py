@@ -33,8 +33,8 @@ from prometheus_client import Counter
 from ingest.adapters.keys import INBOX_PREFIX, INBOXES_KEY, inbox_hours_key, inbox_keys
 from ingest.inbox.buffer import InboxBuffer
 from ingest.inbox.documents import decode_document, encode_document, row_key
-from ingest.inbox.types import Cause, HourCount, Row, Tally, Verdict
-from ingest.querier.types import Unavailable
+from ingest.inbox.types import Cause, HourCount, PushStatus, Row, Tally
+from ingest.querier.types import UnavailableError
 
 log = structlog.get_logger(__name__)
 
@@ -134,34 +134,36 @@ class RedisInbox:
         pipeline.execute()
 
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
-        """Return the results of a tenant's profiles in the last day by hour, oldest first. Raises Unavailable when
+        """Return the results of a tenant's profiles in the last day by hour, oldest first. Raises UnavailableError when
         Redis is away.
         """
         try:
             found: Any = self._client.hgetall(inbox_hours_key(tenant))
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         since = now_ms // _MS_PER_HOUR - HOURS_KEPT
         counts = []
         for field, count in found.items():
             hour, *cause = field.decode().split("/")
-            if len(cause) != 2 or int(hour) <= since or cause[0] not in set(Verdict):
+            if len(cause) != 2 or int(hour) <= since or cause[0] not in set(PushStatus):
                 continue
             verdict, reason = cause
             raw_bytes = int(found.get(field + _BYTES, 0))
-            counts.append(HourCount(int(hour) * _MS_PER_HOUR, Verdict(verdict), reason, int(count), raw_bytes))
+            counts.append(HourCount(int(hour) * _MS_PER_HOUR, PushStatus(verdict), reason, int(count), raw_bytes))
         return sorted(counts)
 
     def tenants(self, since_ms: int) -> dict[str, int]:
-        """Return when the tenants that have pushed since a time did last. Raises Unavailable when Redis is away."""
+        """Return when the tenants that have pushed since a time did last. Raises UnavailableError when
+        Redis is away.
+        """
         try:
             found: Any = self._client.zrangebyscore(INBOXES_KEY, since_ms, "+inf", withscores=True)
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         return {name.decode(): int(at_ms) for name, at_ms in found}
 
     def rows(self, tenant: str) -> list[Row]:
-        """Return the rows of a tenant, the last changed first. Raises Unavailable when Redis is away."""
+        """Return the rows of a tenant, the last changed first. Raises UnavailableError when Redis is away."""
         hash_key, *orders = inbox_keys(tenant)
         try:
             pipeline = self._client.pipeline(transaction=False)
@@ -175,7 +177,7 @@ class RedisInbox:
             fields = [prefix + name for _, name in ordered for prefix in (b"r:", b"n:", b"f:")]
             values: Any = self._client.hmget(hash_key, fields)
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         rows: list[Row] = []
         for index, (sequence, _) in enumerate(ordered):
             text, count, first_ms = values[3 * index : 3 * index + 3]

@@ -21,7 +21,7 @@ from prometheus_client import Counter
 from ingest.adapters.keys import rate_key, replica_key, series_key
 from ingest.distributor.rates import Lease
 from ingest.distributor.replicas import FAILOVER_SECONDS, Replica
-from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registered
+from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
 
 log = structlog.get_logger(__name__)
 
@@ -116,8 +116,8 @@ return elected
 
 
 class RedisLimits:
-    """Limits in one Redis; a :class:`~ingest.distributor.rates.Lender`, a
-    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.replicas.Elections`.
+    """Limits in one Redis; a :class:`~ingest.distributor.rates.TokenBucketStore`, a
+    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.replicas.HATracker`.
     """
 
     def __init__(
@@ -145,7 +145,7 @@ class RedisLimits:
             return None
         return Lease(int(granted), int(level))
 
-    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registered | None:
+    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
         """Count the series of these groups as active, as far as they fit below the limit."""
         refused: list[int] = []
         active = window = left_ms = 0
@@ -159,7 +159,7 @@ class RedisLimits:
         except redis.RedisError as error:
             _note_unasked("series", error)
             return None
-        return Registered(tuple(refused), int(active), int(window), int(left_ms) / 1000)
+        return Registration(tuple(refused), int(active), int(window), int(left_ms) / 1000)
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
         """Return the replicas whose samples are accepted: the first of each cluster, until it is silent for long."""

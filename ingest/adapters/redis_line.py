@@ -24,7 +24,7 @@ _LARGE_BYTES = 1 << 18
 Command = tuple[str | bytes | int | float, ...]
 
 
-class RedisLine:
+class PinnedConnection:
     """One connection to the server of a client. Threads take turns at it."""
 
     def __init__(self, client: redis.Redis) -> None:

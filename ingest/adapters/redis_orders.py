@@ -18,7 +18,13 @@ import structlog
 
 from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import REPLY_KEEP_SECONDS, ingester_status_key, new_name, payload_key, read_queue, reply_key
-from ingest.administration.types import SLOW_ORDERS, Order, Outcome, Result, Unreachable
+from ingest.administration.types import (
+    SLOW_ORDERS,
+    ActionOutcome,
+    ActionResult,
+    IngesterCommand,
+    ServiceUnreachableError,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -45,15 +51,15 @@ class RedisIngesters:
         self._client = client
 
     def is_heard(self, instance: str) -> bool:
-        """Return whether the ingester has reported its status in the last minute. Raises Unreachable."""
+        """Return whether the ingester has reported its status in the last minute. Raises ServiceUnreachableError."""
         try:
             return bool(self._client.exists(ingester_status_key(instance)))
         except redis.RedisError as error:
-            raise Unreachable(f"Redis cannot be reached: {error}") from error
+            raise ServiceUnreachableError(f"Redis cannot be reached: {error}") from error
 
-    def tell(self, instance: str, order: Order, timeout_seconds: float) -> Result:
+    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
         """Give an order and wait for the answer; NO_ANSWER after the timeout, for a slow order also when the ingester
-        has fallen silent. Raises Unreachable.
+        has fallen silent. Raises ServiceUnreachableError.
         """
         name = new_name()
         queue = read_queue(instance)
@@ -65,14 +71,16 @@ class RedisIngesters:
             )
             if answer is not None:
                 wire = _decoder.decode(answer)
-                return Result(Outcome(wire.outcome), wire.message, wire.details)
+                return ActionResult(ActionOutcome(wire.outcome), wire.message, wire.details)
             was_taken = not self._client.unlink(payload_key(name)) and not self._client.llen(queue)
         except redis.RedisError as error:
-            raise Unreachable(f"Redis cannot be reached: {error}") from error
+            raise ServiceUnreachableError(f"Redis cannot be reached: {error}") from error
         waited = f"{instance} did not respond within {time.monotonic() - began:.0f} s"
         if was_taken:
-            return Result(Outcome.NO_ANSWER, f"{waited}; it may still be working on it, and retrying is safe.")
-        return Result(Outcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
+            return ActionResult(
+                ActionOutcome.NO_ANSWER, f"{waited}; it may still be working on it, and retrying is safe."
+            )
+        return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
 
     def _still_heard(self, instance: str) -> Callable[[], bool]:
         """Return a question that is answered with no once an ingester that was heard has fallen silent."""
@@ -112,19 +120,19 @@ def give_order(
     return None
 
 
-def take_order(client: redis.Redis, name: str) -> Order | None:
+def take_order(client: redis.Redis, name: str) -> IngesterCommand | None:
     """Take an order; None when its asker has given up, or for a word that this version does not know."""
     raw: Any = client.getdel(payload_key(name))
     if raw is None:
         return None
     try:
-        return Order(raw.decode())
+        return IngesterCommand(raw.decode())
     except ValueError:
         log.error("order_unknown", order=raw[:100])
         return None
 
 
-def send_result(client: redis.Redis, reply_to: str, result: Result) -> None:
+def send_result(client: redis.Redis, reply_to: str, result: ActionResult) -> None:
     """Answer an order; what the asker does not read any more expires."""
     wire = WireResult(result.outcome.value, result.message, dict(result.details))
     send_answer(client, reply_to, msgspec.msgpack.encode(wire))

@@ -16,7 +16,7 @@ from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import payload_key, write_queue
 from ingest.adapters.metrics import count_hint
 from ingest.adapters.push_queue import WRITE_TASK
-from ingest.adapters.redis_line import Command, RedisLine
+from ingest.adapters.redis_line import Command, PinnedConnection
 from ingest.adapters.redis_memory import RedisMemory
 from ingest.distributor.ports import Batch
 from ingest.profiles.record.acks import AckCode
@@ -50,7 +50,7 @@ class RedisPublisher:
         queue_of: Callable[[str], str] = write_queue,
     ) -> None:
         """``queue_of`` says where an ingester takes its pushes."""
-        self._line = RedisLine(client)
+        self._line = PinnedConnection(client)
         self.reply_key = reply_key
         self._payload_keep_seconds = payload_keep_seconds
         self._max_queue_messages = max_queue_messages

@@ -11,7 +11,7 @@ import redis
 
 from ingest.adapters.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.push_queue import parse_push_message
-from ingest.distributor.reroute import QueuedMessage, QueuesUnreachable
+from ingest.distributor.reroute import QueuedMessage, QueuesUnreachableError
 
 T = TypeVar("T")
 
@@ -107,4 +107,4 @@ def _asked(call: Callable[[], T]) -> T:
     try:
         return call()
     except redis.RedisError as error:
-        raise QueuesUnreachable(str(error)) from error
+        raise QueuesUnreachableError(str(error)) from error

@@ -18,14 +18,14 @@ from ingest.adapters.block_turns import Slice, adding
 from ingest.adapters.celery_messages import task_message
 from ingest.adapters.database import give_back
 from ingest.adapters.keys import BLOCKS_QUEUE, REPLY_KEEP_SECONDS, new_name, payload_key, read_queue, reply_key
-from ingest.adapters.redis_line import Command, RedisLine
-from ingest.querier.asking import Asking
+from ingest.adapters.redis_line import Command, PinnedConnection
+from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, CanDoWithout
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.reading.progress import current
 from ingest.reading.slices import LIGHT, joined, sliced
-from ingest.storage.parts.interruption import Abandoned, check_wanted
+from ingest.storage.parts.interruption import QueryCancelledError, check_wanted
 
 READ_TASK = "ingest.read"
 READ_BLOCKS_TASK = "ingest.read_blocks"
@@ -54,7 +54,7 @@ class _Round:
     slices of what the bucket is asked a number behind.
     """
 
-    line: RedisLine
+    line: PinnedConnection
     query: str
     timeout_seconds: float
     labels: list[str] = field(default_factory=list)  #: a request is named by its place
@@ -98,7 +98,7 @@ class RedisSources:
 
         Sources that the answer can do without get :data:`GRACE_SECONDS` after the others.
 
-        Raises Unavailable when Redis itself cannot be reached: then nobody was asked.
+        Raises UnavailableError when Redis itself cannot be reached: then nobody was asked.
         """
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
@@ -108,12 +108,12 @@ class RedisSources:
         return _by_source(asked.labels, replies, time.monotonic() - started_seconds)
 
     def ask_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: Asking
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,
         or the reason why there is none.
 
-        Raises Unavailable when Redis itself cannot be reached.
+        Raises UnavailableError when Redis itself cannot be reached.
         """
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
@@ -143,21 +143,23 @@ class RedisSources:
         """Open a round of questions. At its end the requests are taken back, so that nobody works for an asker who has
         what it needs, or has given up.
         """
-        asked = _Round(RedisLine(self._client), new_name(), timeout_seconds)
+        asked = _Round(PinnedConnection(self._client), new_name(), timeout_seconds)
         try:
             try:
                 yield asked
-            except Abandoned as error:
+            except QueryCancelledError as error:
                 asked.take_back()
-                raise Unavailable("The client has stopped waiting.") from error
+                raise UnavailableError("The client has stopped waiting.") from error
             asked.take_back()
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
             asked.line.release()
 
     def _next_reply(self, asked: _Round, wait_seconds: float) -> WireReply | None:
-        """Send the remaining requests and wait for an answer. Raises Abandoned once our own client is gone."""
+        """Send the remaining requests and wait for an answer. Raises QueryCancelledError once our own
+        client is gone.
+        """
         until_seconds = time.monotonic() + wait_seconds
         while True:
             check_wanted()
@@ -249,7 +251,7 @@ def _by_source(
     return found
 
 
-def send_reply(line: RedisLine, reply_to: str, source: str, reply: ReadReply | str, request_name: str) -> None:
+def send_reply(line: PinnedConnection, reply_to: str, source: str, reply: ReadReply | str, request_name: str) -> None:
     """Answer a query; what the asker does not read any more expires. The request is done and goes."""
     wire = WireReply(source, reply, b"") if isinstance(reply, str) else WireReply(source, "", encode_reply(reply))
     line.ask(

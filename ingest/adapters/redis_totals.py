@@ -13,7 +13,7 @@ from itertools import chain
 import redis
 
 from ingest.adapters.keys import totals_key
-from ingest.distributor.deltas import KEEP_SECONDS, TotalsAway
+from ingest.distributor.deltas import KEEP_SECONDS, TotalsUnavailableError
 
 #: Totals in one command, which holds up everybody else.
 _AT_ONCE = 500
@@ -37,7 +37,7 @@ return done
 
 
 class RedisTotals:
-    """A :class:`~ingest.distributor.deltas.Totals`."""
+    """A :class:`~ingest.distributor.deltas.DeltaTotals`."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -52,7 +52,7 @@ class RedisTotals:
                 found = list(chain.from_iterable(asked.execute()))
             run = self._run()
         except redis.RedisError as error:
-            raise TotalsAway(str(error)) from error
+            raise TotalsUnavailableError(str(error)) from error
         return [one[_RUN_CHARS:] if one and one.startswith(run) else b"" for one in found]
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
@@ -66,7 +66,7 @@ class RedisTotals:
                 values = chain.from_iterable(one[1:] for one in some)
                 done += map(bool, self._swap(keys=keys, args=[KEEP_SECONDS, run, *values]))
         except redis.RedisError as error:
-            raise TotalsAway(str(error)) from error
+            raise TotalsUnavailableError(str(error)) from error
         return done
 
     def _run(self) -> bytes:

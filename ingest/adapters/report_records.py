@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ingest.adapters.database import database
 from ingest.models import WeeklyReportRecord
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 
 class OrmLedger:
@@ -12,7 +12,7 @@ class OrmLedger:
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
         """Reserve a week by one update, which succeeds for one of several workers."""
-        with database(Unavailable):
+        with database(UnavailableError):
             row, _ = WeeklyReportRecord.objects.get_or_create(tenant=tenant)
             if row.told_until_ms >= week_end_ms:  # as it nearly always is, which needs no write
                 return False
@@ -23,6 +23,6 @@ class OrmLedger:
 
     def settle(self, tenant: str, week_end_ms: int) -> None:
         """Store that a week was told."""
-        with database(Unavailable):
+        with database(UnavailableError):
             earlier = WeeklyReportRecord.objects.filter(tenant=tenant, told_until_ms__lt=week_end_ms)
             earlier.update(told_until_ms=week_end_ms, claimed_until_ms=0)

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 import redis
 
-from ingest.administration.ports import Entry
-from ingest.administration.types import QueueAction, Unreachable
+from ingest.administration.ports import RingEntry
+from ingest.administration.types import QueueAction, ServiceUnreachableError
 from ingest.distributor.reroute import QueueOutcome
 from ring.errors import RingStoreError
 from ring.redis_store import RedisRingStore
@@ -22,26 +22,28 @@ class StoredEntries:
         self._store = store
         self._silence_ms = silence_ms
 
-    def find(self, instance: str) -> Entry | None:
-        """Return the entry of an instance; None if it has none that can be read. Raises Unreachable."""
+    def find(self, instance: str) -> RingEntry | None:
+        """Return the entry of an instance; None if it has none that can be read. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             found, now_ms = self._store.entry(instance)
         if found is None:
             return None
-        return Entry(found.is_fresh(now_ms, self._silence_ms), found.read_only, found.read_only_updated_ms)
+        return RingEntry(found.is_fresh(now_ms, self._silence_ms), found.read_only, found.read_only_updated_ms)
 
     def is_registered(self, instance: str) -> bool:
-        """Return whether the ring has an entry of the instance, also one that cannot be read. Raises Unreachable."""
+        """Return whether the ring has an entry of the instance, also one that cannot be read. Raises
+        ServiceUnreachableError.
+        """
         with _redis_is_needed():
             return self._store.has(instance)
 
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
-        """Set the flag; False if the instance is gone. Raises Unreachable."""
+        """Set the flag; False if the instance is gone. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.set_read_only(instance, read_only, reason)
 
     def remove(self, instance: str, reason: str) -> bool:
-        """Delete the entry, readable or not; False if there was none. Raises Unreachable."""
+        """Delete the entry, readable or not; False if there was none. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.remove(instance, reason)
 
@@ -53,7 +55,9 @@ class SettledQueues:
         self._ways = {QueueAction.REROUTE: reroute, QueueAction.PURGE: purge}
 
     def settle(self, instance: str, fate: QueueAction) -> str:
-        """Do with the queue what ``fate`` says and return in a sentence what was done. Raises Unreachable."""
+        """Do with the queue what ``fate`` says and return in a sentence what was done. Raises
+        ServiceUnreachableError.
+        """
         way = self._ways.get(fate)
         if way is None:
             return "Messages in its queue stay there until they expire."
@@ -68,4 +72,4 @@ def _redis_is_needed() -> Iterator[None]:
     try:
         yield
     except (redis.RedisError, RingStoreError, OSError) as error:
-        raise Unreachable(f"The ring cannot be reached: {error}") from error
+        raise ServiceUnreachableError(f"The ring cannot be reached: {error}") from error

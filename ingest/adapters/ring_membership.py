@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from ingest.adapters.tenant_settings import TenantSettings
-from ingest.adapters.unuploaded import Unuploaded
+from ingest.adapters.unuploaded import PendingUploads
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.profiles.stacks.columns import I64
 from ingest.querier.ports import ReadSet
-from ingest.querier.types import MissingSource, Unavailable
+from ingest.querier.types import MissingSource, UnavailableError
 from ring.client import RingClient
 from ring.core.hashring import Snapshot
-from ring.core.replication import Refusal
 from ring.core.replication import ReplicaSet as RingReplicaSet
+from ring.core.replication import RingRejection
 from ring.core.shard_report import ShardReport, shard_report
 from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tenant_shards import read_shard, write_shard
@@ -40,7 +40,7 @@ _SETTINGS_UNKNOWN = NoReplicaSet("Tenant settings have not been loaded yet: the 
 
 
 @dataclass(frozen=True, slots=True)
-class _Placed:
+class _PlacementCache:
     """Positions of series, valid as long as the ring and the health of all ingesters stay the same."""
 
     snapshot: Snapshot
@@ -60,7 +60,7 @@ class RingPlacement:
         """``shard_size`` of a tenant for writes; None while it is not known."""
         self._ring = ring
         self._shard_size = shard_size
-        self._placed: _Placed | None = None
+        self._placed: _PlacementCache | None = None
 
     def replica_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
         """Return one replica set for each placement string, all from one snapshot of the ring."""
@@ -73,7 +73,7 @@ class RingPlacement:
         # Most profiles are one series, which comes again and again.
         placed = self._placed
         if placed is None or not placed.holds(snapshot, now_ms) or len(placed.sets) >= MAX_PLACED:
-            placed = self._placed = _Placed(snapshot, now_ms, snapshot.steady_until(now_ms))
+            placed = self._placed = _PlacementCache(snapshot, now_ms, snapshot.steady_until(now_ms))
         key = tenant, size, placements[0]
         found = placed.sets.get(key)
         if found is None:
@@ -111,7 +111,7 @@ def _replica_sets(
     return [sets[id(one)] for one in found]
 
 
-def _as_port(found: RingReplicaSet | Refusal) -> ReplicaSet | NoReplicaSet:
+def _as_port(found: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplicaSet:
     if isinstance(found, RingReplicaSet):
         return ReplicaSet(found.ids, found.max_errors, tuple([member.id for member in found.absent]))
     return NoReplicaSet(found.message)
@@ -121,7 +121,7 @@ class RingReaders:
     """Finds the ingesters for a query."""
 
     def __init__(
-        self, ring: RingClient, sizes: TenantSettings, unuploaded: Unuploaded, lookback_seconds: float
+        self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
     ) -> None:
         """``lookback_seconds`` covers the time in which only ingesters have what was written."""
         self._ring = ring
@@ -132,13 +132,13 @@ class RingReaders:
     def read_set(self, tenant: str) -> ReadSet:
         """Return every instance that may hold data of the tenant: readable ones to ask, the others as missing.
 
-        An instance that is joining owns nothing yet and is left out. Raises Unavailable when the ring is empty.
+        An instance that is joining owns nothing yet and is left out. Raises UnavailableError when the ring is empty.
         """
         snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
         shard = self._shard(snapshot, now_ms, tenant)
         members = [one for one in shard.instances if one.state is not InstanceState.JOINING]
         if not members:
-            raise Unavailable("The ring has no ingester to query.")
+            raise UnavailableError("The ring has no ingester to query.")
         rules = snapshot.rules
         missing: list[MissingSource] = []
         readable: list[str] = []

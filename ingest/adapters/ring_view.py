@@ -12,7 +12,7 @@ import redis
 
 from ingest.adapters.ingester_words import parsed
 from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, shut_down_key, write_queue
-from ingest.adapters.queue_redises import QueueRedises
+from ingest.adapters.queue_redises import RedisShardMonitor
 from ingest.adapters.redis_queues import payload_names
 from ingest.ingester.service import Phase
 from ring.client import RingClient
@@ -34,21 +34,21 @@ class InstanceCard:
     status: dict[str, Any]  #: fields of :class:`ingest.ingester.service.IngesterStatus`; empty when it is silent
 
 
-class _Waiting(NamedTuple):
+class _Backlog(NamedTuple):
     """The pushes that wait for one ingester; see :class:`InstanceCard`."""
 
     depth: int | None
     age_seconds: float | None
 
 
-_NOT_KNOWN = _Waiting(None, None)
+_NOT_KNOWN = _Backlog(None, None)
 
 
 class RingView:
     """Puts the ring and the live figures together."""
 
     def __init__(
-        self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int, several: QueueRedises | None = None
+        self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int, several: RedisShardMonitor | None = None
     ) -> None:
         """``payload_keep_seconds`` is the life of a payload, from which the age of a message is known."""
         self._ring = ring
@@ -110,7 +110,7 @@ class RingView:
             return []
         return [name for name, status in zip(names, said, strict=True) if parsed(status).get("phase") == Phase.LEFT]
 
-    def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Waiting]:
+    def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Backlog]:
         """Return the queues of the members that have a Redis of their own; not known where that cannot be asked."""
         several, found = self._several, {}
         for name in {member.queue_redis for member in members} - {MAIN_REDIS}:
@@ -121,14 +121,14 @@ class RingView:
                     found.update(self._waiting(several.clients[name], instances))
         return found
 
-    def _waiting(self, client: redis.Redis, instances: Sequence[str]) -> dict[str, _Waiting]:
+    def _waiting(self, client: redis.Redis, instances: Sequence[str]) -> dict[str, _Backlog]:
         """Return the queues of pushes on one Redis. Raises redis.RedisError."""
         pipeline = client.pipeline(transaction=False)
         for instance in instances:
             pipeline.llen(write_queue(instance))
             pipeline.lindex(write_queue(instance), -1)
         answers = pipeline.execute()
-        return dict(zip(instances, map(_Waiting, answers[0::2], self._ages(client, answers[1::2])), strict=True))
+        return dict(zip(instances, map(_Backlog, answers[0::2], self._ages(client, answers[1::2])), strict=True))
 
     def _ages(self, client: redis.Redis, messages: Sequence[bytes | None]) -> list[float | None]:
         """Return the waiting time of each of these messages, by the remaining life of its first payload."""
@@ -145,11 +145,11 @@ class RingView:
         return ages
 
 
-def _together(one: _Waiting, other: _Waiting) -> _Waiting:
+def _together(one: _Backlog, other: _Backlog) -> _Backlog:
     if one.depth is None or other.depth is None:
         return _NOT_KNOWN
     ages = [age for age in (one.age_seconds, other.age_seconds) if age is not None]
-    return _Waiting(one.depth + other.depth, max(ages, default=None))
+    return _Backlog(one.depth + other.depth, max(ages, default=None))
 
 
 def _silent(member: InstanceStatus) -> InstanceCard:

@@ -8,9 +8,9 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.retention.plan import BlockState
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.object_file import ObjectFile
-from ingest.storage.rollups.reader import Damaged, Owner, read_owner
+from ingest.storage.rollups.reader import Owner, RollupDamagedError, read_owner
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 
@@ -34,9 +34,9 @@ def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
             owner = read_owner(ObjectFile(bucket, key, size_bytes))
             flamegraphs = block_key(prefix, ulid, FLAMEGRAPHS_1H)
             flamegraphs_bytes = bucket.size(flamegraphs) if flamegraphs in everything else 0
-        except NotFound:
+        except ObjectNotFoundError:
             continue
-        except Damaged as error:
+        except RollupDamagedError as error:
             left_out.append(f"{key}: {error}")
             continue
         if prefix == rollups_folder(owner.tenant):

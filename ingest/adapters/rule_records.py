@@ -16,11 +16,11 @@ from ingest.adapters.orm_audit import record_access
 from ingest.adapters.retention_preview import database_now_ns
 from ingest.administration.types import Actor
 from ingest.models import RuleGroup
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.rules.alerts import AlertState
-from ingest.rules.evaluation import NotNow
+from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.groups import Group
-from ingest.rules.worker import Kept
+from ingest.rules.worker import StoredRuleGroup
 
 #: Most groups of one tenant.
 MAX_GROUPS = 500
@@ -37,10 +37,10 @@ _TAKE = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND t
 _KEEP = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
 
 
-def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[Kept]:
-    """Return the groups of some tenants in their order. Raises Unavailable."""
+def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[StoredRuleGroup]:
+    """Return the groups of some tenants in their order. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
-    with database(Unavailable):
+    with database(UnavailableError):
         now_ms = database_now_ns() // _MS_NS
         return [_kept(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
 
@@ -48,11 +48,11 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
 def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
     """Add groups to a namespace, or replace those of the same names; ``is_all``: there are no others in it.
 
-    Raises ValidationError and Unavailable.
+    Raises ValidationError and UnavailableError.
     """
     names = [group.name for group in groups]
     rows = RuleGroup.objects.filter(tenant=tenant)
-    with database(Unavailable), transaction.atomic():
+    with database(UnavailableError), transaction.atomic():
         for group in groups:
             definition = msgspec.json.encode(group).decode()
             RuleGroup(tenant=tenant, namespace=namespace, name=group.name, definition=definition).clean_fields()
@@ -67,20 +67,20 @@ def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Act
 
 
 def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -> int:
-    """Delete a group, or all of a namespace; returns how many. Their alerts end. Raises Unavailable."""
+    """Delete a group, or all of a namespace; returns how many. Their alerts end. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant=tenant, namespace=namespace).exclude(definition="")
-    with database(Unavailable), transaction.atomic():
+    with database(UnavailableError), transaction.atomic():
         deleted: int = (rows if name is None else rows.filter(name=name)).update(definition="", due_ms=0)
         if deleted:
             record_access(actor, AccessAction.CHANGE_RULES, tenant, f"deleted {namespace}/{name or '*'}")
     return deleted
 
 
-def take(busy: Collection[str]) -> Kept | None:
+def take(busy: Collection[str]) -> StoredRuleGroup | None:
     """Return the group whose turn it is, for this worker alone; None if none is due. Those of ``busy`` tenants come
-    last. Raises NotNow.
+    last. Raises RetryLaterError.
     """
-    with database(NotNow):
+    with database(RetryLaterError):
         while True:
             now_ms = _now_ms()
             row = (_first_due(now_ms, busy) if busy else None) or _first_due(now_ms, ())
@@ -92,8 +92,8 @@ def take(busy: Collection[str]) -> Kept | None:
 
 
 def until_due_ms() -> int | None:
-    """Return how long it is until the next group is due; None without any group. Raises NotNow."""
-    with database(NotNow):
+    """Return how long it is until the next group is due; None without any group. Raises RetryLaterError."""
+    with database(RetryLaterError):
         [(due_ms,)] = rows_of(f"SELECT MIN(due_ms) FROM {_TABLE}")
         return None if due_ms is None else int(due_ms) - _now_ms()
 
@@ -121,55 +121,55 @@ def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
     return clock() - time.monotonic_ns()
 
 
-def hold(kept: Kept, after_ms: int) -> bool:
+def hold(kept: StoredRuleGroup, after_ms: int) -> bool:
     """Renew the worker's claim on a group, so long after it took the group; returns whether it still has it. Raises
-    NotNow.
+    RetryLaterError.
     """
-    with database(NotNow):
+    with database(RetryLaterError):
         mine = RuleGroup.objects.filter(id=kept.id, token=kept.token)
         return bool(mine.update(due_ms=kept.now_ms + after_ms + _LEASE_MS))
 
 
-def keep(kept: Kept, state: bytes, due_ms: int) -> bool:
-    """Store the state of a group; returns whether this worker still had it. Raises NotNow."""
-    with database(NotNow):
+def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    """Store the state of a group; returns whether this worker still had it. Raises RetryLaterError."""
+    with database(RetryLaterError):
         return _changes(_KEEP, state, due_ms, kept.id, kept.token)
 
 
-def is_latest(kept: Kept) -> bool:
-    """Return whether no other worker has taken the group since. Raises NotNow."""
-    with database(NotNow):
+def is_latest(kept: StoredRuleGroup) -> bool:
+    """Return whether no other worker has taken the group since. Raises RetryLaterError."""
+    with database(RetryLaterError):
         return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
 
 
-def firing() -> Sequence[Kept]:
-    """Return the groups with alerts that fire, with the time. Raises NotNow."""
-    with database(NotNow):
+def firing() -> Sequence[StoredRuleGroup]:
+    """Return the groups with alerts that fire, with the time. Raises RetryLaterError."""
+    with database(RetryLaterError):
         now_ms = database_now_ns() // _MS_NS
         return [_kept(row, now_ms) for row in RuleGroup.objects.exclude(state=b"") if _FIRING in bytes(row.state)]
 
 
-def is_unchanged(kept: Kept) -> bool:
-    """Return whether the states of a group's rules are as they were. Raises NotNow."""
-    with database(NotNow):
+def is_unchanged(kept: StoredRuleGroup) -> bool:
+    """Return whether the states of a group's rules are as they were. Raises RetryLaterError."""
+    with database(RetryLaterError):
         return RuleGroup.objects.filter(id=kept.id, state=kept.state).exists()
 
 
-def keep_told(kept: Kept, state: bytes) -> None:
-    """Store the messages that receivers got, unless another worker has the group by now. Raises NotNow."""
-    with database(NotNow):
+def keep_told(kept: StoredRuleGroup, state: bytes) -> None:
+    """Store the messages that receivers got, unless another worker has the group by now. Raises RetryLaterError."""
+    with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state)
 
 
-def hasten(kept: Kept, due_ms: int) -> None:
-    """Have the group taken at a time unless it is sooner, or another worker has it by now. Raises NotNow."""
-    with database(NotNow):
+def hasten(kept: StoredRuleGroup, due_ms: int) -> None:
+    """Have the group taken at a time unless it is sooner, or another worker has it by now. Raises RetryLaterError."""
+    with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)
 
 
-def forget(kept: Kept) -> None:
-    """Remove a deleted group, unless it was made anew meanwhile. Raises NotNow."""
-    with database(NotNow):
+def forget(kept: StoredRuleGroup) -> None:
+    """Remove a deleted group, unless it was made anew meanwhile. Raises RetryLaterError."""
+    with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token, definition="").delete()
 
 
@@ -178,7 +178,7 @@ def decoded(row: RuleGroup) -> Group:
     return msgspec.json.decode(row.definition, type=Group) if row.definition else Group(row.name, ())
 
 
-def _kept(row: RuleGroup, now_ms: int) -> Kept:
-    return Kept(
+def _kept(row: RuleGroup, now_ms: int) -> StoredRuleGroup:
+    return StoredRuleGroup(
         row.id, row.token, row.tenant, row.namespace, decoded(row), not row.definition, bytes(row.state), now_ms
     )

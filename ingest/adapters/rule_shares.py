@@ -17,7 +17,7 @@ from ingest.retention.plan import BlockState, cutoff_ns
 from ingest.retention.preview import RuleShare
 from ingest.storage.block.series_list import ListedSeries, listed_series
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.metrics.listed import listed_metrics
 
 SeriesOf = Callable[[Bucket, str, str], Iterator[ListedSeries]]
@@ -43,7 +43,7 @@ def _shares(content: str, blocks: QuerySet, periods: Periods, bucket: Bucket, se
     for ulid, prefix in blocks.filter(state=BlockState.KEPT).order_by("ulid").values_list("ulid", "prefix"):
         try:
             listed = list(series_of(bucket, prefix, ulid))
-        except NotFound:  # it went away meanwhile
+        except ObjectNotFoundError:  # it went away meanwhile
             continue
         for series in listed:
             all_rows += series.rows

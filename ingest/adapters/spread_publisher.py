@@ -28,7 +28,7 @@ MAX_WAITING_BYTES = 64 << 20
 PAUSE_SECONDS = 1.0
 
 
-class Lane:
+class RedisShard:
     """The way to the ingesters of one Redis. Thread-safe.
 
     It drops a payload once these have answered: an ingester that is away must not fill the Redis of others.
@@ -119,10 +119,10 @@ class Lane:
         self._publisher.discard(names)
 
 
-class SpreadPublisher:
+class ShardedPublisher:
     """Divides each batch between lanes. Thread-safe."""
 
-    def __init__(self, lanes: Mapping[str, Lane], lane_of: Callable[[str], str]) -> None:
+    def __init__(self, lanes: Mapping[str, RedisShard], lane_of: Callable[[str], str]) -> None:
         """``lane_of`` names the lane of an ingester."""
         self._lanes = lanes
         self._lane_of = lane_of

@@ -15,7 +15,7 @@ from django.core.files.base import ContentFile, File
 from django.core.files.storage import FileSystemStorage, Storage, storages
 
 from ingest.storage.files.bucket import Bucket, LocalBucket, check_key
-from ingest.storage.files.errors import AccessRefused, BucketError, NotFound
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
 log = structlog.get_logger(__name__)
 
@@ -93,7 +93,7 @@ class StorageBucket:
         """Return whether the object exists."""
         try:
             return self._read(key, lambda opened: True)
-        except NotFound:
+        except ObjectNotFoundError:
             return False
 
     def size(self, key: str) -> int:
@@ -111,7 +111,7 @@ class StorageBucket:
     def delete(self, key: str) -> None:
         """Remove the object."""
         check_key(key)
-        with suppress(NotFound):
+        with suppress(ObjectNotFoundError):
             self._call(key, lambda: self._storage.delete(key))
 
     def _walk(self, folder: str) -> Iterator[str]:
@@ -145,9 +145,9 @@ class StorageBucket:
             raise
         except Exception as error:  # backends raise errors of their own libraries
             if isinstance(error, _MISSING) and missing_is_not_found:
-                raise NotFound(key) from error
+                raise ObjectNotFoundError(key) from error
             if _status(error) == HTTPStatus.FORBIDDEN:
-                raise AccessRefused(f"{key!r}: {error}") from error
+                raise AccessDeniedError(f"{key!r}: {error}") from error
             raise BucketError(f"{key!r}: {error}", transient=_is_transient(error)) from error
 
 

@@ -14,7 +14,7 @@ import msgspec
 from ingest.adapters.reader_loop import answer_calls
 from ingest.profiles.elf import Segment, read_elf_head
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.stacks.places import Frame
+from ingest.profiles.stacks.places import NativeFrame
 
 #: What the compiler of Rust appends to names that are mangled like those of C++, and what it writes in them for signs.
 _RUST_HASH: Final = re.compile(r"::h[0-9a-f]{16}$")
@@ -65,7 +65,7 @@ _STRIPPED: Final = "The file is stripped. Upload the one that the linker wrote, 
 _EMPTY_SYMCACHE_BYTES: Final = 128
 
 
-def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[Frame]] | Rejection:
+def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[NativeFrame]] | Rejection:
     """Return the functions at places, the innermost first: those inlined into one another have a frame each.
 
     A place is a number and whether it is an offset in the file.
@@ -95,9 +95,9 @@ def _address(segments: list[Segment], offset: int, base: int) -> int:
     return offset + base
 
 
-def _frame(row: Any) -> Frame:
+def _frame(row: Any) -> NativeFrame:
     symbol = row.symbol if row.lang == _GO else whole_function(row.symbol)
-    return Frame(demangled(symbol), symbol, row.full_path or "", row.line or 0)
+    return NativeFrame(demangled(symbol), symbol, row.full_path or "", row.line or 0)
 
 
 def whole_function(symbol: str) -> str:

@@ -8,7 +8,7 @@ import structlog
 
 from ingest.adapters.celery_messages import parse_task_message
 from ingest.adapters.queue_reader import QueueReader
-from ingest.adapters.redis_line import POLL_SECONDS, RedisLine
+from ingest.adapters.redis_line import POLL_SECONDS, PinnedConnection
 
 log = structlog.get_logger(__name__)
 
@@ -16,7 +16,7 @@ log = structlog.get_logger(__name__)
 class TaskQueue(QueueReader):
     """Runs the tasks that messages name, one after the other."""
 
-    def __init__(self, line: RedisLine, queue: str, tasks: Mapping[str, Callable[..., object]]) -> None:
+    def __init__(self, line: PinnedConnection, queue: str, tasks: Mapping[str, Callable[..., object]]) -> None:
         super().__init__(queue)
         self._line = line
         self._tasks = tasks

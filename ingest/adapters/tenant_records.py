@@ -32,7 +32,7 @@ _NOTHING: dict[str, int | str | None] = dict.fromkeys(info.column for info in LI
 
 
 @dataclass(frozen=True, slots=True)
-class Revision:
+class SettingsRevision:
     """Version of the settings. Two numbers, because of two transactions the later one may be seen first."""
 
     changes: int
@@ -48,11 +48,11 @@ class TenantRecords:
     sizes: Mapping[str, tuple[SizeChange, ...]]  #: tenant -> its shard sizes in order; empty name = the default
 
 
-def revision() -> Revision:
+def revision() -> SettingsRevision:
     """Return the revision of the rows, in one query. Raises django.db.DatabaseError."""
     renew()
     found = TenantChange.objects.aggregate(changes=Count("id"), last=Max("id"), now=Coalesce(Max(Now()), Now()))
-    return Revision(found["changes"], found["last"] or 0, _ms(found["now"]))
+    return SettingsRevision(found["changes"], found["last"] or 0, _ms(found["now"]))
 
 
 def load() -> TenantRecords:

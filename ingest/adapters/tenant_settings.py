@@ -20,9 +20,9 @@ from typing import Any, Protocol
 import structlog
 from prometheus_client import Counter
 
-from ingest.adapters.followed_records import FollowedRecords
-from ingest.adapters.redis_copy import Dated, RedisCopy
-from ingest.adapters.tenant_records import PROPAGATION, SHARD_SIZE, Revision, TenantRecords
+from ingest.adapters.followed_records import PolledCache
+from ingest.adapters.redis_copy import RecordsSnapshot, RedisCopy
+from ingest.adapters.tenant_records import PROPAGATION, SHARD_SIZE, SettingsRevision, TenantRecords
 from ingest.profiles.limits import Limits, strictest
 from ring.core.shard_sizes import SizeChange, covering_size, size_at
 
@@ -37,10 +37,10 @@ TRUSTED_SECONDS = PROPAGATION.total_seconds() - 10
 _FAILURES = Counter("phlare_tenant_settings_failures", "Attempts to read tenants' settings that failed.")
 
 
-class Records(Protocol):
+class SettingsStore(Protocol):
     """Storage of settings; :mod:`ingest.adapters.tenant_records`. Everything raises DatabaseError."""
 
-    def revision(self) -> Revision:
+    def revision(self) -> SettingsRevision:
         """Return the revision of the rows, in one cheap query."""
 
     def load(self) -> TenantRecords:
@@ -51,10 +51,10 @@ class Records(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _Snapshot:
     """Result of one read of the database; replaced whole, so that readers need no lock."""
 
-    revision: Revision
+    revision: SettingsRevision
     records: TenantRecords
     at_seconds: float  #: own clock before the look
     default: Limits
@@ -66,13 +66,13 @@ class _Known:
         return self.revision.now_ms + round((now_seconds - self.at_seconds) * 1000)
 
 
-class TenantSettings(FollowedRecords[TenantRecords]):
+class TenantSettings(PolledCache[TenantRecords]):
     """Settings, to be used from any thread."""
 
     def __init__(
         self,
         defaults: Limits,
-        records: Records,
+        records: SettingsStore,
         notes_default: bool,
         clock_seconds: Callable[[], float] = time.monotonic,
         copy: RedisCopy[TenantRecords] | None = None,
@@ -83,7 +83,7 @@ class TenantSettings(FollowedRecords[TenantRecords]):
         self._records = records
         self._notes_default = notes_default
         self._clock_seconds = clock_seconds
-        self._known: _Known | None = None
+        self._known: _Snapshot | None = None
 
     def limits(self, tenant: str) -> Limits:
         """Return the limits of a tenant; the defaults until the database was read once."""
@@ -137,22 +137,22 @@ class TenantSettings(FollowedRecords[TenantRecords]):
             records = self._records.load()
         self._known = _in_force(self._defaults, revision, records, asked_seconds)
 
-    def _dated(self) -> Dated[TenantRecords] | None:
+    def _dated(self) -> RecordsSnapshot[TenantRecords] | None:
         known = self._known
-        return None if known is None else Dated(known.records, known.revision.now_ms)
+        return None if known is None else RecordsSnapshot(known.records, known.revision.now_ms)
 
-    def _take(self, copy: Dated[TenantRecords]) -> None:
+    def _take(self, copy: RecordsSnapshot[TenantRecords]) -> None:
         names = {one.name for one in fields(Limits)}  # a later version may have written it, and know more
         limits = {
             tenant: {name: value for name, value in own.items() if name in names}
             for tenant, own in copy.records.limits.items()
         }
         # A revision that no database has, and an age at which readers ask the whole ring.
-        revision, asked_seconds = Revision(-1, -1, copy.at_ms), -math.inf
+        revision, asked_seconds = SettingsRevision(-1, -1, copy.at_ms), -math.inf
         self._known = _in_force(self._defaults, revision, replace(copy.records, limits=limits), asked_seconds)
 
 
-def _in_force(defaults: Limits, revision: Revision, records: TenantRecords, asked_seconds: float) -> _Known:
+def _in_force(defaults: Limits, revision: SettingsRevision, records: TenantRecords, asked_seconds: float) -> _Snapshot:
     """Return the settings that are in force at the time of ``revision``."""
     now_ms = revision.now_ms
     limits: dict[str, Limits] = {}
@@ -162,7 +162,7 @@ def _in_force(defaults: Limits, revision: Revision, records: TenantRecords, aske
         limits[tenant] = replace(defaults, **own)
     default = replace(defaults, ingestion_tenant_shard_size=size_at((), records.sizes.get("", ()), now_ms))
     later = [one.effective_ms for changes in records.sizes.values() for one in changes if one.effective_ms > now_ms]
-    return _Known(revision, records, asked_seconds, default, limits, min(later, default=None))
+    return _Snapshot(revision, records, asked_seconds, default, limits, min(later, default=None))
 
 
 def _sizes(records: TenantRecords, tenant: str) -> tuple[tuple[SizeChange, ...], tuple[SizeChange, ...]]:

@@ -16,8 +16,8 @@ from django.db import DatabaseError
 from prometheus_client import Counter
 
 from ingest.access.tokens import KnownToken, find_token
-from ingest.adapters.followed_records import FollowedRecords
-from ingest.adapters.redis_copy import Dated, RedisCopy
+from ingest.adapters.followed_records import PolledCache
+from ingest.adapters.redis_copy import RecordsSnapshot, RedisCopy
 from ingest.adapters.token_records import TokenRevision
 
 log = structlog.get_logger(__name__)
@@ -32,7 +32,7 @@ _FAILURES = Counter("phlare_token_failures", "Attempts to read the API tokens th
 Tokens = Mapping[str, KnownToken]
 
 
-class Records(Protocol):
+class TokenStore(Protocol):
     """Storage of tokens; :mod:`ingest.adapters.token_records`. Everything raises DatabaseError."""
 
     def token_revision(self) -> TokenRevision:
@@ -46,7 +46,7 @@ class Records(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _Snapshot:
     """Result of one read of the database; replaced whole, so that readers need no lock."""
 
     revision: TokenRevision | None  #: None for those of a copy
@@ -54,15 +54,15 @@ class _Known:
     at_ms: int  #: clock of the database when they were current
 
 
-class TokenTable(FollowedRecords[Tokens]):
+class TokenTable(PolledCache[Tokens]):
     """Tokens, to be used from any thread. Until they are known none can be told from a wrong one."""
 
-    def __init__(self, records: Records, clock_ms: Callable[[], int], copy: RedisCopy[Tokens] | None = None) -> None:
+    def __init__(self, records: TokenStore, clock_ms: Callable[[], int], copy: RedisCopy[Tokens] | None = None) -> None:
         """``clock_ms`` is Unix time, for tokens that expire."""
         super().__init__("tokens", PERIOD_SECONDS, _FAILURES, copy)
         self._records = records
         self._clock_ms = clock_ms
-        self._known: _Known | None = None
+        self._known: _Snapshot | None = None
         self._used: set[int] = set()
         self._looks = 0
 
@@ -88,14 +88,14 @@ class TokenTable(FollowedRecords[Tokens]):
     def _look(self) -> None:
         known, revision = self._known, self._records.token_revision()
         tokens = known.tokens if known is not None and known.revision == revision else self._records.load_tokens()
-        self._known = _Known(revision, tokens, revision.now_ms)
+        self._known = _Snapshot(revision, tokens, revision.now_ms)
         self._looks += 1
         if self._looks % _LOOKS_A_NOTE == 0:
             self.note_use()
 
-    def _dated(self) -> Dated[Tokens] | None:
+    def _dated(self) -> RecordsSnapshot[Tokens] | None:
         known = self._known
-        return None if known is None else Dated(known.tokens, known.at_ms)
+        return None if known is None else RecordsSnapshot(known.tokens, known.at_ms)
 
-    def _take(self, copy: Dated[Tokens]) -> None:
-        self._known = _Known(None, copy.records, copy.at_ms)
+    def _take(self, copy: RecordsSnapshot[Tokens]) -> None:
+        self._known = _Snapshot(None, copy.records, copy.at_ms)

@@ -21,7 +21,7 @@ from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import ASIDE_FILE, META_FILE
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 
 #: How long a note lasts unless it is renewed.
 KEPT_SECONDS: Final = 3600.0
@@ -94,6 +94,6 @@ def _rename(bucket: Bucket, folder: str, old: str, new: str) -> None:
     """Rename a file of a block; one that is not there is left."""
     try:
         bucket.put(f"{folder}/{new}", bucket.get(f"{folder}/{old}"))
-    except NotFound:
+    except ObjectNotFoundError:
         return
     bucket.delete(f"{folder}/{old}")

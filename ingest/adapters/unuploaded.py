@@ -13,7 +13,7 @@ from typing import Any
 import redis
 
 from ingest.adapters.keys import UNUPLOADED_KEY
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 #: How long an answer is good for. What matters is held for longer than the look-back, which is hours.
 KEEP_SECONDS = 1.0
@@ -27,7 +27,7 @@ def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) ->
         client.zadd(UNUPLOADED_KEY, {instance: oldest_ms})
 
 
-class Unuploaded:
+class PendingUploads:
     """Asks for the oldest of all, at most once in :data:`KEEP_SECONDS`."""
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float] = time.monotonic) -> None:
@@ -36,7 +36,7 @@ class Unuploaded:
         self._known: tuple[float, dict[str, int]] | None = None  #: when it was asked, and since when by ingester
 
     def oldest_ms(self, instances: Collection[str]) -> int | None:
-        """Return since when any of these ingesters holds such data. Raises Unavailable when Redis is away."""
+        """Return since when any of these ingesters holds such data. Raises UnavailableError when Redis is away."""
         known, now_seconds = self._known, self._clock_seconds()
         if known is None or now_seconds - known[0] >= KEEP_SECONDS:
             known = self._known = now_seconds, self._ask()
@@ -46,5 +46,5 @@ class Unuploaded:
         try:
             found: Any = self._client.zrange(UNUPLOADED_KEY, 0, -1, withscores=True)
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         return {name.decode(): int(score) for name, score in found}

@@ -8,13 +8,13 @@ from pathlib import Path
 import redis
 
 from ingest.adapters.ingester_words import PeriodicWork, listen
-from ingest.administration.facts import Facts, Service
+from ingest.administration.facts import HealthFacts, Service
 from ingest.administration.outages import Outages
-from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
+from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ring.client import RingClient
 
 
-class FactFinder:
+class HealthProbe:
     """Finds the facts about the ring and the services. For one thread."""
 
     def __init__(
@@ -33,7 +33,7 @@ class FactFinder:
         self._max_queue_messages = max_queue_messages
         self._unheard_since_ms: int | None = None
 
-    def facts(self, now_ms: int) -> Facts:
+    def facts(self, now_ms: int) -> HealthFacts:
         """Return the facts; nothing about tenants and about this process itself."""
         ring = self._ring
         away: dict[Service, int | None] = {**self._services.away()}
@@ -47,10 +47,12 @@ class FactFinder:
         else:
             self._unheard_since_ms = None
             away |= self._periodic.away(heard, now_ms)
-        return Facts(ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if heard is None else heard.words, away)
+        return HealthFacts(
+            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if heard is None else heard.words, away
+        )
 
 
-class HostVoice:
+class HealthLogLeader:
     """Chooses the web process of a host that logs the verdict: one of those that keep metrics together."""
 
     def __init__(self, metrics_folder: str) -> None:
@@ -60,7 +62,7 @@ class HostVoice:
     def __call__(self) -> bool:
         """Try to be the one; the kernel lets go of that when the process ends."""
         if not self._is_ours:
-            with suppress(DirectoryInUse):
+            with suppress(DirectoryInUseError):
                 self._lock.acquire()
                 self._is_ours = True
         return self._is_ours

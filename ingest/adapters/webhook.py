@@ -13,9 +13,9 @@ import redis
 import urllib3
 
 from ingest.adapters.keys import TOLD_PREFIX
-from ingest.addresses import Address
+from ingest.addresses import ServerUrl
 from ingest.querier.releases import Release
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 _CONNECT_SECONDS: Final = 5.0
 _READ_SECONDS: Final = 10.0
@@ -50,7 +50,7 @@ _AWAY: Final = "Check that it runs and that workers can reach it."
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class DeliveryResult:
     """Result of sending a message. It contains nothing of the address."""
 
     status: int = 0  #: 0 = there was no answer
@@ -71,7 +71,7 @@ class Answer:
         return " ".join(filter(None, (f"{receiver}: {self.problem}", self.advice, said)))
 
 
-def post(address: Address, path: str, message: Any, headers: Mapping[str, str]) -> Answer:
+def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]) -> DeliveryResult:
     """Send a message as JSON to a path below an address, which is all that it ever talks to."""
     headers = {**headers, **address.headers, "Content-Type": "application/json"}
     timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=_READ_SECONDS)
@@ -82,12 +82,12 @@ def post(address: Address, path: str, message: Any, headers: Mapping[str, str]) 
             response = pool.request("POST", url, body=body, headers=headers, redirect=False, preload_content=False)
             said = address.hidden_in(_beginning(response))
     except urllib3.exceptions.HTTPError as error:
-        return Answer(problem=_why(error), advice=_AWAY)
+        return DeliveryResult(problem=_why(error), advice=_AWAY)
     if 200 <= response.status < 300:
-        return Answer(response.status, said)
+        return DeliveryResult(response.status, said)
     status = response.status
     problem, advice = _REFUSALS.get(status) or _REFUSALS.get(status // 100 * 100) or _NO_HTTP
-    return Answer(status, said, f"{problem} (HTTP {status}).", advice)
+    return DeliveryResult(status, said, f"{problem} (HTTP {status}).", advice)
 
 
 def _beginning(response: urllib3.BaseHTTPResponse) -> str:
@@ -115,8 +115,8 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
     return f"The receiver cannot be reached: {words}." if words else f"{_NO_HTTP[0]}."
 
 
-class RedisTold:
-    """Stores the releases with a message in Redis: see :class:`ingest.querier.release_watch.Told`."""
+class RedisNotifiedReleases:
+    """Stores the releases with a message in Redis: see :class:`ingest.querier.release_watch.NotifiedReleases`."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -126,14 +126,14 @@ class RedisTold:
         try:
             return bool(self._client.exists(_key(tenant, release)))
         except redis.RedisError as error:
-            raise Unavailable(f"Redis does not respond: {error}") from error
+            raise UnavailableError(f"Redis does not respond: {error}") from error
 
     def add(self, tenant: str, release: Release) -> None:
         """Store a release for a month."""
         try:
             self._client.set(_key(tenant, release), "", ex=_KEPT_SECONDS)
         except redis.RedisError as error:
-            raise Unavailable(f"Redis does not respond: {error}") from error
+            raise UnavailableError(f"Redis does not respond: {error}") from error
 
 
 def _key(tenant: str, release: Release) -> str:

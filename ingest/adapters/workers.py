@@ -14,14 +14,14 @@ import structlog
 from ingest.adapters.block_cache import BlockCache
 from ingest.adapters.block_turns import Slice, take_turn
 from ingest.adapters.keys import BLOCKS_QUEUE, payload_key
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_sources import send_reply, slice_message
 from ingest.adapters.unreadable_blocks import note_unreadable
 from ingest.ingester.service import Ingester
 from ingest.querier.ports import BUCKET
 from ingest.reading.blocks import answer_from_blocks
 from ingest.reading.messages import ReadReply, ReadRequest, decode_request
-from ingest.storage.parts.interruption import Abandoned, Watch, reading_while
+from ingest.storage.parts.interruption import CancellationCheck, QueryCancelledError, reading_while
 
 log = structlog.get_logger(__name__)
 
@@ -35,7 +35,7 @@ class IngesterWorker:
     def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
         self._ingester = ingester
         self._client = client
-        self._requests, self._replies = RedisLine(client), RedisLine(client)
+        self._requests, self._replies = PinnedConnection(client), PinnedConnection(client)
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
         """Fetch the request and queue it for a reading thread."""
@@ -63,7 +63,7 @@ class BlockWorker:
     def __init__(self, cache: BlockCache, client: redis.Redis, on_read: Callable[[ReadOutcome], None]) -> None:
         self._cache = cache
         self._client = client
-        self._line = RedisLine(client)
+        self._line = PinnedConnection(client)
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
@@ -95,7 +95,7 @@ class BlockWorker:
                 outcome = ReadOutcome.FAILED
                 for note in answered.damaged:
                     self._cache.evict(note.partition(" ")[0])
-        except Abandoned:
+        except QueryCancelledError:
             self._on_read(ReadOutcome.ABANDONED)
             return
         except Exception as error:  # the asker has to hear of it, whatever it is
@@ -109,7 +109,7 @@ class BlockWorker:
                 note_unreadable(self._client, notes)
 
 
-def _still_waited_for(client: redis.Redis, request_name: str) -> Watch:
+def _still_waited_for(client: redis.Redis, request_name: str) -> CancellationCheck:
     """Return a watch that says whether somebody still waits for the answer: askers take requests back."""
 
     def is_kept() -> bool:
@@ -118,10 +118,10 @@ def _still_waited_for(client: redis.Redis, request_name: str) -> Watch:
         except redis.RedisError:
             return True  # somebody may be waiting
 
-    return Watch(is_kept, LOOK_SECONDS, time.monotonic)
+    return CancellationCheck(is_kept, LOOK_SECONDS, time.monotonic)
 
 
-def _fetch_request(line: RedisLine, name: str) -> ReadRequest | None:
+def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
     """Return the request, or None when it expired: then its asker has given up, and nobody waits for the answer."""
     [raw] = line.ask(("GET", payload_key(name)))
     try:
@@ -131,7 +131,7 @@ def _fetch_request(line: RedisLine, name: str) -> ReadRequest | None:
         return None
 
 
-def _reply(line: RedisLine, reply_to: str, source: str, request_name: str, answered: ReadReply | str) -> None:
+def _reply(line: PinnedConnection, reply_to: str, source: str, request_name: str, answered: ReadReply | str) -> None:
     try:
         send_reply(line, reply_to, source, answered, request_name)
     except redis.RedisError as error:

@@ -14,9 +14,9 @@ import redis
 import structlog
 
 from ingest.adapters.keys import write_times_key
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.querier.kept_steps import MAX_AGE_SECONDS
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 log = structlog.get_logger(__name__)
 
@@ -63,8 +63,8 @@ class WriteTimes:
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float]) -> None:
         self._client = client
-        self._line = RedisLine(client)
-        self._idle: list[RedisLine] = []  # of queries
+        self._line = PinnedConnection(client)
+        self._idle: list[PinnedConnection] = []  # of queries
         self._clock_seconds = clock_seconds
         self._noting = threading.Lock()
         self._owed: dict[str, int] = {}  # what Redis has not taken
@@ -90,19 +90,19 @@ class WriteTimes:
     def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
         """Return the mark of now, and a time that no sample written since ``mark`` lies before; None if none was.
 
-        ``meanwhile`` is called while Redis answers. Raises Unavailable.
+        ``meanwhile`` is called while Redis answers. Raises UnavailableError.
         """
         # A line of its own: queries must not queue up behind one that Redis does not answer.
         try:
             line = self._idle.pop()
         except IndexError:
-            line = RedisLine(self._client)
+            line = PinnedConnection(self._client)
         try:
             [(now, earliest_ms)] = line.ask(
                 ("EVAL", _SINCE, 1, write_times_key(tenant), mark, round(MAX_AGE_SECONDS)), meanwhile=meanwhile
             )
         except redis.RedisError as error:
-            raise Unavailable(f"Redis cannot be reached: {error}") from error
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
             self._idle.append(line)
         return now, None if earliest_ms < 0 else earliest_ms

@@ -12,7 +12,7 @@ from django.template.response import TemplateResponse
 from unfold.admin import ModelAdmin
 
 from ingest.adapters.login_backend import source_address
-from ingest.admin_pages.time_fields import SplitMomentField
+from ingest.admin_pages.time_fields import SplitTimestampField
 from ingest.administration.types import Actor
 
 #: Rows listed on a confirmation page; the others are only counted.
@@ -41,7 +41,7 @@ class ReadOnlyAdmin(ModelAdmin):
 class EditableAdmin(ModelAdmin):
     """Rows that users edit. List and form say when changes take effect."""
 
-    formfield_overrides = {DateTimeField: {"form_class": SplitMomentField}}
+    formfield_overrides = {DateTimeField: {"form_class": SplitTimestampField}}
     effect_note = ""  #: when saved changes take effect, in a sentence
     list_before_template = "ingest/admin/effect_note_in_list.html"
     change_form_before_template = "ingest/admin/effect_note_in_form.html"

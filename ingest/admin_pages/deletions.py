@@ -12,7 +12,7 @@ from unfold.widgets import UnfoldAdminTextInputWidget
 
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
-from ingest.admin_pages.time_fields import MomentField
+from ingest.admin_pages.time_fields import TimestampField
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
@@ -25,8 +25,10 @@ _MS_NS = 1_000_000
 class DeletionForm(forms.ModelForm):
     """Form with the profiles to delete."""
 
-    start = MomentField(label="From", help_text="Time of the first profile (UTC), such as 2026-12-19 08:00 or now-1d.")
-    end = MomentField(label="Until", help_text="Time of the last profile (UTC), at most now.")
+    start = TimestampField(
+        label="From", help_text="Time of the first profile (UTC), such as 2026-12-19 08:00 or now-1d."
+    )
+    end = TimestampField(label="Until", help_text="Time of the last profile (UTC), at most now.")
 
     class Meta:
         model = ProfileDeletion

@@ -14,7 +14,7 @@ from unfold.contrib.filters.admin import DropdownFilter, TextFilter
 
 from ingest.access.types import AccessAction
 from ingest.adapters.orm_audit import BEGUN, REFUSED
-from ingest.administration.types import Action, Outcome
+from ingest.administration.types import ActionOutcome, RingAction
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.retention.plan import BlockState
 
@@ -73,7 +73,7 @@ class AuditActionFilter(_ChoiceFilter):
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
         """Return all actions."""
-        return _values([*Action, *AccessAction])
+        return _values([*RingAction, *AccessAction])
 
 
 class AuditOutcomeFilter(_ChoiceFilter):
@@ -83,7 +83,7 @@ class AuditOutcomeFilter(_ChoiceFilter):
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
         """Return all results."""
-        return [(BEGUN, BEGUN), *_values(list(Outcome)), (REFUSED, REFUSED)]
+        return [(BEGUN, BEGUN), *_values(list(ActionOutcome)), (REFUSED, REFUSED)]
 
 
 class BlockStateFilter(_ChoiceFilter):

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from django.http import HttpRequest
 
-from ingest.administration.verdict import State
+from ingest.administration.verdict import HealthState
 from ingest.wiring.verdict import get_health_watch
 
 #: Colours of django-unfold's labels.
-_COLOURS = {State.OK: "success", State.STARTING: "info", State.DEGRADED: "warning", State.DOWN: "danger"}
+_COLOURS = {
+    HealthState.OK: "success",
+    HealthState.STARTING: "info",
+    HealthState.DEGRADED: "warning",
+    HealthState.DOWN: "danger",
+}
 
 
 def label(_request: HttpRequest) -> tuple[str, str]:

@@ -9,7 +9,7 @@ from django.core.exceptions import ValidationError
 from unfold.widgets import UnfoldAdminSelectWidget, UnfoldAdminTextareaWidget, UnfoldAdminTextInputWidget
 
 from ingest.models import column_value, limit_value
-from ingest.profiles.tenant_limits.limit_table import LimitInfo, LimitKind, NotALimit, format_limit, parse_limit
+from ingest.profiles.tenant_limits.limit_table import InvalidLimit, LimitInfo, LimitKind, format_limit, parse_limit
 
 
 class LimitField(forms.CharField):
@@ -39,7 +39,7 @@ class LimitField(forms.CharField):
         if text is None:
             return None
         parsed = parse_limit(self._info, text)
-        if isinstance(parsed, NotALimit):
+        if isinstance(parsed, InvalidLimit):
             raise ValidationError(parsed.message)
         return column_value(self._info, parsed)
 

@@ -18,7 +18,7 @@ MAX_CHANGES = 20
 
 
 @dataclass(frozen=True, slots=True)
-class ShownLimit:
+class FormattedLimit:
     """One limit of one tenant, formatted."""
 
     name: str
@@ -32,7 +32,7 @@ class ShownLimit:
 
 
 @dataclass(frozen=True, slots=True)
-class ShownChange:
+class FormattedChange:
     """One change of one setting, formatted."""
 
     at: str
@@ -42,15 +42,15 @@ class ShownChange:
     by: str
 
 
-def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping[str, int]) -> list[ShownLimit]:
+def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping[str, int]) -> list[FormattedLimit]:
     """Return every limit; ``used`` is by the field of Limits. Raises django.db.DatabaseError."""
     own, latest = tenant.own_limits(), _latest_changes(tenant.name)
-    rows: list[ShownLimit] = []
+    rows: list[FormattedLimit] = []
     for info in LIMIT_TABLE:
         default, value = info.value_in(settings.LIMITS), info.value_in(effective)
         is_pending = info.name in own and own[info.name] != value
         rows.append(
-            ShownLimit(
+            FormattedLimit(
                 name=info.column,
                 title=info.title,
                 default=_shown(info, default),
@@ -64,11 +64,11 @@ def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping
     return rows
 
 
-def shown_changes(tenant: str) -> list[ShownChange]:
+def shown_changes(tenant: str) -> list[FormattedChange]:
     """Return the newest changes of a tenant's settings, the newest first. Raises django.db.DatabaseError."""
     infos = {info.column: info for info in LIMIT_TABLE}
     return [
-        ShownChange(
+        FormattedChange(
             at=shown_moment(change.changed_at),
             title=infos[change.setting].title if change.setting in infos else change.setting,
             value=change_value(change),

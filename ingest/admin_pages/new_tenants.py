@@ -13,7 +13,7 @@ from ingest.adapters.tenant_names import known_tenants
 from ingest.admin_pages.base import ask, is_confirmed
 
 
-class _AreNew(Exception):
+class _UnconfirmedTenantsError(Exception):
     """Ends the saving of a form, of which nothing stays in the database."""
 
     def __init__(self, found: Sequence[NewTenant]) -> None:
@@ -21,14 +21,14 @@ class _AreNew(Exception):
         self.found = found
 
 
-class AsksForNewTenants(ModelAdmin):
+class NewTenantConfirmationAdmin(ModelAdmin):
     """Saves forms that call :meth:`check_tenants` once their user has confirmed new tenants."""
 
     def changeform_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
         """Show or save a form, or ask; confirming sends the same form again."""
         try:
             response: HttpResponse = super().changeform_view(request, *args, **options)
-        except _AreNew as error:
+        except _UnconfirmedTenantsError as error:
             sent = [(name, value) for name, values in request.POST.lists() for value in values]
             names = ", ".join(new.name for new in error.found)
             notices = [new.notice for new in error.found]
@@ -42,4 +42,4 @@ class AsksForNewTenants(ModelAdmin):
         known = known_tenants()
         found = [new for name in sorted(set(names)) if (new := find_new(name, known)) is not None]
         if found:
-            raise _AreNew(found)
+            raise _UnconfirmedTenantsError(found)

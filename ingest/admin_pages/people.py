@@ -18,7 +18,7 @@ from ingest.adapters.membership_records import delete_membership, save_membershi
 from ingest.adapters.orm_audit import record_access
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
-from ingest.admin_pages.new_tenants import AsksForNewTenants
+from ingest.admin_pages.new_tenants import NewTenantConfirmationAdmin
 from ingest.models import Membership
 
 #: Permissions that the admin pages check. Others that Django defines have no effect here.
@@ -55,7 +55,7 @@ class RolesOfUser(TabularInline):
         return field
 
 
-class OperatorUserAdmin(AsksForNewTenants, UserAdmin, EditableAdmin):
+class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
     """Users of this site. Roles grant access to tenants; staff status and permissions grant access to the admin.
 
     Only superusers change privileges, so that users cannot grant what they do not have.
@@ -187,7 +187,7 @@ class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
         return super().log_deletions(request, queryset)
 
 
-class MembershipAdmin(AsksForNewTenants, EditableAdmin):
+class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
     """Roles of users in tenants."""
 
     effect_note = "Changes apply to the user's next request. Roles are only checked if access control is enabled."

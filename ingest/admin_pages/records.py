@@ -20,7 +20,7 @@ from ingest.admin_pages.filters import (
     TenantNameFilter,
 )
 from ingest.admin_pages.limits_shown import change_value
-from ingest.administration.types import GOOD, Outcome
+from ingest.administration.types import GOOD, ActionOutcome
 from ingest.models import AuditEntry, BlockRecord, Tenant, TenantChange
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.profiles.units import quantity, shown_ns
@@ -28,7 +28,7 @@ from ingest.retention.plan import BlockState
 
 #: Colour of each result.
 _OUTCOME_LABELS = {
-    **{outcome.value: "danger" for outcome in Outcome if outcome not in GOOD},
+    **{outcome.value: "danger" for outcome in ActionOutcome if outcome not in GOOD},
     **{outcome.value: "success" for outcome in GOOD},
     REFUSED: "warning",
     BEGUN: "info",

@@ -18,7 +18,7 @@ from ingest.retention.preview import PERIOD, RULES, sentences
 
 
 @dataclass(frozen=True, slots=True)
-class ShownPreview:
+class FormattedPreview:
     """The effect of a period, formatted."""
 
     period: str
@@ -50,7 +50,7 @@ class RetentionPreviewForm(forms.Form):
         return found
 
 
-def preview_limits(tenant: str, limits: Limits) -> ShownPreview:
+def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
     """Return the effect of period and rules on the blocks of a tenant. Raises django.db.DatabaseError."""
     found = previews(tenant, limits)
     period_ns = limits.compactor_blocks_retention_period_ns
@@ -58,7 +58,7 @@ def preview_limits(tenant: str, limits: Limits) -> ShownPreview:
     if limits.compactor_retention_rules:
         period += " and these rules"
     deletes = any(one.deletes_something for one in found)
-    return ShownPreview(
+    return FormattedPreview(
         period=period,
         title="Blocks will be deleted" if deletes else "No blocks will be deleted",
         sentences=tuple(sentences(found)),

@@ -14,8 +14,8 @@ from ingest.profiles.labels.relabel import (
     DefaultRulesPosition,
     Labels,
     RelabelRule,
+    RelabelStep,
     Rules,
-    Step,
     explain,
     relabel,
     rules_in_order,
@@ -29,7 +29,7 @@ EXAMPLE = "__name__=process_cpu\nservice_name=checkout\nregion=eu-west"
 
 
 @dataclass(frozen=True, slots=True)
-class ShownStep:
+class FormattedStep:
     """One rule and its effect."""
 
     number: int
@@ -59,7 +59,7 @@ class ShownStep:
 class RuleTestResult:
     """The effect of all rules on the series."""
 
-    steps: tuple[ShownStep, ...]
+    steps: tuple[FormattedStep, ...]
     labels: Labels | None  #: None: the rules dropped the series
     sample_type: str
     keeps_sample_type: bool
@@ -137,11 +137,11 @@ def run_rules(form: RuleTestForm) -> RuleTestResult:
     data: dict[str, Any] = form.cleaned_data
     rules = rules_in_order(data["rules"], DefaultRulesPosition(data["position"]))
     are_defaults_first = data["position"] == DefaultRulesPosition.FIRST
-    steps: list[ShownStep] = []
+    steps: list[FormattedStep] = []
     labels: Labels = data["labels"]
     for number, step in enumerate(explain(rules, labels), 1):
         is_default = _is_default(number, len(rules), len(data["rules"]), are_defaults_first)
-        steps.append(ShownStep(number, _rule_text(step), is_default, step.is_changed, labels, step.labels))
+        steps.append(FormattedStep(number, _rule_text(step), is_default, step.is_changed, labels, step.labels))
         labels = step.labels if step.labels is not None else ()
     after = relabel(rules, data["labels"])
     kind, _, unit = data["sample_type"].partition("/")
@@ -157,7 +157,7 @@ def _is_default(number: int, rules: int, own: int, are_defaults_first: bool) -> 
     return number <= len(DEFAULT_RULES) if are_defaults_first else number > own
 
 
-def _rule_text(step: Step) -> str:
+def _rule_text(step: RelabelStep) -> str:
     rule, plain = step.rule, RelabelRule()
     parts = [f"action: {rule.action.value}"]
     for name in ("source_labels", "separator", "regex", "target_label", "replacement", "modulus"):

@@ -14,7 +14,7 @@ from ingest.adapters.rule_records import decoded, delete_groups, save_groups
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
 from ingest.models import RuleGroup
-from ingest.rules.groups import BadRules, group_document, parse_group, yaml_text
+from ingest.rules.groups import InvalidRulesError, group_document, parse_group, yaml_text
 
 _EXAMPLE = """name: checkout
 interval: 1m
@@ -47,7 +47,7 @@ class RuleGroupForm(forms.ModelForm):
         """Return the group that was written."""
         try:
             group = parse_group(self.cleaned_data["text"])
-        except BadRules as error:
+        except InvalidRulesError as error:
             raise ValidationError(str(error)) from error
         if self.instance.pk and group.name != self.instance.name:
             raise ValidationError(

@@ -13,7 +13,7 @@ from unfold.widgets import UnfoldAdminTextInputWidget
 from ingest.profiles.units import no_time, parse_time_ns
 
 
-class MomentField(forms.CharField):
+class TimestampField(forms.CharField):
     """A time in Unix nanoseconds."""
 
     widget = UnfoldAdminTextInputWidget
@@ -24,7 +24,7 @@ class MomentField(forms.CharField):
         return _moment_ns(text) if text else None
 
 
-class SplitMomentField(forms.SplitDateTimeField):
+class SplitTimestampField(forms.SplitDateTimeField):
     """A time whose date and time of day have an input each. What belongs to neither may stand in the first."""
 
     def clean(self, value: Any) -> datetime | None:

@@ -14,13 +14,13 @@ from unfold.decorators import display
 from ingest.adapters.token_records import scopes_of
 from ingest.admin_pages.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.admin_pages.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
-from ingest.admin_pages.new_tenants import AsksForNewTenants
+from ingest.admin_pages.new_tenants import NewTenantConfirmationAdmin
 from ingest.models import ApiToken
 from ingest.profiles.units import counted
 from ingest.wiring.access import change_token, create_token, revoke_token
 
 
-class ApiTokenAdmin(AsksForNewTenants, EditableAdmin):
+class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
     """API tokens. A token is shown only when it is created. Expired and revoked tokens stay listed."""
 
     effect_note = "Changes take effect within seconds. Tokens are only required if access control is enabled."

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from ingest.administration.facts import Condition, DamagedBlock, Facts, Service, Trouble
+from ingest.administration.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.profiles.units import counted
 from ring.core.desc import MAIN_REDIS
-from ring.core.findings import Weight, placement_findings
+from ring.core.findings import Severity, placement_findings
 from ring.core.replication import min_success
 
 #: Ingesters that a sentence names; the rest is counted.
@@ -16,7 +16,7 @@ _MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class HealthCause:
     """One problem."""
 
     kind: str  #: tells it from others, together with the ingesters; its sentences may change with every look
@@ -87,28 +87,28 @@ _OF_SERVICES = {
 
 #: What is the matter with one of several Redis, and what to do.
 _OF_REDISES = {
-    Trouble.AWAY: (
+    RedisFaultKind.AWAY: (
         "Redis {name} does not respond, so no pushes reach {ingesters}.",
         "Start it; it may be empty. Or correct {variable}.",
     ),
-    Trouble.FULL: (
+    RedisFaultKind.FULL: (
         "Redis {name} is nearly full, so no pushes reach {ingesters}.",
         "Run `manage.py queues` to find the ingester with a backlog.",
     ),
-    Trouble.UNKNOWN: (
+    RedisFaultKind.UNKNOWN: (
         "This process does not know Redis {name}, so its pushes for {ingesters} go through the main one.",
         "Restart it with {name} in {variable}.",
     ),
 }
 
 
-def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[Cause]:
+def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
     """Yield the problems, those that this process knows best first.
 
     ``found`` says what is the matter with ingesters, ``lacks_copies`` whether pushes get fewer copies than configured.
     """
     for sentence in facts.unprepared:
-        yield Cause(
+        yield HealthCause(
             "unprepared", sentence, "If this persists, check the log of this web process.", passes=facts.is_young
         )
     yield from _of_services(facts)
@@ -116,7 +116,7 @@ def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) 
     if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
         return  # what is known of ingesters is from before, or nothing yet
     if facts.is_redis_full:
-        yield Cause(
+        yield HealthCause(
             "redis-full", "Redis is nearly full.", "Run `manage.py queues` to find the ingester with a backlog."
         )
     yield from _of_redises(facts)
@@ -127,28 +127,28 @@ def causes_of(facts: Facts, found: Mapping[str, Condition], lacks_copies: bool) 
             yield from _of_ingesters(facts, condition, names)
 
 
-def _of_services(facts: Facts) -> Iterator[Cause]:
+def _of_services(facts: HealthFacts) -> Iterator[HealthCause]:
     for service in facts.away:
         text, advice = _OF_SERVICES[service]
-        yield Cause(service.value, text, advice, passes=facts.is_young)
+        yield HealthCause(service.value, text, advice, passes=facts.is_young)
 
 
-def _of_storage(facts: Facts) -> Iterator[Cause]:
+def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
     """Yield the problems of the stored data, except those that only follow from an unavailable service."""
     storage = facts.storage
     if not facts.away.keys().isdisjoint((Service.BUCKET, Service.DATABASE, Service.REDIS)):
         return
     if storage.incident is not None:
-        yield Cause(storage.incident.value, storage.incident.message, storage.incident.advice)
+        yield HealthCause(storage.incident.value, storage.incident.message, storage.incident.advice)
         if storage.incident.is_about_bucket:
             return
     if storage.is_recovering:
         text = "The catalogue is older than the bucket, so queries may fail or lack data."
-        yield Cause("recovering", text, "A worker rebuilds it; see its log if this lasts.", passes=facts.is_young)
+        yield HealthCause("recovering", text, "A worker rebuilds it; see its log if this lasts.", passes=facts.is_young)
     if storage.damaged:
         yield damaged_blocks_cause(storage.damaged)
     if failing := tuple(sorted(name for name, word in facts.words.items() if word.upload_problem)):
-        yield Cause(
+        yield HealthCause(
             "uploads",
             f"Uploads of {_named(failing)} fail, so new data is only on their disks.",
             f"See /status for the error; after the repair, `manage.py ring flush {failing[0]} --wait` retries at once.",
@@ -156,16 +156,16 @@ def _of_storage(facts: Facts) -> Iterator[Cause]:
         )
 
 
-def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> Cause:
+def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
     """Return the problem of one or more damaged blocks."""
-    return Cause(
+    return HealthCause(
         "damaged-blocks",
         f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}.",
         "Copy their folders back from a backup, or leave one out with `manage.py catalogue set-aside BLOCK`.",
     )
 
 
-def _of_redises(facts: Facts) -> Iterator[Cause]:
+def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
     """Yield the faults of the Redis with queues, and name those whose loss alone would stop pushes."""
     rules = facts.ring.rules
     spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
@@ -178,11 +178,13 @@ def _of_redises(facts: Facts) -> Iterator[Cause]:
                 part.format(name=name, ingesters=_named(names), variable=variable)
                 for part in _OF_REDISES[fault.trouble]
             )
-            yield Cause(f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is Trouble.AWAY)
+            yield HealthCause(
+                f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is RedisFaultKind.AWAY
+            )
         # A series has one copy in each zone, or else on any ingesters.
         places = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
         if name != MAIN_REDIS and 0 < spare_copies < len(places):
-            yield Cause(
+            yield HealthCause(
                 f"redis-layout {name}",
                 f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(places))}.",
                 "Give each zone a Redis of its own; see docs/scale.md.",
@@ -193,20 +195,20 @@ def _named(names: Sequence[str]) -> str:
     return ", ".join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else "")
 
 
-def _of_shape(facts: Facts) -> Iterator[Cause]:
+def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
     """Yield problems with the number of ingesters and zones."""
     ring = facts.ring
     if ring.is_empty:
         advice = "Start ingesters; see docs/deployment.md."
-        yield Cause("empty", "No ingester has joined the ring.", advice, passes=facts.is_young)
+        yield HealthCause("empty", "No ingester has joined the ring.", advice, passes=facts.is_young)
         return
     for finding in placement_findings(ring.rules, [one.zone for one in ring.instances]):
-        if finding.weight is not Weight.NOTICE:
+        if finding.weight is not Severity.NOTICE:
             advice = "Start ingesters in as many zones as there are replicas, or lower PHLARE_REPLICATION_FACTOR."
-            yield Cause("shape", finding.sentence, advice, passes=facts.is_young)
+            yield HealthCause("shape", finding.sentence, advice, passes=facts.is_young)
 
 
-def _of_ingesters(facts: Facts, condition: Condition, names: tuple[str, ...]) -> Iterator[Cause]:
+def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
     one, several, advice = _OF_INGESTERS[condition]
     text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
     if condition is Condition.REFUSING:  # each has a disk of its own
@@ -214,4 +216,4 @@ def _of_ingesters(facts: Facts, condition: Condition, names: tuple[str, ...]) ->
     if condition is Condition.CUT_OFF:
         text = f"{text} {names[0]}: {facts.words[names[0]].queue_problem}"
     passes = condition in _PASSING or (facts.is_young and condition in (Condition.SILENT, Condition.CUT_OFF))
-    yield Cause(condition.value, text, advice.format(first=names[0]), names, passes)
+    yield HealthCause(condition.value, text, advice.format(first=names[0]), names, passes)

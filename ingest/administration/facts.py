@@ -23,7 +23,7 @@ class Service(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Word:
+class IngesterReport:
     """Last report of an ingester, and whether its queue is too long."""
 
     is_starting: bool = False
@@ -34,10 +34,10 @@ class Word:
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
 
 
-SAID_NOTHING = Word()
+SAID_NOTHING = IngesterReport()
 
 
-class Trouble(StrEnum):
+class RedisFaultKind(StrEnum):
     """Reasons why pushes do not go through one of several Redis."""
 
     AWAY = "away"
@@ -49,7 +49,7 @@ class Trouble(StrEnum):
 class RedisFault:
     """The fault of one of several Redis."""
 
-    trouble: Trouble
+    trouble: RedisFaultKind
     since_ms: int | None = None
 
 
@@ -93,13 +93,13 @@ class StorageFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class HealthFacts:
     """All facts for a verdict. Times are Unix milliseconds."""
 
     ring: Snapshot
     now_ms: int  #: by the clock of the ring, which stands still while Redis is away
     silence_ms: int  #: age of the last heartbeat from which on an instance counts as silent
-    words: Mapping[str, Word] = field(default_factory=dict)  #: by the ids of ingesters
+    words: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by the ids of ingesters
     away: Mapping[Service, int | None] = field(default_factory=dict)  #: services that do not answer, and since when
     is_redis_full: bool = False  #: so that pushes are refused until there is room
     shards: Shards = Shards()
@@ -111,7 +111,7 @@ class Facts:
     def is_reached(self, one: Instance) -> bool:
         """Return whether the Redis by which pushes are sent to an ingester takes them."""
         name = one.queue_redis
-        if name in self.redis_faults and self.redis_faults[name].trouble is Trouble.UNKNOWN:
+        if name in self.redis_faults and self.redis_faults[name].trouble is RedisFaultKind.UNKNOWN:
             name = MAIN_REDIS
         return name not in self.redis_faults and not (name == MAIN_REDIS and Service.REDIS in self.away)
 
@@ -138,13 +138,13 @@ NOT_STORING = MUTE | {Condition.REFUSING, Condition.UNREACHED, Condition.CUT_OFF
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
 
-def conditions(facts: Facts) -> dict[str, Condition]:
+def conditions(facts: HealthFacts) -> dict[str, Condition]:
     """Return the fault of each member that has one, by its id."""
     found = {one.id: _condition(one, facts) for one in facts.ring.instances}
     return {name: condition for name, condition in found.items() if condition is not None}
 
 
-def _condition(one: Instance, facts: Facts) -> Condition | None:
+def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
     word = facts.words.get(one.id, SAID_NOTHING)
     if not one.is_fresh(facts.now_ms, facts.silence_ms):
         # It says so while it replays its log; heartbeats begin after that.

@@ -37,7 +37,7 @@ class Component:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class ComponentCheck:
     """Check of a part: ``ask`` returns a detail for people, or raises with the reason it is down."""
 
     name: str
@@ -53,7 +53,7 @@ class Question:
 
 @dataclass(slots=True)
 class _Round:
-    question: Question
+    question: ComponentCheck
     began: float
     answer: Component | None = None
     done: threading.Event = field(default_factory=threading.Event)
@@ -64,7 +64,7 @@ class HealthChecks:
 
     def __init__(
         self,
-        questions: Sequence[Question],
+        questions: Sequence[ComponentCheck],
         clock_seconds: Callable[[], float],
         wait_seconds: float = WAIT_SECONDS,
         is_young: Callable[[], bool] = lambda: False,
@@ -78,13 +78,13 @@ class HealthChecks:
         self._lock = threading.Lock()
         self._running: dict[tuple[str, str], _Round] = {}
 
-    def components(self, more: Sequence[Question] = ()) -> list[Component]:
+    def components(self, more: Sequence[ComponentCheck] = ()) -> list[Component]:
         """Return the health of each part, in the order of the questions; ``more`` are parts that come and go."""
         rounds = [self._begin(question) for question in (*self._questions, *more)]
         deadline = self._clock_seconds() + self._wait_seconds
         return [self._end(one, deadline) for one in rounds]
 
-    def _begin(self, question: Question) -> _Round:
+    def _begin(self, question: ComponentCheck) -> _Round:
         with self._lock:
             running = self._running.get(question.key)
             if running is not None:
@@ -118,7 +118,7 @@ class HealthChecks:
         waited_seconds = self._clock_seconds() - one.began
         return self._without_answer(one.question, f"No response for {waited_seconds:.0f} s.")
 
-    def _without_answer(self, question: Question, detail: str) -> Component:
+    def _without_answer(self, question: ComponentCheck, detail: str) -> Component:
         if self._is_young() and question.key not in self._have_answered:
             return Component(question.name, question.kind, Health.CHANGING, None, f"Starting: {detail}")
         return Component(question.name, question.kind, Health.DOWN, None, detail)

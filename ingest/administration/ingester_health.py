@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.administration.facts import Word
+from ingest.administration.facts import IngesterReport
 from ingest.administration.health import Component, Health, worst
 from ring.core.desc import MAIN_REDIS
 from ring.core.states import UNHEALTHY
@@ -15,11 +15,11 @@ _CHANGING = ("PENDING", "JOINING", "LEAVING", "LEFT")
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class IngesterObservation:
     """What is known of an ingester."""
 
     member: InstanceStatus
-    word: Word
+    word: IngesterReport
     why_not_ready: str  #: in its own words; empty when it is ready
     stale_seconds: float  #: for how long the ring could not be read; 0 while it can
     is_young: bool  #: whoever judges has just started, so ingesters may be starting too
@@ -30,7 +30,7 @@ class Seen:
         return self.member.readable and not self.stale_seconds and not self.word.is_starting
 
 
-def judge_ingester(seen: Seen, answer: Component | None) -> Component:
+def judge_ingester(seen: IngesterObservation, answer: Component | None) -> Component:
     """Return the health of an ingester; ``answer`` is that of a read, None if it was not asked."""
     member, refusal = seen.member, seen.word.refusal
     details = (
@@ -50,7 +50,7 @@ def judge_ingester(seen: Seen, answer: Component | None) -> Component:
     return Component(member.id, KIND, health, latency_ms, ", ".join(filter(None, details)))
 
 
-def _said(seen: Seen) -> Health:
+def _said(seen: IngesterObservation) -> Health:
     """Return the health by heartbeat and report."""
     if seen.word.is_starting:
         return Health.CHANGING

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from ingest.administration.types import Action, Actor, Order, Outcome, QueueAction, Result
+from ingest.administration.types import ActionOutcome, ActionResult, Actor, IngesterCommand, QueueAction, RingAction
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class RingEntry:
     """Entry of one instance in the ring."""
 
     is_alive: bool  #: its heartbeat is fresh
@@ -18,9 +18,9 @@ class Entry:
 
 
 class RingEntries(Protocol):
-    """The authoritative ring, not a cached view of it. Every method raises Unreachable without Redis."""
+    """The authoritative ring, not a cached view of it. Every method raises ServiceUnreachableError without Redis."""
 
-    def find(self, instance: str) -> Entry | None:
+    def find(self, instance: str) -> RingEntry | None:
         """Return the entry of an instance; None if it has none."""
 
     def is_registered(self, instance: str) -> bool:
@@ -34,29 +34,31 @@ class RingEntries(Protocol):
 
 
 class Ingesters(Protocol):
-    """The way to a running ingester. Both methods raise Unreachable without Redis."""
+    """The way to a running ingester. Both methods raise ServiceUnreachableError without Redis."""
 
     def is_heard(self, instance: str) -> bool:
         """Return whether an ingester of that name has reported its status in the last minute, in the ring or not."""
 
-    def tell(self, instance: str, order: Order, timeout_seconds: float) -> Result:
+    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
         """Give an order and wait for the answer; NO_ANSWER after the timeout."""
 
 
-class Queues(Protocol):
+class InstanceQueues(Protocol):
     """The messages that wait for an instance."""
 
     def settle(self, instance: str, queue_action: QueueAction) -> str:
-        """Do with them what ``queue_action`` says and return in a sentence what was done. Raises Unreachable."""
+        """Do with them what ``queue_action`` says and return in a sentence what was done. Raises
+        ServiceUnreachableError.
+        """
 
 
 class AuditLog(Protocol):
     """Log of all actions."""
 
-    def begin(self, actor: Actor, action: Action, instance: str) -> int:
-        """Write a line for an action that begins, durably; returns its number. Raises Unreachable: then the action must
-        not be done.
+    def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
+        """Write a line for an action that begins, durably; returns its number. Raises ServiceUnreachableError: then the
+        action must not be done.
         """
 
-    def end(self, number: int, outcome: Outcome, detail: str) -> None:
+    def end(self, number: int, outcome: ActionOutcome, detail: str) -> None:
         """Write the result of an action. Must not raise: the action is done by then."""

@@ -14,7 +14,7 @@ import structlog
 log = structlog.get_logger(__name__)
 
 
-class Rounds:
+class PeriodicRunner:
     """Runs the rounds of one kind in this process, one at a time, with a pause of half a period at least."""
 
     def __init__(self, period_seconds: float, clock_seconds: Callable[[], float]) -> None:
@@ -39,7 +39,7 @@ class Rounds:
         return True
 
 
-class OwnThread:
+class BackgroundRunner:
     """A thread for one kind of round. It ends with the process, in the middle of a round if need be.
 
     A worker has few threads for tasks. Two rounds that wait for blocks of the bucket would take all of them, and nobody

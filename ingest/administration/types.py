@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 
-class Action(StrEnum):
+class RingAction(StrEnum):
     """An action, by its name in the audit log and in REST answers."""
 
     FLUSH = "flush"
@@ -21,7 +21,7 @@ class Action(StrEnum):
     FORGET = "forget"
 
 
-class Outcome(StrEnum):
+class ActionOutcome(StrEnum):
     """Result of an action."""
 
     DONE = "done"
@@ -35,10 +35,10 @@ class Outcome(StrEnum):
 
 
 #: Outcomes after which what was asked for is so, or is on its way.
-GOOD = frozenset({Outcome.DONE, Outcome.UNCHANGED, Outcome.ACCEPTED})
+GOOD = frozenset({ActionOutcome.DONE, ActionOutcome.UNCHANGED, ActionOutcome.ACCEPTED})
 
 
-class Order(StrEnum):
+class IngesterCommand(StrEnum):
     """Orders and questions to an ingester over its queue. The words travel on the wire."""
 
     FLUSH = "flush"
@@ -55,7 +55,7 @@ class Order(StrEnum):
 
 
 #: Orders that take as long as uploading takes; the others are answered at once.
-SLOW_ORDERS = frozenset({Order.FLUSH_AND_WAIT, Order.SHUTDOWN})
+SLOW_ORDERS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
 
 
 class QueueAction(StrEnum):
@@ -75,10 +75,10 @@ class Actor:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class ActionResult:
     """Result of an action or an order, as a word and a sentence."""
 
-    outcome: Outcome
+    outcome: ActionOutcome
     message: str
     details: Mapping[str, object] = field(default_factory=dict)
 
@@ -95,10 +95,10 @@ class Timeouts:
     quick_seconds: float
     slow_seconds: float  #: for :data:`SLOW_ORDERS`
 
-    def of(self, order: Order) -> float:
+    def of(self, order: IngesterCommand) -> float:
         """Return the bound of one order."""
         return self.slow_seconds if order in SLOW_ORDERS else self.quick_seconds
 
 
-class Unreachable(Exception):
+class ServiceUnreachableError(Exception):
     """Redis, or the database of the audit log, cannot be reached; the message says which and why."""

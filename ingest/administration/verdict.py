@@ -14,14 +14,14 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
-from ingest.administration.causes import Cause, causes_of
-from ingest.administration.facts import MUTE, NOT_STORING, Condition, Facts, Service, conditions
-from ring.core.availability import Extent, WriteShares, may_lose_a_shard, read_extent, write_shares
+from ingest.administration.causes import HealthCause, causes_of
+from ingest.administration.facts import MUTE, NOT_STORING, Condition, HealthFacts, Service, conditions
+from ring.core.availability import Coverage, WriteShares, may_lose_a_shard, read_extent, write_shares
 from ring.core.desc import Instance, RingDesc
 from ring.core.tenant_shards import write_shard
 
 
-class State(StrEnum):
+class HealthState(StrEnum):
     """The verdict in a word."""
 
     OK = "ok"
@@ -31,29 +31,29 @@ class State(StrEnum):
 
 
 _TITLES = {
-    State.OK: "Healthy",
-    State.STARTING: "Starting",
-    State.DEGRADED: "Degraded",
-    State.DOWN: "Down",
+    HealthState.OK: "Healthy",
+    HealthState.STARTING: "Starting",
+    HealthState.DEGRADED: "Degraded",
+    HealthState.DOWN: "Down",
 }
-_QUERIES = {Extent.ALL: "queries are answered", Extent.SOME: "some queries fail", Extent.NONE: "all queries fail"}
+_QUERIES = {Coverage.ALL: "queries are answered", Coverage.SOME: "some queries fail", Coverage.NONE: "all queries fail"}
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class HealthStatus:
     """State of pushes and queries, with the causes of problems."""
 
-    state: State
-    pushes: Extent  #: how many are accepted
-    queries: Extent  #: how many are answered
+    state: HealthState
+    pushes: Coverage  #: how many are accepted
+    queries: Coverage  #: how many are answered
     summary: str
-    causes: tuple[Cause, ...] = ()
+    causes: tuple[HealthCause, ...] = ()
     since_ms: int | None = None  #: Unix time since when it is so; None when all is well, or nobody knows
 
     @property
     def is_ready(self) -> bool:
         """Return whether a balancer may send pushes: one that is refused may be accepted when it is repeated."""
-        return self.pushes is not Extent.NONE
+        return self.pushes is not Coverage.NONE
 
     @property
     def news(self) -> str:
@@ -63,21 +63,21 @@ class Verdict:
         Sizes in sentences are left out, for they change with every look.
         """
         causes = [f"{cause.kind} {' '.join(cause.ingesters)}" for cause in self.causes]
-        return "" if self.state is State.OK else "; ".join([self.state, self.pushes, self.queries, *causes])
+        return "" if self.state is HealthState.OK else "; ".join([self.state, self.pushes, self.queries, *causes])
 
     @property
     def lines(self) -> tuple[str, ...]:
         """The verdict for people: a summary, and a line for each cause with what to do."""
-        state = "Starting. " if self.state is State.STARTING else ""
+        state = "Starting. " if self.state is HealthState.STARTING else ""
         since = "" if self.since_ms is None else f" Since {_shown(self.since_ms)}."
         return f"{state}{self.summary}{since}", *(f"{cause.text} {cause.advice}" for cause in self.causes)
 
     @property
     def title(self) -> str:
         """The verdict in a word or two, for the header of pages."""
-        if self.state is not State.DOWN or self.pushes is self.queries:
+        if self.state is not HealthState.DOWN or self.pushes is self.queries:
             return _TITLES[self.state]
-        return "Pushes fail" if self.pushes is Extent.NONE else "Queries fail"
+        return "Pushes fail" if self.pushes is Coverage.NONE else "Queries fail"
 
     @property
     def problems(self) -> list[str]:
@@ -89,19 +89,19 @@ class Verdict:
         return {**asdict(self), "title": self.title, "lines": list(self.lines)}
 
 
-def judge(facts: Facts) -> Verdict:
+def judge(facts: HealthFacts) -> HealthStatus:
     """Return the verdict."""
     verdict = _judge(facts)
-    return verdict if verdict.state is State.OK else replace(verdict, since_ms=_since(facts, verdict))
+    return verdict if verdict.state is HealthState.OK else replace(verdict, since_ms=_since(facts, verdict))
 
 
-def judge_without(facts: Facts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> Verdict:
+def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
     """Return the verdict that there would be with some ingesters read-only, and without others in the ring."""
     members = [one for one in facts.ring.instances if one.id not in stopped]
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
 
 
-def _judge(facts: Facts) -> Verdict:
+def _judge(facts: HealthFacts) -> HealthStatus:
     found = conditions(facts)
     shares = write_shares(
         write_shard(facts.ring, facts.shards.tenant, facts.shards.size), facts.now_ms, _in(found, NOT_STORING)
@@ -109,42 +109,42 @@ def _judge(facts: Facts) -> Verdict:
     causes = tuple(causes_of(facts, found, lacks_copies=shares.whole < 1.0))
     pushes, queries = _pushes(facts, found, shares), _queries(facts, found)
     if causes and all(cause.passes for cause in causes):
-        state = State.STARTING
-    elif Extent.NONE in (pushes, queries):
-        state = State.DOWN
+        state = HealthState.STARTING
+    elif Coverage.NONE in (pushes, queries):
+        state = HealthState.DOWN
     else:
-        state = State.DEGRADED if causes else State.OK
-    return Verdict(state, pushes, queries, f"{_told(pushes, shares)}, {_QUERIES[queries]}.", causes)
+        state = HealthState.DEGRADED if causes else HealthState.OK
+    return HealthStatus(state, pushes, queries, f"{_told(pushes, shares)}, {_QUERIES[queries]}.", causes)
 
 
-def _pushes(facts: Facts, found: Mapping[str, Condition], shares: WriteShares) -> Extent:
+def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteShares) -> Coverage:
     if facts.unprepared or facts.is_redis_full:
-        return Extent.NONE
-    if shares.extent is Extent.ALL and facts.shards.has_others:
+        return Coverage.NONE
+    if shares.extent is Coverage.ALL and facts.shards.has_others:
         is_at_risk = may_lose_a_shard(facts.ring, facts.now_ms, _in(found, NOT_STORING))
-        return Extent.SOME if is_at_risk else Extent.ALL
+        return Coverage.SOME if is_at_risk else Coverage.ALL
     return shares.extent
 
 
-def _told(pushes: Extent, shares: WriteShares) -> str:
+def _told(pushes: Coverage, shares: WriteShares) -> str:
     match pushes:
-        case Extent.ALL:
+        case Coverage.ALL:
             return f"Pushes are accepted{' with fewer copies than configured' if shares.whole < 1.0 else ''}"
-        case Extent.SOME if shares.writable < 1.0:
+        case Coverage.SOME if shares.writable < 1.0:
             part = 1 - shares.writable
             return f"Pushes of {f'{part * 100:.3g}' if part >= 0.001 else 'under 0.1'} % of the series are rejected"
-        case Extent.SOME:
+        case Coverage.SOME:
             return "Pushes of some tenants may be rejected"
-        case Extent.NONE:
+        case Coverage.NONE:
             return "All pushes are rejected"
 
 
-def _queries(facts: Facts, found: Mapping[str, Condition]) -> Extent:
+def _queries(facts: HealthFacts, found: Mapping[str, Condition]) -> Coverage:
     if facts.unprepared or not facts.away.keys().isdisjoint((Service.REDIS, Service.DATABASE)):
-        return Extent.NONE
+        return Coverage.NONE
     extent = read_extent(facts.ring, facts.now_ms, _in(found, MUTE))
     lacks_blocks = facts.storage.fails_queries or not facts.away.keys().isdisjoint((Service.BUCKET, Service.WORKER))
-    return Extent.SOME if lacks_blocks and extent is Extent.ALL else extent
+    return Coverage.SOME if lacks_blocks and extent is Coverage.ALL else extent
 
 
 def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozenset[str]:
@@ -154,7 +154,7 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 # ------------------------------------------------------------------------------------------------------------- since
 
 
-def _since(facts: Facts, verdict: Verdict) -> int | None:
+def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
     """Return the first moment since which pushes and queries go as they do now, of those at which something broke.
 
     The facts of now say how things were at an earlier moment, but for what has been mended since. So the way to now
@@ -171,7 +171,7 @@ def _since(facts: Facts, verdict: Verdict) -> int | None:
     return moments[bisect_left(moments, True, hi=len(moments) - 1, key=is_as_now)]
 
 
-def _moments(facts: Facts) -> set[int]:
+def _moments(facts: HealthFacts) -> set[int]:
     """Return when what is broken now broke, as far as that is known."""
     found = conditions(facts)
     broken = [one for one in facts.ring.instances if one.id in found]
@@ -183,7 +183,7 @@ def _moments(facts: Facts) -> set[int]:
     return moments - {0}
 
 
-def _as_of(facts: Facts, at_ms: int) -> Facts:
+def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
     """Return the facts without what broke after a moment."""
 
     def was_so(since_ms: int | None) -> bool:
@@ -206,7 +206,7 @@ def _as_of(facts: Facts, at_ms: int) -> Facts:
     return replace(then, now_ms=min(facts.now_ms, at_ms), words=words, away=away, redis_faults=faults)
 
 
-def _with_read_only(facts: Facts, members: Collection[Instance], read_only: Collection[str]) -> Facts:
+def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
     """Return the facts with these members, of which those in ``read_only`` are so and no others."""
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members

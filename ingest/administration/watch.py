@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import structlog
 
-from ingest.administration.facts import Facts
-from ingest.administration.verdict import State, judge
+from ingest.administration.facts import HealthFacts
+from ingest.administration.verdict import HealthState, judge
 
 log = structlog.get_logger(__name__)
 
@@ -25,8 +25,8 @@ class HealthWatch:
 
     def __init__(
         self,
-        look: Callable[[], Facts],
-        first: Facts,
+        look: Callable[[], HealthFacts],
+        first: HealthFacts,
         speaks: Callable[[], bool] = lambda: True,
         prepare: Callable[[], None] = lambda: None,
         period_seconds: float = PERIOD_SECONDS,
@@ -64,7 +64,7 @@ class HealthWatch:
         # Whatever breaks after that is not about to start.
         self.facts = replace(facts, is_young=facts.is_young and not self._was_well)
         self.verdict = judge(self.facts)
-        self._was_well = self._was_well or self.verdict.state is State.OK
+        self._was_well = self._was_well or self.verdict.state is HealthState.OK
         self._log()
 
     def _run(self) -> None:
@@ -81,11 +81,11 @@ class HealthWatch:
 
     def _log(self) -> None:
         verdict = self.verdict
-        if verdict.state is State.STARTING and self.facts.is_young:
+        if verdict.state is HealthState.STARTING and self.facts.is_young:
             return  # every start would be news
         if verdict.news == self._told:
             return
         self._told = verdict.news
         if self._speaks():
-            write = log.info if verdict.state is State.OK else log.warning
+            write = log.info if verdict.state is HealthState.OK else log.warning
             write("health_changed", state=verdict.state.value, verdict=" ".join(verdict.lines))

@@ -37,11 +37,11 @@ _PAYLOADS: Final = frozenset({"payload", "details", "fields", "custom_fields", "
 _MERGE_KEY: Final = "<<"
 
 
-class BadConfig(ValueError):
+class InvalidConfigError(ValueError):
     """The configuration is rejected; the message says why."""
 
 
-class Config(msgspec.Struct, frozen=True):
+class AlertmanagerConfig(msgspec.Struct, frozen=True):
     """A configuration and its templates as they were sent."""
 
     alertmanager_config: str
@@ -54,7 +54,9 @@ class Config(msgspec.Struct, frozen=True):
 
 
 #: Shown to a tenant that has loaded none; Grafana starts from it.
-BLANK: Final = Config("# No configuration is loaded.\nroute:\n  receiver: nobody\nreceivers:\n  - name: nobody\n")
+BLANK: Final = AlertmanagerConfig(
+    "# No configuration is loaded.\nroute:\n  receiver: nobody\nreceivers:\n  - name: nobody\n"
+)
 
 
 class _ConfigComposer(BoundedComposer):
@@ -66,30 +68,32 @@ class _ConfigComposer(BoundedComposer):
     allows_tags = False
 
 
-def parse_config(text: str) -> Config:
-    """Return the configuration in the body of a request. Raises BadConfig."""
+def parse_config(text: str) -> AlertmanagerConfig:
+    """Return the configuration in the body of a request. Raises InvalidConfigError."""
     fields = _document(text, "The request")
     config, templates = fields.get("alertmanager_config"), fields.get("template_files")
     if not isinstance(config, yaml.ScalarNode):
-        raise BadConfig("The request needs alertmanager_config: the text of Alertmanager's configuration file.")
+        raise InvalidConfigError(
+            "The request needs alertmanager_config: the text of Alertmanager's configuration file."
+        )
     files = {} if templates is None or _is_empty(templates) else _fields(templates, "template_files")
     if len(files) > MAX_TEMPLATES or not all(isinstance(one, yaml.ScalarNode) for one in files.values()):
-        raise BadConfig(f"template_files must map at most {MAX_TEMPLATES} file names to their text.")
-    found = Config(config.value, {name: one.value for name, one in files.items()})
+        raise InvalidConfigError(f"template_files must map at most {MAX_TEMPLATES} file names to their text.")
+    found = AlertmanagerConfig(config.value, {name: one.value for name, one in files.items()})
     if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # through aliases
-        raise BadConfig(f"The configuration has more than {MAX_BYTES} bytes.")
+        raise InvalidConfigError(f"The configuration has more than {MAX_BYTES} bytes.")
     return found
 
 
-def files_of(config: Config) -> Mapping[str, str]:
-    """Return the files for Alertmanager by their relative paths. Raises BadConfig.
+def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
+    """Return the files for Alertmanager by their relative paths. Raises InvalidConfigError.
 
     Go names a template after its file, so each keeps its base name. It gets a folder of its own, because two may have
     the same base name, and because a name in the configuration would be read as a glob pattern.
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
-        raise BadConfig(f"The configuration has {min(unknown)[:100]!r}; there are {', '.join(_SECTIONS)}.")
+        raise InvalidConfigError(f"The configuration has {min(unknown)[:100]!r}; there are {', '.join(_SECTIONS)}.")
     templates = {f"templates/{number}": one for number, one in enumerate(sorted(config.template_files.items()))}
     sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{one}/*") for one in templates])
     root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
@@ -108,7 +112,7 @@ def _file_name(name: str) -> str:
 
 
 def _reject_file_fields(root: yaml.Node) -> None:
-    """Raise BadConfig for a field that names a file, and switch all collections to block style.
+    """Raise InvalidConfigError for a field that names a file, and switch all collections to block style.
 
     A node is checked at every position where an alias puts it; the composer has bounded their number. In flow style
     some plain scalars would have to be quoted, which would make strings of them.
@@ -120,14 +124,14 @@ def _reject_file_fields(root: yaml.Node) -> None:
             continue
         node.flow_style = False
         if len(path) > _ConfigComposer.max_depth:
-            raise BadConfig(f"Line {node.start_mark.line + 1}: aliases nest values too deeply.")
+            raise InvalidConfigError(f"Line {node.start_mark.line + 1}: aliases nest values too deeply.")
         if isinstance(node, yaml.SequenceNode):
             waiting += [(item, path) for item in node.value]
             continue
         for key, value in node.value:
             name = _name(key)
             if name.endswith(_FILE_SUFFIXES) and not _is_empty(value) and not _is_data(path, value):
-                raise BadConfig(
+                raise InvalidConfigError(
                     f"Line {key.start_mark.line + 1}: {name[:100]} is not allowed, because it reads a file of the "
                     "server. Write the value itself into the configuration."
                 )
@@ -148,23 +152,23 @@ def _document(text: str, what: str) -> dict[str, yaml.Node]:
     try:
         return _fields(_ConfigComposer(text).get_single_node(), what)
     except YamlLimitError as error:
-        raise BadConfig(f"{what} is rejected: {error}.") from error
+        raise InvalidConfigError(f"{what} is rejected: {error}.") from error
     except yaml.YAMLError as error:
-        raise BadConfig(f"{what} is not valid YAML: {' '.join(str(error).split())[:300]}.") from error
+        raise InvalidConfigError(f"{what} is not valid YAML: {' '.join(str(error).split())[:300]}.") from error
 
 
 def _fields(node: yaml.Node | None, what: str) -> dict[str, yaml.Node]:
     if not isinstance(node, yaml.MappingNode):
-        raise BadConfig(f"{what} must be a mapping.")
+        raise InvalidConfigError(f"{what} must be a mapping.")
     found = {_name(key): value for key, value in node.value}
     if len(found) < len(node.value):
-        raise BadConfig(f"{what} has a duplicate key.")
+        raise InvalidConfigError(f"{what} has a duplicate key.")
     return found
 
 
 def _name(key: yaml.Node) -> str:
     if not isinstance(key, yaml.ScalarNode):
-        raise BadConfig(f"Line {key.start_mark.line + 1}: a key must be a string.")
+        raise InvalidConfigError(f"Line {key.start_mark.line + 1}: a key must be a string.")
     return str(key.value)
 
 

@@ -15,8 +15,8 @@ from drf_spectacular.settings import patched_settings
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_answers import json_response
 from ingest.api.rest.schema import SECURITY_SCHEMES
-from ingest.inbox.types import Verdict
-from ring.core.availability import Extent
+from ingest.inbox.types import PushStatus
+from ring.core.availability import Coverage
 
 _SETTINGS = {
     "TITLE": "phlareweb",
@@ -26,8 +26,8 @@ _SETTINGS = {
     "APPEND_COMPONENTS": {"securitySchemes": SECURITY_SCHEMES},
     # Of fields with one name and several choices, or several names and the same.
     "ENUM_NAME_OVERRIDES": {
-        "PushVerdictEnum": [verdict.value for verdict in Verdict],
-        "ExtentEnum": [extent.value for extent in Extent],
+        "PushVerdictEnum": [verdict.value for verdict in PushStatus],
+        "ExtentEnum": [extent.value for extent in Coverage],
     },
 }
 

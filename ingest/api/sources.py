@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ingest.querier.types import SourceReport, Unavailable
+from ingest.querier.types import SourceReport, UnavailableError
 
 #: Sources named in a header or in a message; the count that follows covers the rest.
 _MAX_NAMED = 20
@@ -13,7 +13,7 @@ _MAX_REASON_CHARS = 200
 
 
 def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None:
-    """Raise Unavailable for an answer from which something acknowledged can be missing: a total that lacks a part
+    """Raise UnavailableError for an answer from which something acknowledged can be missing: a total that lacks a part
     looks like any other.
 
     Who ``accepts_partial`` answers gets what there is, unless nobody answered at all.
@@ -23,7 +23,7 @@ def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None
     silent = {one.name for one in sources.missing}
     if accepts_partial and not silent.issuperset(sources.asked):
         return
-    raise Unavailable(gap_sentence(sources))
+    raise UnavailableError(gap_sentence(sources))
 
 
 def gap_sentence(sources: SourceReport) -> str:

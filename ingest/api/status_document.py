@@ -11,17 +11,17 @@ from typing import Any
 from django.conf import settings
 
 from ingest.administration.health import Component, Health, worst
-from ingest.administration.verdict import State
+from ingest.administration.verdict import HealthState
 from ingest.wiring.health import all_components
 from ingest.wiring.verdict import get_health_watch, uptime_seconds
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
 #: What the verdict is among parts, which know no word for one that does less than it should.
 _HEALTH = {
-    State.OK: Health.OK,
-    State.STARTING: Health.CHANGING,
-    State.DEGRADED: Health.CHANGING,
-    State.DOWN: Health.DOWN,
+    HealthState.OK: Health.OK,
+    HealthState.STARTING: Health.CHANGING,
+    HealthState.DEGRADED: Health.CHANGING,
+    HealthState.DOWN: Health.DOWN,
 }
 
 

@@ -47,18 +47,18 @@ _UNIMPLEMENTED = [path(address, unimplemented(address)) for address in page_serv
 _PROMETHEUS = [
     path(f"prometheus/api/v1/{address}", view)
     for address, view in {
-        "query": expressions.QueryView.as_view(),
-        "query_range": expressions.RangeView.as_view(),
+        "query": expressions.InstantQueryView.as_view(),
+        "query_range": expressions.RangeQueryView.as_view(),
         "query_exemplars": expressions.ExemplarsView.as_view(),
         "format_query": expressions.FormatView.as_view(),
         "parse_query": expressions.ParseView.as_view(),
         "read": remote_read.ReadView.as_view(),
-        "series": names.SeriesView.as_view(),
+        "series": names.PrometheusSeriesView.as_view(),
         "labels": names.LabelsView.as_view(),
-        "label/<str:name>/values": names.LabelValuesView.as_view(),
+        "label/<str:name>/values": names.PrometheusLabelValuesView.as_view(),
         "metadata": names.MetadataView.as_view(),
         "status/buildinfo": names.BuildInfoView.as_view(),
-        "status/tsdb": cardinality.StatusView.as_view(),
+        "status/tsdb": cardinality.TsdbStatusView.as_view(),
         "cardinality/label_names": cardinality.LabelNamesCountView.as_view(),
         "cardinality/label_values": cardinality.LabelValuesCountView.as_view(),
         "cardinality/active_series": cardinality.ActiveSeriesView.as_view(),
@@ -69,7 +69,7 @@ _PROMETHEUS = [
 _RULES = "prometheus/config/v1/rules"
 _ALERTMANAGER = [
     path("api/v1/alerts", alertmanager.ConfigView.as_view()),
-    path(f"{alertmanager.PREFIX}/status", alertmanager.StatusView.as_view()),
+    path(f"{alertmanager.PREFIX}/status", alertmanager.AlertmanagerStatusView.as_view()),
     path(f"{alertmanager.PREFIX}/silence/<uuid:silence>", alertmanager.SilenceView.as_view()),
     *(
         path(f"{alertmanager.PREFIX}/{address}", view.as_view(), {"path": address})
@@ -84,7 +84,7 @@ _ALERTMANAGER = [
 _INSTANCE = "api/v1/ring/instances/<str:instance>"
 _RING = [
     path("api/v1/ring", ring.RingView.as_view(), name="ring-document"),
-    path("api/v1/ring/history", ring.HistoryView.as_view(), name="ring-history"),
+    path("api/v1/ring/history", ring.RingHistoryView.as_view(), name="ring-history"),
     path("api/v1/ring/audit", ring.AuditView.as_view(), name="ring-audit"),
     path("api/v1/ring/shard", ring_placement.ShardView.as_view(), name="ring-shard"),
     path("api/v1/ring/owners", ring_placement.OwnersView.as_view(), name="ring-owners"),
@@ -154,7 +154,7 @@ urlpatterns = [
     path("api/v1/export", exports.ExportView.as_view(), name="export"),
     path("pyroscope/render", render.RenderView.as_view(), name="render"),
     path("pyroscope/render-diff", render.RenderDiffView.as_view(), name="render-diff"),
-    path("pyroscope/label-values", render.LabelValuesView.as_view(), name="render-label-values"),
+    path("pyroscope/label-values", render.PyroscopeLabelValuesView.as_view(), name="render-label-values"),
     path("api/v1/receivers", ReceiversView.as_view(), name="receivers"),
     path("api/v1/receivers/<str:name>/test", ReceiverTestView.as_view(), name="receiver-test"),
     path("api/v1/limits", limits.LimitsView.as_view(), name="limits"),

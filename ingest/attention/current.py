@@ -7,12 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlencode
 
-from ingest.administration.verdict import State, Verdict
-from ingest.attention.findings import Chart, Finding, Kind, Link
+from ingest.administration.verdict import HealthState, HealthStatus
+from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
 from ingest.attention.thresholds import MENDED_MINUTES, REFUSED_MINUTES, REFUSED_PART
 from ingest.inbox.documents import words_of
-from ingest.inbox.types import HourCount, Row
-from ingest.inbox.types import Verdict as Fate
+from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.profiles.labels.labels import SERIES_IS
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.notices import explore_path
@@ -20,24 +19,24 @@ from ingest.rules.notices import explore_path
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS
 _CHART_HOURS: Final = 24
-_TAKEN: Final = (Fate.ACCEPTED, Fate.CLIPPED)
+_TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
 
-def of_server(verdict: Verdict) -> Iterator[Finding]:
+def of_server(verdict: HealthStatus) -> Iterator[Finding]:
     """Yield what is wrong with the installation and what to do, in the words of its verdict."""
     for number, cause in enumerate(verdict.causes):
         yield Finding(
-            kind=Kind.SERVER,
+            kind=FindingKind.SERVER,
             subject=f"{cause.kind} {' '.join(cause.ingesters)}",
             text=cause.text if number else f"{cause.text} {verdict.summary}",
             advice=cause.advice,
             path="/status",
             since_ms=verdict.since_ms or 0,
-            size=2.0 if verdict.state is State.DOWN else 1.0,
+            size=2.0 if verdict.state is HealthState.DOWN else 1.0,
         )
 
 
-def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Chart]) -> Iterator[Finding]:
+def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Sparkline]) -> Iterator[Finding]:
     """Yield the alerts that fire; ``charts`` are by their subjects."""
     for alert in alerts:
         if alert.state is not AlertState.FIRING:
@@ -46,7 +45,7 @@ def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Chart])
         name = labels.pop("alertname", "")
         about = "".join(piece.text for piece in alert.summary) or ", ".join(f"{one}={labels[one]}" for one in labels)
         yield Finding(
-            kind=Kind.ALERT,
+            kind=FindingKind.ALERT,
             subject=alert_subject(alert),
             text=f"{name} fires: {about}" if about else f"{name} fires",
             path=explore_path(alert, tenant) or "/alerts",
@@ -70,7 +69,9 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
     for (service, client), sent in by_sender.items():
         taken_ms = max((row.document["at_ms"] for row in sent if row.document["verdict"] in _TAKEN), default=0)
         since_ms = max(now_ms - REFUSED_MINUTES * _MINUTE_MS, taken_ms - MENDED_MINUTES * _MINUTE_MS)
-        refused = [row for row in sent if row.document["verdict"] == Fate.REJECTED and row.document["at_ms"] > since_ms]
+        refused = [
+            row for row in sent if row.document["verdict"] == PushStatus.REJECTED and row.document["at_ms"] > since_ms
+        ]
         count = sum(row.count for row in refused)
         if not refused or count < REFUSED_PART * sum(row.count for row in sent):
             continue
@@ -78,7 +79,7 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         reason, why = most.document["reason"], " ".join(words_of(most.document)[:1]).partition(SERIES_IS)[0]
         sender = service or f"an unnamed service, sent by {client or 'an unknown client'},"
         yield Finding(
-            kind=Kind.REFUSED,
+            kind=FindingKind.REFUSED,
             subject=f"{service}\0{client}\0{reason}",
             text=f"Profiles of {sender} are rejected: {why}",
             path=f"/inbox?{urlencode({'show': 'rejected', **({'service_name': service} if service else {})})}",
@@ -87,9 +88,11 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         )
 
 
-def _refusals(reason: str, hours: Sequence[HourCount], now_ms: int) -> Chart:
+def _refusals(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline:
     """Draw how many profiles of all senders were refused for a reason."""
-    counts = {one.hour_ms: float(one.count) for one in hours if one.verdict is Fate.REJECTED and one.reason == reason}
+    counts = {
+        one.hour_ms: float(one.count) for one in hours if one.verdict is PushStatus.REJECTED and one.reason == reason
+    }
     last_ms = now_ms // _HOUR_MS * _HOUR_MS
     times = range(last_ms - (_CHART_HOURS - 1) * _HOUR_MS, last_ms + 1, _HOUR_MS)
-    return Chart(f"rejected per hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))
+    return Sparkline(f"rejected per hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))

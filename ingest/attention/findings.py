@@ -15,7 +15,7 @@ from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 
 
-class Kind(StrEnum):
+class FindingKind(StrEnum):
     """What a sentence is about, the worst first."""
 
     SERVER = "server"  #: its own state
@@ -27,13 +27,13 @@ class Kind(StrEnum):
     SILENT = "silent"  #: a sender
 
 
-_RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
+_RANKS: Final = {kind: rank for rank, kind in enumerate(FindingKind)}
 
 #: Values at equal distances until now; None where there is none.
 Values = tuple[float | None, ...]
 
 
-class Chart(msgspec.Struct, frozen=True, omit_defaults=True):
+class Sparkline(msgspec.Struct, frozen=True, omit_defaults=True):
     """A small line that begins at 0."""
 
     label: str  #: what it shows, and of which time
@@ -52,14 +52,14 @@ class Link(msgspec.Struct, frozen=True):
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """One sentence. Texts have names that programs sent, and are plain text."""
 
-    kind: Kind
+    kind: FindingKind
     subject: str  #: tells it from others of its kind
     text: str
     path: str  #: its explanation
     since_ms: int = 0  #: Unix milliseconds; 0 = nobody knows
     advice: str = ""
     size: float = 1.0  #: how bad it is, beside others of its kind and beside itself before
-    chart: Chart | None = None
+    chart: Sparkline | None = None
     more: tuple[Link, ...] = ()
 
     @property
@@ -68,7 +68,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return xxhash.xxh3_64_hexdigest(f"{self.kind}\0{self.subject}".encode("utf-8", "surrogatepass"))
 
 
-class PutAside(msgspec.Struct, frozen=True):
+class Dismissal(msgspec.Struct, frozen=True):
     """What somebody has seen."""
 
     finding: str  #: its id

@@ -26,7 +26,7 @@ _NS_PER_HOUR: Final = HOUR_MS * 1_000_000
 class HourlyProfiles:
     """The profiles of a tenant until the end of an hour. Times are Unix milliseconds.
 
-    Methods raise QueryRefused and Unavailable.
+    Methods raise QueryRejectedError and UnavailableError.
     """
 
     querier: Querier

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.attention.findings import Chart, Finding, Kind, difference, explore
+from ingest.attention.findings import Finding, FindingKind, Sparkline, difference, explore
 from ingest.attention.hours import HourlyProfiles, Hours, drawn
 from ingest.attention.releases import slower
 from ingest.attention.thresholds import CLEAR_HOURS, LEAST_CORES, LEAST_POINTS, LEAST_WEEKS, MORE_THAN_USUAL, WEEKS
@@ -27,7 +27,7 @@ _DEVIATION: Final = 1.4826
 _MOST_READ: Final = 50
 
 
-class Unusual(NamedTuple):
+class UnusualLoad(NamedTuple):
     """Cores, on average over the last hours."""
 
     hours: int
@@ -35,7 +35,7 @@ class Unusual(NamedTuple):
     usually: float
 
 
-def unusual(cores: Hours) -> Unusual | None:
+def unusual(cores: Hours) -> UnusualLoad | None:
     """Return what is unusual about the last hours of a service; None if nothing is, or too little is known.
 
     ``cores`` are those of the week until now and of ``WEEKS`` before. An hour of the week usually has the median of the
@@ -55,7 +55,7 @@ def unusual(cores: Hours) -> Unusual | None:
             continue
         # A week has a part in what is usual, and that is known no better than the weeks are alike.
         spread = _DEVIATION * np.median(np.abs(stretches)) * math.sqrt((WEEKS + 1) / (WEEKS - 1))
-        found = Unusual(hours, float(cores[-hours:].mean()), float(np.exp(usual[-hours:]).mean()))
+        found = UnusualLoad(hours, float(cores[-hours:].mean()), float(np.exp(usual[-hours:]).mean()))
         is_more = last.mean() > max(math.log1p(MORE_THAN_USUAL), clear * spread)
         if is_more and found.cores - found.usually >= LEAST_CORES:
             return found
@@ -88,7 +88,7 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
     return sorted(more, key=lambda service: -more[service])[:_MOST_READ]
 
 
-def _told(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: Unusual) -> Finding:
+def _told(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
     """Return the sentence, with what changed since last week if profiles of then are still there to tell."""
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
@@ -98,11 +98,11 @@ def _told(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours
     path = difference(before, now) if changed is None else explore(now, function=changed.findings[0].function)
     last_week = weeks[-HOURS_OF_WEEK - _HOURS_OF_DAY : -HOURS_OF_WEEK]
     return Finding(
-        kind=Kind.LOAD,
+        kind=FindingKind.LOAD,
         subject=service,
         text=f"{service} takes {found.cores:.2g} cores, usually {found.usually:.2g} at these hours of the week.{cause}",
         path=path,
         since_ms=profiles.until_ms - found.hours * HOUR_MS,
         size=found.cores - found.usually,
-        chart=Chart("cores, 24 hours and a week before", drawn(weeks[-_HOURS_OF_DAY:]), usual=drawn(last_week)),
+        chart=Sparkline("cores, 24 hours and a week before", drawn(weeks[-_HOURS_OF_DAY:]), usual=drawn(last_week)),
     )

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.attention.findings import Chart, Finding, Kind, explore
+from ingest.attention.findings import Finding, FindingKind, Sparkline, explore
 from ingest.attention.hours import HourlyProfiles, Hours, drawn
 from ingest.attention.thresholds import (
     GROWTH_HOURS,
@@ -107,13 +107,13 @@ def _told(
     others = f", as in {len(processes) - 1} more of its processes" if len(processes) > 1 else ""
     cause = f" {function} allocates most of that." if function else ""
     return Finding(
-        kind=Kind.MEMORY,
+        kind=FindingKind.MEMORY,
         subject=service,
         text=f"Memory of {name} only grows: from {sizes} in {grown.hours} hours{others}.{cause}",
         path=explore(profiles.selection(one, matchers, grown.hours), function=function),
         since_ms=profiles.until_ms - grown.hours * HOUR_MS,
         size=grown.now - grown.before,
-        chart=Chart(f"memory in use, {len(memory)} hours", drawn(memory), one.sample_unit),
+        chart=Sparkline(f"memory in use, {len(memory)} hours", drawn(memory), one.sample_unit),
     )
 
 

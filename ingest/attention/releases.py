@@ -8,9 +8,9 @@ from typing import Final
 
 import msgspec
 
-from ingest.attention.findings import Chart, Finding, Kind, Link, difference, explore
+from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, difference, explore
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
-from ingest.profiles.comparison.comparison import Comparison, Verdict
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
 from ingest.profiles.comparison.sentence import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
@@ -26,10 +26,10 @@ _BEFORE_MS: Final = 60 * _MINUTE_MS
 _KEPT_MS: Final = 7 * 24 * 60 * _MINUTE_MS
 
 #: Draws an expression of PromQL until now.
-Draw = Callable[[str, str], Chart | None]
+Draw = Callable[[str, str], Sparkline | None]
 
 
-class Judged(msgspec.Struct, frozen=True):
+class ReleaseAssessment(msgspec.Struct, frozen=True):
     """A release, and what there is to say of it."""
 
     service: str
@@ -41,15 +41,21 @@ class Judged(msgspec.Struct, frozen=True):
 def slower(found: Comparison) -> Comparison | None:
     """Return what grew by itself in a comparison, the most first; None if nothing did."""
     grown = [one for one in found.findings if one.is_cause and one.points >= LEAST_POINTS]
-    if found.verdict is Verdict.UNSURE or not grown:
+    if found.verdict is ComparisonVerdict.UNSURE or not grown:
         return None
     return replace(found, findings=tuple(sorted(grown, key=lambda one: -one.points)), moved=())
 
 
 def judge_releases(
-    querier: Querier, releases: Releases, draw: Draw, tenant: str, label: str, now_ms: int, known: Mapping[str, Judged]
-) -> dict[str, Judged]:
-    """Return the releases of a tenant, by service and value. Raises QueryRefused and Unavailable.
+    querier: Querier,
+    releases: Releases,
+    draw: Draw,
+    tenant: str,
+    label: str,
+    now_ms: int,
+    known: Mapping[str, ReleaseAssessment],
+) -> dict[str, ReleaseAssessment]:
+    """Return the releases of a tenant, by service and value. Raises QueryRejectedError and UnavailableError.
 
     One is compared again once it has twice as many profiles: the more there are, the surer the answer, and some come
     late.
@@ -67,12 +73,14 @@ def judge_releases(
             before, after = _sides(one, release, label, tenant, now_ms)
             profiles, last = whole(querier.count(after)), found.get(key)
             if last is None or last.first_seen_ms < start_ms or profiles >= 2 * last.profiles:
-                last = Judged(release.service_name, 0, profiles, _compared(querier, draw, release, before, after))
+                last = ReleaseAssessment(
+                    release.service_name, 0, profiles, _compared(querier, draw, release, before, after)
+                )
             found[key] = msgspec.structs.replace(last, first_seen_ms=release.first_seen_ms)
     return dict(_current(found, now_ms))
 
 
-def _current(found: Mapping[str, Judged], now_ms: int) -> Iterator[tuple[str, Judged]]:
+def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tuple[str, ReleaseAssessment]]:
     """Yield the newest release of each service."""
     newest: dict[str, int] = {}
     for one in found.values():
@@ -97,7 +105,7 @@ def _compared(querier: Querier, draw: Draw, release: Release, before: Selection,
     one, worst = after.profile_type, found.findings[0]
     about = (*after.matchers, Matcher("function", "=", worst.function), Matcher("profile_type", "=", one.id))
     return Finding(
-        kind=Kind.RELEASE,
+        kind=FindingKind.RELEASE,
         subject=f"{release.service_name}\0{release.value}",
         text=f"{release.service_name} {release.value} got slower: {sentence(found, one, LEAST_POINTS / 100)}",
         path=explore(after, release.first_seen_ms, function=worst.function),

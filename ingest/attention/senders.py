@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.attention.findings import Chart, Finding, Kind
+from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.hours import Hours, drawn
 from ingest.attention.thresholds import SENT_HOURS
 from ingest.querier.history import HOUR_MS
@@ -53,11 +53,11 @@ def _told(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> Find
     names = f"{first} and {more} more services" if more else first
     sum_of_all = np.nansum([sent[service] for service in services], axis=0)
     return Finding(
-        kind=Kind.SILENT,
+        kind=FindingKind.SILENT,
         subject="\0".join(services),
         text=f"{names} stopped sending profiles, after sending them every hour.",
         path="/inbox" if more else f"/inbox?{urlencode({'service_name': first})}",
         since_ms=since_ms,
         size=float(len(services)),
-        chart=Chart(f"cores, {len(sum_of_all)} hours", drawn(sum_of_all)),
+        chart=Sparkline(f"cores, {len(sum_of_all)} hours", drawn(sum_of_all)),
     )

@@ -9,11 +9,11 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from ingest.attention.findings import Chart, Finding
+from ingest.attention.findings import Finding, Sparkline
 from ingest.attention.hours import HourlyProfiles, Hours
 from ingest.attention.load import HOURS_OF_WEEK, judge_load
 from ingest.attention.memory import judge_memory
-from ingest.attention.releases import Draw, Judged, judge_releases
+from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.attention.senders import judge_senders
 from ingest.attention.thresholds import SENT_HOURS, SILENT_HOURS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
@@ -28,7 +28,7 @@ _LATE_MS: Final = 5 * 60_000
 _PAUSES_A_LOOK: Final = 100
 
 
-class State(msgspec.Struct, frozen=True, omit_defaults=True):
+class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
     """What is remembered of a tenant. Times are Unix milliseconds."""
 
     judged_ms: int = 0
@@ -36,8 +36,8 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     took_ms: int = 0
     problem: str = ""  #: why the last look failed
     hourly: tuple[Finding, ...] = ()
-    releases: dict[str, Judged] = {}
-    charts: dict[str, Chart] = {}  #: of alerts, by the subjects of their findings
+    releases: dict[str, ReleaseAssessment] = {}
+    charts: dict[str, Sparkline] = {}  #: of alerts, by the subjects of their findings
 
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
         """Whether it is time for another look: there are new profiles, or an hour is over."""
@@ -65,9 +65,9 @@ class AttentionWatch:
     draw: Draw
 
     def look(
-        self, tenant: str, release_label: str, state: State, last_push_ms: Mapping[str, int], now_ms: int
-    ) -> State:
-        """Return what is known after a look. Raises QueryRefused and Unavailable."""
+        self, tenant: str, release_label: str, state: AttentionState, last_push_ms: Mapping[str, int], now_ms: int
+    ) -> AttentionState:
+        """Return what is known after a look. Raises QueryRejectedError and UnavailableError."""
         judged = state.releases
         if release_label:
             judged = judge_releases(self.querier, self.releases, self.draw, tenant, release_label, now_ms, judged)

@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import xxhash
 
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.block.reader import read_meta
 from ingest.storage.block.writer import footer_checksum
@@ -42,7 +42,7 @@ def verify_parquet(path: Path) -> None:
 
 
 def verify_block(directory: Path) -> Mapping[str, str]:
-    """Verify a block's meta, footers and pages, and return the checksums of its files. Raises BlockDamaged."""
+    """Verify a block's meta, footers and pages, and return the checksums of its files. Raises BlockDamagedError."""
     meta = read_meta(directory)
     for entry in meta.files:
         try:
@@ -50,5 +50,5 @@ def verify_block(directory: Path) -> Mapping[str, str]:
                 raise ValueError(f"the footer does not match {META_FILE}")
             verify_parquet(directory / entry.path)
         except (ValueError, OSError) as error:
-            raise BlockDamaged(meta.ulid, entry.path, str(error)) from error
+            raise BlockDamagedError(meta.ulid, entry.path, str(error)) from error
     return {name: checksum(directory / name) for name in (*(entry.path for entry in meta.files), META_FILE)}

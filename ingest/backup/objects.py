@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from ingest.backup.checksums import checksum, matches, verify_block, verify_parquet
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import ASIDE_FILE, META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -81,7 +81,7 @@ class ObjectStore:
                 if META_FILE in names:
                     return ObjectIndex(_by_key(folder, verify_block(self.mirror / folder)))
                 return ObjectIndex(_by_key(folder, {name: checksum(self.mirror / folder / name) for name in names}))
-            except (BlockDamaged, OSError) as error:
+            except (BlockDamagedError, OSError) as error:
                 return ObjectIndex(problems={folder: str(error)})
 
         return _merged(_run(verify, list(_by_folder(LocalBucket(self.mirror).list("")).items()), progress))
@@ -138,11 +138,11 @@ class MirrorUpdate:
             return _merged(self._copy_object(_key(folder, name), may_be_damaged=is_block) for name in names)
         try:
             checksums = self._verified[folder] = self._verified.get(folder) or self._copy_block(folder)
-        except NotFound as error:
+        except ObjectNotFoundError as error:
             if is_readable.get(folder):
                 return ObjectIndex(problems={folder: f"{error.key} is not in the bucket"})
             return ObjectIndex(has_vanished=True)
-        except BlockDamaged as error:
+        except BlockDamagedError as error:
             # Without a row, the block may have been left out of a rebuilt catalogue for this very damage.
             return ObjectIndex(problems={folder: str(error)} if is_readable.get(folder, True) else {})
         missing = sorted(set(checksums).difference(names)) if is_readable.get(folder) else []
@@ -150,7 +150,9 @@ class MirrorUpdate:
         return ObjectIndex(_by_key(folder, checksums), only_in_backup=only_here)
 
     def _copy_block(self, folder: str) -> Mapping[str, str]:
-        """Return the checksums of a valid copy, which is downloaded if there is none. Raises NotFound, BlockDamaged."""
+        """Return the checksums of a valid copy, which is downloaded if there is none. Raises ObjectNotFoundError,
+        BlockDamagedError.
+        """
         target = self._store.mirror / folder
         existing = self._valid_copy(folder)
         # Earlier versions made hard links, which share any damage with the bucket.
@@ -164,7 +166,7 @@ class MirrorUpdate:
                 for file in BlockMeta.from_json((draft / META_FILE).read_bytes(), draft.name).files:
                     self._bucket.download(f"{folder}/{file.path}", draft / file.path)
                 checksums = verify_block(draft)
-            except (NotFound, BlockDamaged):
+            except (ObjectNotFoundError, BlockDamagedError):
                 if existing:
                     return existing
                 raise
@@ -181,7 +183,7 @@ class MirrorUpdate:
             return recorded if is_valid else {}
         try:
             return verify_block(self._store.mirror / folder)  # copied by a run that did not finish
-        except BlockDamaged:
+        except BlockDamagedError:
             return {}
 
     def _copy_object(self, key: str, may_be_damaged: bool) -> ObjectIndex:
@@ -198,7 +200,7 @@ class MirrorUpdate:
                 self._bucket.download(key, draft)
                 if is_parquet and not may_be_damaged:
                     verify_parquet(draft)
-            except NotFound:
+            except ObjectNotFoundError:
                 return ObjectIndex(has_vanished=True)
             except ValueError as error:
                 return existing or ObjectIndex(problems={key: f"{error}; delete the folder of this roll-up"})

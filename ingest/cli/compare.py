@@ -15,7 +15,7 @@ import click
 from ingest.cli.comparison_formats import FORMATS, Limit
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import say_json
-from ingest.cli.reading import Chosen, range_options
+from ingest.cli.reading import QueryOptions, range_options
 from ingest.profiles.units import no_time, parse_percentage, parse_time_ns
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
@@ -24,7 +24,7 @@ _LEAST_POINTS = 0.1
 
 
 @dataclass(frozen=True, slots=True)
-class Side:
+class ComparedRelease:
     """One of the two releases."""
 
     selector: str
@@ -32,7 +32,7 @@ class Side:
     until: str
 
 
-class _Failed(click.ClickException):
+class _ComparisonError(click.ClickException):
     """Exit code 1 says that something got slower, so whatever else goes wrong has another."""
 
     exit_code = 2
@@ -46,7 +46,7 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
         except click.ClickException as error:
             if isinstance(error, click.UsageError):
                 raise
-            raise _Failed(error.format_message()) from error
+            raise _ComparisonError(error.format_message()) from error
 
     return run
 
@@ -88,7 +88,7 @@ def compare(
     fails = _limit(limit)
     left, right = (_side(text, service, start, until) for text in (base, head))
     server = context.server()
-    asked = dict(Chosen(right.selector, profile_type, right.start, right.until).parameters(server))
+    asked = dict(QueryOptions(right.selector, profile_type, right.start, right.until).parameters(server))
     parameters = [
         (f"{side}_{name}", value)
         for side, one in (("left", left), ("right", right))
@@ -113,13 +113,13 @@ def _limit(text: str) -> Limit:
     return Limit(found[1], points)
 
 
-def _side(text: str, service: str, start: str, until: str) -> Side:
+def _side(text: str, service: str, start: str, until: str) -> ComparedRelease:
     """Return the selector and the range of a side that is written as labels, as a selector or as a time."""
     if "=" not in text and "{" not in text:
         return _from_time(text, service, start, until)
     front, brace, rest = text.partition("{")
     labels = rest.rstrip().removesuffix("}") if brace else text
-    return Side(f"{front if brace else ''}{{{_joined(labels, service)}}}", start, until)
+    return ComparedRelease(f"{front if brace else ''}{{{_joined(labels, service)}}}", start, until)
 
 
 def _joined(labels: str, service: str) -> str:
@@ -127,11 +127,11 @@ def _joined(labels: str, service: str) -> str:
     return ", ".join(part for part in (labels.strip().rstrip(","), named) if part)
 
 
-def _from_time(text: str, service: str, start: str, until: str) -> Side:
+def _from_time(text: str, service: str, start: str, until: str) -> ComparedRelease:
     now_ns = time.time_ns()
     begins_ns, start_ns, until_ns = (_moment(one, now_ns) for one in (text, start, until))
     ends_ns = begins_ns + max(until_ns - start_ns, 0)
-    return Side(f"{{{_joined('', service)}}}", str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
+    return ComparedRelease(f"{{{_joined('', service)}}}", str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
 
 
 def _moment(text: str, now_ns: int) -> int:

@@ -12,7 +12,7 @@ import click
 from ingest.cli.server import Server
 from ingest.cli.starting import wait_while_it_starts
 from ingest.token_text import clean_token, header_problem
-from phlareweb.local_servers import DEFAULT_URL, SeveralServers, server_url
+from phlareweb.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
 
 WHICH_SERVER = f"Address of the server. Default: the one that runs on this machine, or else {DEFAULT_URL}."
 
@@ -64,7 +64,7 @@ def found_url() -> str:
     """Return the address of the server that is meant where none is given, and say it if it is not the usual one."""
     try:
         url = server_url()
-    except SeveralServers as error:
+    except AmbiguousServerError as error:
         raise click.UsageError(str(error)) from error
     if url != DEFAULT_URL:
         click.echo(f"On {url}", err=True)

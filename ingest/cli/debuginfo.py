@@ -11,7 +11,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import printable, say_json, table
-from ingest.cli.server import Answer, Refusal, Server, repeated
+from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
 from ingest.debuginfo.types import STATE_HEADER, DebugState
 from ingest.profiles.elf import read_elf_head
 
@@ -77,14 +77,14 @@ def _upload(server: Server, path: Path) -> tuple[dict[str, str], int]:
     except OSError as error:
         problem = str(error.strerror)
     except click.ClickException as error:
-        problem, exit_code = error.told if isinstance(error, Refusal) else error.message, error.exit_code
+        problem, exit_code = error.told if isinstance(error, RejectedError) else error.message, error.exit_code
     return {"file": str(path), "build_id": build_id, "state": state, "problem": problem}, exit_code if problem else 0
 
 
 def _bring(server: Server, name: str, build_id: str, file: IO[bytes]) -> tuple[str, str]:
     """Upload a file and wait for a worker. Return its state, and why it cannot be used. Raises click.ClickException."""
 
-    def post() -> Answer:
+    def post() -> ServerResponse:
         file.seek(0)
         return server.request(
             "POST",

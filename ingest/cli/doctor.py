@@ -15,7 +15,7 @@ from ingest.api.proto import profile_pb2, push_pb2, types_pb2
 from ingest.cli import forks
 from ingest.cli.context import Context, TokenType, server_options
 from ingest.cli.output import counted, printable, say_json
-from ingest.cli.server import Answer, Refusal, Server, Unreachable
+from ingest.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from ingest.inbox.agents import IN_EACH_FORK
 from phlareweb import local_servers
 
@@ -47,7 +47,7 @@ _ADVICE_BY_REASON = {
 _SHOWN_SERVICES = 5
 
 
-class Verdict(StrEnum):
+class CheckStatus(StrEnum):
     """Result of a hop."""
 
     OK = "ok"
@@ -58,11 +58,11 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class CheckResult:
     """Result of one check."""
 
     hop: str
-    verdict: Verdict
+    verdict: CheckStatus
     message: str
     advice: str = ""
     milliseconds: int = 0
@@ -96,10 +96,10 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
         raise SystemExit(1)
 
 
-def examine(server: Server, admin_token: str) -> Iterator[Finding]:
+def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
     """Yield a finding for each hop, in the order a profile takes them; the first that failed is the last."""
-    profile = _Synthetic(time.time_ns())
-    steps: list[tuple[str, Callable[[], Finding]]] = [
+    profile = _TestProfile(time.time_ns())
+    steps: list[tuple[str, Callable[[], CheckResult]]] = [
         ("server", lambda: _server(server)),
         ("ready", lambda: _ready(server)),
         ("access", lambda: _access(server)),
@@ -113,18 +113,18 @@ def examine(server: Server, admin_token: str) -> Iterator[Finding]:
         started = time.perf_counter()
         try:
             finding = step()
-        except (Refusal, Unreachable) as error:
-            finding = Finding(hop, Verdict.FAILED, error.message, _advice(server, error, hop))
+        except (RejectedError, ServerUnreachableError) as error:
+            finding = CheckResult(hop, CheckStatus.FAILED, error.message, _advice(server, error, hop))
         milliseconds = round((time.perf_counter() - started) * 1000)
-        yield Finding(finding.hop, finding.verdict, finding.message, finding.advice, milliseconds)
-        if finding.verdict is Verdict.FAILED:
+        yield CheckResult(finding.hop, finding.verdict, finding.message, finding.advice, milliseconds)
+        if finding.verdict is CheckStatus.FAILED:
             return
     answer = server.request("GET", "/api/v1/inbox/findings")
     yield from judge_data(answer.document().get("findings", []) if answer.status == 200 else [])
     yield from unseen_forks()
 
 
-class _Synthetic:
+class _TestProfile:
     """One profile, told from all others by its time and value."""
 
     def __init__(self, now_ns: int) -> None:
@@ -149,56 +149,56 @@ def _pprof(time_ns: int, value: int) -> bytes:
     return profile.SerializeToString()
 
 
-def _server(server: Server) -> Finding:
+def _server(server: Server) -> CheckResult:
     answer = server.request("GET", "/api/v1/status/buildinfo")
     version = answer.document().get("data", {}).get("version") if answer.status == 200 else None
     if not isinstance(version, str):
-        return Finding(
+        return CheckResult(
             "server",
-            Verdict.FAILED,
+            CheckStatus.FAILED,
             f"{server.url} responds with status {answer.status} but is not a phlareweb server.",
             "Check the address.",
         )
     return judge_clock(f"phlareweb {version} at {server.url}", _offset_seconds(answer))
 
 
-def judge_clock(who: str, offset_seconds: float | None) -> Finding:
+def judge_clock(who: str, offset_seconds: float | None) -> CheckResult:
     """Return the finding for an offset of the server's clock to this machine's."""
     if offset_seconds is None or abs(offset_seconds) < CLOCK_WARN_SECONDS:
-        return Finding("server", Verdict.OK, who)
+        return CheckResult("server", CheckStatus.OK, who)
     message = f"{who}; its clock and the one here differ by {abs(offset_seconds):.0f} s"
     if abs(offset_seconds) < CLOCK_FAIL_SECONDS:
-        return Finding(
-            "server", Verdict.WARNING, message, "Synchronise both with NTP: profiles carry the sender's time."
+        return CheckResult(
+            "server", CheckStatus.WARNING, message, "Synchronise both with NTP: profiles carry the sender's time."
         )
-    return Finding(
+    return CheckResult(
         "server",
-        Verdict.FAILED,
+        CheckStatus.FAILED,
         message,
         "Profiles from this machine are rejected as too new or too old: set its clock.",
     )
 
 
-def _offset_seconds(answer: Answer) -> float | None:
+def _offset_seconds(answer: ServerResponse) -> float | None:
     try:
         return parsedate_to_datetime(answer.headers["date"]).timestamp() - time.time()
     except (KeyError, TypeError, ValueError):
         return None
 
 
-def _ready(server: Server) -> Finding:
+def _ready(server: Server) -> CheckResult:
     answer = server.request("GET", "/ready")
     told = answer.body[:2000].decode("utf-8", "replace").strip().splitlines()
     if answer.status != 200:
-        return Finding("ready", Verdict.FAILED, told[0] if told else "", " ".join(told[1:]))
+        return CheckResult("ready", CheckStatus.FAILED, told[0] if told else "", " ".join(told[1:]))
     if len(told) > 1:  # "ready", and what is wrong all the same
-        return Finding("ready", Verdict.WARNING, told[1], " ".join(told[2:]))
-    return Finding("ready", Verdict.OK, "takes pushes")
+        return CheckResult("ready", CheckStatus.WARNING, told[1], " ".join(told[2:]))
+    return CheckResult("ready", CheckStatus.OK, "takes pushes")
 
 
-def _advice(server: Server, error: Refusal | Unreachable, hop: str) -> str:
+def _advice(server: Server, error: RejectedError | ServerUnreachableError, hop: str) -> str:
     """Return the advice for a hop that failed: what the reason means, and what the server finds wrong."""
-    if not isinstance(error, Refusal):
+    if not isinstance(error, RejectedError):
         return ""
     # Queries have this reason whatever is away, the database too; their message names it.
     is_of_query = error.reason == "ingester_unavailable" and not hop.endswith("push")
@@ -206,26 +206,30 @@ def _advice(server: Server, error: Refusal | Unreachable, hop: str) -> str:
     return " ".join(filter(None, (meaning, _ready(server).advice)))
 
 
-def _access(server: Server) -> Finding:
+def _access(server: Server) -> CheckResult:
     # Whether ingesters respond is seen when they are given a profile.
     types = server.get("/api/v1/profile-types", [("partial", "true")]).get("profile_types", [])
-    return Finding("access", Verdict.OK, f"may query; {len(types)} profile types in the last hour")
+    return CheckResult("access", CheckStatus.OK, f"may query; {len(types)} profile types in the last hour")
 
 
-def _ring(server: Server) -> Finding:
+def _ring(server: Server) -> CheckResult:
     answer = server.request("GET", "/api/v1/ring")
     if answer.status in (401, 403):
-        return Finding("ring", Verdict.SKIPPED, "only operators can see the ring")
+        return CheckResult("ring", CheckStatus.SKIPPED, "only operators can see the ring")
     if answer.status != 200:
         raise answer.refusal
     members = answer.document().get("instances", [])
     away = [one["id"] for one in members if not _accepts_writes(one)]
     if not members:
-        return Finding("ring", Verdict.FAILED, "no ingester has joined", "Start ingesters; see docs/deployment.md.")
+        return CheckResult(
+            "ring", CheckStatus.FAILED, "no ingester has joined", "Start ingesters; see docs/deployment.md."
+        )
     message = f"{len(members) - len(away)} of {len(members)} ingesters accept writes"
     if away:
-        return Finding("ring", Verdict.WARNING, f"{message}; not {', '.join(away[:5])}", "See /ring for the reasons.")
-    return Finding("ring", Verdict.OK, message)
+        return CheckResult(
+            "ring", CheckStatus.WARNING, f"{message}; not {', '.join(away[:5])}", "See /ring for the reasons."
+        )
+    return CheckResult("ring", CheckStatus.OK, message)
 
 
 def _accepts_writes(member: Mapping[str, Any]) -> bool:
@@ -235,20 +239,20 @@ def _accepts_writes(member: Mapping[str, Any]) -> bool:
     return bool(member.get("writable")) and not refuses
 
 
-def _push(server: Server, profile: _Synthetic) -> Finding:
+def _push(server: Server, profile: _TestProfile) -> CheckResult:
     parameters = [("service_name", SERVICE), ("__name__", "process_cpu")]
     answer = server.request("POST", "/api/v1/profiles", parameters, profile.pprof)
     if answer.status != 200:
         raise answer.refusal
     stored = answer.document().get("stored", [])
     if not stored:
-        return Finding(
-            "push", Verdict.FAILED, "accepted, but nothing was stored", "A relabelling rule may have dropped it."
+        return CheckResult(
+            "push", CheckStatus.FAILED, "accepted, but nothing was stored", "A relabelling rule may have dropped it."
         )
-    return Finding("push", Verdict.OK, "written to the logs of a quorum of ingesters")
+    return CheckResult("push", CheckStatus.OK, "written to the logs of a quorum of ingesters")
 
 
-def _push_as_agents(server: Server, profile: _Synthetic) -> Finding:
+def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
     """The same profile through the endpoint of agents: it has to be taken, and must not count again."""
     labels = [
         types_pb2.LabelPair(name="__name__", value="process_cpu"),
@@ -261,10 +265,10 @@ def _push_as_agents(server: Server, profile: _Synthetic) -> Finding:
     )
     if answer.status != 200:
         raise answer.refusal
-    return Finding("agent push", Verdict.OK, "accepted")
+    return CheckResult("agent push", CheckStatus.OK, "accepted")
 
 
-def _read(server: Server, profile: _Synthetic, hop: str) -> Finding:
+def _read(server: Server, profile: _TestProfile, hop: str) -> CheckResult:
     parameters = [
         ("query", f'{{service_name="{SERVICE}"}}'), ("profile_type", PROFILE_TYPE),
         ("from", str(profile.time_ms)), ("until", str(profile.time_ms)),
@@ -277,7 +281,7 @@ def _read(server: Server, profile: _Synthetic, hop: str) -> Finding:
         time.sleep(0.2)
 
 
-def judge_reading(hop: str, graph: dict[str, object], value: int) -> Finding:
+def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult:
     """Return the finding for the flame graph at the time of the profile; its total has to be ``value``."""
     total, sources = graph.get("total"), graph.get("sources")
     missing = sources.get("missing", []) if isinstance(sources, dict) else []
@@ -285,15 +289,17 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> Finding:
     if total != value:
         count = "is missing" if not total else f"counts as {total} and not as {value}"
         advice = f"No response from: {away}." if away else "See the log of the web server."
-        return Finding(hop, Verdict.FAILED, f"the profile {count}", advice)
+        return CheckResult(hop, CheckStatus.FAILED, f"the profile {count}", advice)
     if away:
-        return Finding(hop, Verdict.WARNING, f"counts once, although {away} did not respond", "See /ring.")
-    return Finding(hop, Verdict.OK, "counted once although it was sent twice")
+        return CheckResult(hop, CheckStatus.WARNING, f"counts once, although {away} did not respond", "See /ring.")
+    return CheckResult(hop, CheckStatus.OK, "counted once although it was sent twice")
 
 
-def _bucket(server: Server, profile: _Synthetic, admin_token: str) -> Finding:
+def _bucket(server: Server, profile: _TestProfile, admin_token: str) -> CheckResult:
     if not admin_token:
-        return Finding("bucket", Verdict.SKIPPED, "skipped: use --flush, elsewhere with --admin-token, to check it")
+        return CheckResult(
+            "bucket", CheckStatus.SKIPPED, "skipped: use --flush, elsewhere with --admin-token, to check it"
+        )
     headers = {"Authorization": f"Bearer {admin_token}"}
     members = server.request("GET", "/api/v1/ring", headers=headers).document().get("instances", [])
     for member in members:
@@ -303,31 +309,31 @@ def _bucket(server: Server, profile: _Synthetic, admin_token: str) -> Finding:
             if answer.status not in (200, 202):
                 raise answer.refusal
     finding = _read(server, profile, "bucket")
-    if finding.verdict is Verdict.FAILED:
+    if finding.verdict is CheckStatus.FAILED:
         return finding
-    return Finding("bucket", finding.verdict, f"uploaded; {finding.message}", finding.advice)
+    return CheckResult("bucket", finding.verdict, f"uploaded; {finding.message}", finding.advice)
 
 
-def _is_healthy(found: list[Finding]) -> bool:
-    return all(one.verdict is not Verdict.FAILED for one in found)
+def _is_healthy(found: list[CheckResult]) -> bool:
+    return all(one.verdict is not CheckStatus.FAILED for one in found)
 
 
-def judge_data(findings: list[dict[str, Any]]) -> Iterator[Finding]:
+def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
     """Yield what the data of accepted pushes may lack."""
     for one in findings:
         names = list(dict.fromkeys(service["service_name"] for service in one["services"]))
         rest = len(names) - _SHOWN_SERVICES
         services = ", ".join(names[:_SHOWN_SERVICES]) + (f" and {rest} more" if rest > 0 else "")
-        verdict = Verdict.WARNING if one["topic"] == "fault" else Verdict.NOTE
-        yield Finding("agents", verdict, f"{one['title']}: {services}", one["advice"])
+        verdict = CheckStatus.WARNING if one["topic"] == "fault" else CheckStatus.NOTE
+        yield CheckResult("agents", verdict, f"{one['title']}: {services}", one["advice"])
 
 
-def unseen_forks() -> Iterator[Finding]:
+def unseen_forks() -> Iterator[CheckResult]:
     """Yield the programs of this machine whose agent does not see the processes that they forked."""
     for found in forks.without_sampler(forks.profiled_processes()):
-        yield Finding(
+        yield CheckResult(
             "this machine",
-            Verdict.WARNING,
+            CheckStatus.WARNING,
             f"{found.program}: process {found.parent} is profiled, and {counted(found.count, 'fork')} of it that used "
             f"{found.cpu_ns / 1e9:.0f} s of CPU time are not",
             f"{IN_EACH_FORK} `phlare attach {found.parent} --children` shows all of them now.",
@@ -335,15 +341,15 @@ def unseen_forks() -> Iterator[Finding]:
 
 
 _MARKS = {
-    Verdict.OK: ("ok", "green"),
-    Verdict.WARNING: ("look", "yellow"),
-    Verdict.NOTE: ("note", None),
-    Verdict.FAILED: ("FAILED", "red"),
-    Verdict.SKIPPED: ("-", None),
+    CheckStatus.OK: ("ok", "green"),
+    CheckStatus.WARNING: ("look", "yellow"),
+    CheckStatus.NOTE: ("note", None),
+    CheckStatus.FAILED: ("FAILED", "red"),
+    CheckStatus.SKIPPED: ("-", None),
 }
 
 
-def _show(finding: Finding) -> None:
+def _show(finding: CheckResult) -> None:
     mark, colour = _MARKS[finding.verdict]
     shown = f"{finding.hop:<20} {printable(finding.message)} ({finding.milliseconds} ms)"
     click.echo(f"{click.style(f'{mark:<7}', fg=colour)} {shown}")

@@ -20,7 +20,7 @@ _LEAST_NS = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Profiled:
+class ProfiledProcess:
     """A process that has the library of an agent."""
 
     pid: int
@@ -30,7 +30,7 @@ class Profiled:
 
 
 @dataclass(frozen=True, slots=True)
-class Unseen:
+class UnprofiledForks:
     """Forks of one process that nobody profiles."""
 
     program: str
@@ -39,7 +39,7 @@ class Unseen:
     cpu_ns: int
 
 
-def profiled_processes() -> Iterator[Profiled]:
+def profiled_processes() -> Iterator[ProfiledProcess]:
     """Yield the processes with an agent, of those that we may look into."""
     for pid in processes.all_pids():
         folder = Path("/proc", str(pid))
@@ -53,19 +53,19 @@ def profiled_processes() -> Iterator[Profiled]:
         except OSError:  # somebody else's, or gone
             continue
         has_sampler = any(name.startswith(thread) for name in names)
-        yield Profiled(pid, processes.parent_of(pid), has_sampler, spent.total_ns)
+        yield ProfiledProcess(pid, processes.parent_of(pid), has_sampler, spent.total_ns)
 
 
-def without_sampler(found: Iterable[Profiled]) -> list[Unseen]:
+def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
     """Return the busy forks without a sampler whose parent has one, by parent."""
     by_pid = {one.pid: one for one in found}
-    forks: dict[int, list[Profiled]] = {}
+    forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():
         parent = by_pid.get(one.parent)
         if parent is not None and parent.has_sampler and not one.has_sampler and one.cpu_ns >= _LEAST_NS:
             forks.setdefault(one.parent, []).append(one)
     return [
-        Unseen(
+        UnprofiledForks(
             program_name(processes.command_of(parent), processes.folder_of(parent)),
             parent,
             len(children),

@@ -14,7 +14,7 @@ from tqdm import tqdm
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import counted, printable, say_json
-from ingest.cli.server import Answer, Refusal, Server, repeated
+from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
 from ingest.cli.typed_options import COUNT
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
@@ -22,7 +22,7 @@ _FILED_TODAY = "`--time now` files it today."
 
 
 @dataclass(frozen=True, slots=True)
-class Pushed:
+class FileResult:
     """Result of pushing a file. ``reason`` and ``message`` are empty when all of it was stored."""
 
     file: str
@@ -76,30 +76,30 @@ def push(
         raise SystemExit(1)
 
 
-def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> Pushed:
-    """Push one file, again while the server asks for it. Raises Unreachable when nobody answers."""
+def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> FileResult:
+    """Push one file, again while the server asks for it. Raises ServerUnreachableError when nobody answers."""
     try:
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
-        return Pushed(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
+        return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
     # The server evaluates a relative time anew for each request, unless a key shows that the request is a retry.
     headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
     return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers)))
 
 
-def verdict(file: str, answer: Answer) -> Pushed:
+def verdict(file: str, answer: ServerResponse) -> FileResult:
     """Return the fate of a file by the server's answer."""
     if answer.status != 200:
-        refusal: Refusal = answer.refusal
+        refusal: RejectedError = answer.refusal
         help_text = f"{refusal.told.rstrip('.')}. {_FILED_TODAY}" if refusal.reason == _OUT_OF_WINDOW else refusal.told
-        return Pushed(file, 0, 0, 0, reason=refusal.reason or f"status {answer.status}", message=help_text)
+        return FileResult(file, 0, 0, 0, reason=refusal.reason or f"status {answer.status}", message=help_text)
     document = answer.document()
     stored: list[dict[str, Any]] = document.get("stored", [])
     rejected = document.get("rejected", [])
     first = rejected[0] if rejected else {}
     if not stored and not first:
         first = {"reason": "empty_profile", "message": "No sample has a value, so nothing was stored."}
-    return Pushed(
+    return FileResult(
         file,
         sum(len(one["profile_ids"]) for one in stored),
         sum(one["series"] for one in stored),
@@ -126,7 +126,7 @@ def _with_progress(files: tuple[Path, ...], is_quiet: bool) -> Iterator[Path]:
     yield from tqdm(files, unit="file", disable=hidden, file=sys.stderr)
 
 
-def _show(one: Pushed) -> None:
+def _show(one: FileResult) -> None:
     parts = []
     if one.stored:
         stored, samples = counted(one.stored, "profile"), counted(one.samples, "sample")
@@ -140,5 +140,5 @@ def _show(one: Pushed) -> None:
         tqdm.write(printable(f"{one.file}: note: {note}"), file=sys.stderr)
 
 
-def _document(one: Pushed) -> dict[str, Any]:
+def _document(one: FileResult) -> dict[str, Any]:
     return {name: getattr(one, name) for name in one.__slots__}

@@ -28,7 +28,7 @@ _WORD = re.compile(r"[\w.-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Chosen:
+class QueryOptions:
     """Selection of a query, as the user wrote it."""
 
     selector: str
@@ -59,7 +59,7 @@ def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(command)
     def run(selector: str, profile_type: str, start: str, until: str, **more: Any) -> Any:
-        return command(chosen=Chosen(selector, profile_type, start, until), **more)
+        return command(chosen=QueryOptions(selector, profile_type, start, until), **more)
 
     kind = click.option("--type", "profile_type", default="", help="Profile type; `phlare types` lists them.")
     return click.argument("selector", default="{}")(kind(range_options(run)))
@@ -84,7 +84,7 @@ def types(context: Context, start: str, until: str) -> None:
 @click.option("--least", type=PERCENTAGE, default=1.0, show_default=True, help="Minimum percentage to print.")
 @selection_options
 @server_options
-def query(context: Context, chosen: Chosen, depth: int, least: float) -> None:
+def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> None:
     """Print the merged call tree of the profiles that match SELECTOR.
 
     SELECTOR uses Prometheus syntax: {service_name="checkout", region!="eu"}, optionally with the profile type in front.
@@ -104,7 +104,7 @@ def query(context: Context, chosen: Chosen, depth: int, least: float) -> None:
 @click.option("--limit", type=COUNT, default=20, show_default=True, help="Number of functions to list.")
 @selection_options
 @server_options
-def top(context: Context, chosen: Chosen, limit: int) -> None:
+def top(context: Context, chosen: QueryOptions, limit: int) -> None:
     """List the functions with the highest self value."""
     server = context.server()
     parameters = [*chosen.parameters(server), ("limit", str(limit))]
@@ -135,7 +135,7 @@ def top(context: Context, chosen: Chosen, limit: int) -> None:
 @selection_options
 @server_options
 def diff(
-    context: Context, chosen: Chosen, against: str, before: str, against_from: str, against_until: str, limit: int
+    context: Context, chosen: QueryOptions, against: str, before: str, against_from: str, against_until: str, limit: int
 ) -> None:
     """List the functions that changed most between a baseline and SELECTOR.
 
@@ -173,7 +173,7 @@ def diff(
 )
 @selection_options
 @server_options
-def export(context: Context, chosen: Chosen, format_name: str, output: Path | None) -> None:
+def export(context: Context, chosen: QueryOptions, format_name: str, output: Path | None) -> None:
     """Export the profiles that match SELECTOR to a file for pprof, speedscope, a browser or DuckDB."""
     server = context.server()
     parameters = [*chosen.parameters(server), ("format", format_name)]
@@ -233,7 +233,7 @@ def earlier(moment: str, by: str) -> str:
     return f"now-{format_duration((now_ns - moment_ns) // 1_000_000 / 1000 + seconds)}"
 
 
-def _type_of(server: Server, chosen: Chosen) -> str:
+def _type_of(server: Server, chosen: QueryOptions) -> str:
     """Return the profile type of what matches: the CPU's where there is one, else the only one."""
     known = _types_of(server, chosen)
     if _PREFERRED in known:
@@ -253,13 +253,13 @@ def _type_of(server: Server, chosen: Chosen) -> str:
     raise click.ClickException(f"No profile matches {printable(chosen.selector)} {range_text}.")
 
 
-def _types_of(server: Server, chosen: Chosen) -> list[str]:
+def _types_of(server: Server, chosen: QueryOptions) -> list[str]:
     asked = [("query", chosen.selector), ("from", chosen.start), ("until", chosen.until)]
     answer = server.get("/api/v1/series", [*asked, ("labels", "__profile_type__")])
     return sorted({one["__profile_type__"] for one in answer["series"] if "__profile_type__" in one})
 
 
-def _warn_if_empty(server: Server, chosen: Chosen, profiles: object) -> None:
+def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:
     """List the existing profile types if the chosen one has no profiles."""
     if profiles or not chosen.profile_type:
         return

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import click
 import urllib3
 
-from ingest.addresses import BadAddress, parse_address
+from ingest.addresses import InvalidUrlError, parse_address
 from ingest.cli.output import printable
 
 #: Longest wait for an answer: a query may take half a minute.
@@ -27,7 +27,7 @@ _RETRYABLE = frozenset({429, 502, 503, 504})
 Parameters = Iterable[tuple[str, str]]
 
 
-class Refusal(click.ClickException):
+class RejectedError(click.ClickException):
     """The server refused: exit code 1."""
 
     def __init__(self, status: int, reason: str, message: str) -> None:
@@ -37,14 +37,14 @@ class Refusal(click.ClickException):
         self.told = message  #: without the reason
 
 
-class Unreachable(click.ClickException):
+class ServerUnreachableError(click.ClickException):
     """Nobody answered: exit code 3."""
 
     exit_code = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ServerResponse:
     """A response of the server."""
 
     status: int
@@ -60,21 +60,21 @@ class Answer:
         return read if isinstance(read, dict) else {}
 
     @property
-    def refusal(self) -> Refusal:
+    def refusal(self) -> RejectedError:
         """The refusal that the body tells of."""
         document = self.document()
         plain = self.body[:300].decode("utf-8", "replace").strip() or f"HTTP status {self.status}"
-        return Refusal(self.status, str(document.get("reason", "")), str(document.get("message", "")) or plain)
+        return RejectedError(self.status, str(document.get("reason", "")), str(document.get("message", "")) or plain)
 
 
 class Server:
     """One server, as one user and tenant."""
 
     def __init__(self, url: str, token: str = "", tenant: str = "", timeout_seconds: float = TIMEOUT_SECONDS) -> None:
-        """Raises click.BadParameter for an address that is none."""
+        """Raises click.BadParameterError for an address that is none."""
         try:
             address = parse_address(url)
-        except BadAddress as error:
+        except InvalidUrlError as error:
             raise click.BadParameter(f"{error}. Write http://host:4040.", param_hint="--url") from error
         self.url = address.url.rstrip("/")
         self._headers = {
@@ -93,8 +93,8 @@ class Server:
         parameters: Parameters = (),
         body: bytes | IO[bytes] | None = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
-        """Make one request, whatever its status. Raises :class:`Unreachable` when nobody answers, and
+    ) -> ServerResponse:
+        """Make one request, whatever its status. Raises :class:`ServerUnreachableError` when nobody answers, and
         :class:`click.UsageError` for a parameter that is no text.
         """
         address = f"{self.url}{path}"
@@ -110,24 +110,24 @@ class Server:
                 headers={**self._headers, **(headers or {})},
             )
         except urllib3.exceptions.HTTPError as error:
-            raise Unreachable(
+            raise ServerUnreachableError(
                 f"No server responds at {self.url} ({_why(error)}). Start one with `phlareweb up`, or set its "
                 "address with --url."
             ) from error
         lowered = {name.lower(): value for name, value in response.headers.items()}
         if unread := lowered.get("phlare-unread-parameters"):
             click.echo(f"The server ignored unknown parameters: {printable(unread)}", err=True)
-        return Answer(response.status, lowered, response.data)
+        return ServerResponse(response.status, lowered, response.data)
 
     def get(self, path: str, parameters: Parameters = ()) -> dict[str, Any]:
-        """Return the JSON object at ``path``. Raises :class:`Refusal` for every status but 200."""
+        """Return the JSON object at ``path``. Raises :class:`RejectedError` for every status but 200."""
         answer = self.request("GET", path, parameters)
         if answer.status != 200:
             raise answer.refusal
         return answer.document()
 
-    def call(self, path: str, message: Mapping[str, Any]) -> Answer:
-        """Call a method by Connect. Raises :class:`Refusal` for every status but 200."""
+    def call(self, path: str, message: Mapping[str, Any]) -> ServerResponse:
+        """Call a method by Connect. Raises :class:`RejectedError` for every status but 200."""
         answer = self.request(
             "POST", path, body=json.dumps(message).encode(), headers={"Content-Type": "application/json"}
         )
@@ -135,15 +135,15 @@ class Server:
             raise answer.refusal
         return answer
 
-    def get_bytes(self, path: str, parameters: Parameters = ()) -> Answer:
-        """Return the answer at ``path``. Raises :class:`Refusal` for every status but 200."""
+    def get_bytes(self, path: str, parameters: Parameters = ()) -> ServerResponse:
+        """Return the answer at ``path``. Raises :class:`RejectedError` for every status but 200."""
         answer = self.request("GET", path, parameters)
         if answer.status != 200:
             raise answer.refusal
         return answer
 
 
-def repeated(request: Callable[[], Answer]) -> Answer:
+def repeated(request: Callable[[], ServerResponse]) -> ServerResponse:
     """Make a request, and again while the server asks for it."""
     for _ in range(MAX_ATTEMPTS - 1):
         answer = request()
@@ -153,7 +153,7 @@ def repeated(request: Callable[[], Answer]) -> Answer:
     return request()
 
 
-def pause_seconds(answer: Answer) -> float:
+def pause_seconds(answer: ServerResponse) -> float:
     """Return the pause that the server asks for; a second when it names none."""
     asked = answer.headers.get("retry-after", "")
     return float(asked) if asked.isascii() and asked.isdigit() and len(asked) < 6 else 1.0

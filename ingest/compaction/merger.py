@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from ingest.compaction.ports import HeldSource
+from ingest.compaction.ports import LocalSource
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.storage.block.meta import BlockMeta
@@ -35,7 +35,7 @@ class BlockMerger:
 
     def merge(
         self,
-        sources: Sequence[HeldSource],
+        sources: Sequence[LocalSource],
         deletions: Sequence[Deletion],
         window_ns: int,
         scratch: Path,

@@ -57,7 +57,7 @@ class JobState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class CompactionCandidate:
     """A block that queries see. Times are Unix nanoseconds, ``max_time_ns`` is inclusive."""
 
     ulid: str
@@ -79,7 +79,7 @@ class PlannedJob:
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class PlanLimits:
     """Limits of a plan."""
 
     settle_ns: int  #: from the end of a window until its profiles are in the bucket
@@ -87,7 +87,9 @@ class Bounds:
     jobs: int  #: most jobs of one plan
 
 
-def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, bounds: Bounds) -> list[PlannedJob]:
+def plan_jobs(
+    blocks: Iterable[CompactionCandidate], busy: Collection[str], now_ns: int, bounds: PlanLimits
+) -> list[PlannedJob]:
     """Return jobs that share no block, small ones first. ``busy`` are the ULIDs of blocks that are in a job already."""
     every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
     known = [block for block in every if block.max_time_ns - block.min_time_ns <= DAY_NS]
@@ -121,12 +123,12 @@ def plan_jobs(blocks: Iterable[Candidate], busy: Collection[str], now_ns: int, b
     return sorted(planned, key=lambda job: job.size_bytes)
 
 
-def plan_rewrites(blocks: Iterable[Candidate], bounds: Bounds) -> list[PlannedJob]:
+def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> list[PlannedJob]:
     """Return jobs that put new blocks in the place of these, for what was deleted of them. Each stays at its level.
 
     What is left of one that spans several windows, as some of ingesters do, becomes days.
     """
-    windows: dict[tuple[int, int], list[Candidate]] = {}
+    windows: dict[tuple[int, int], list[CompactionCandidate]] = {}
     for block in blocks:
         level = block.level if block.level in WINDOW_NS else max(WINDOW_NS)
         start_ns = block.min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
@@ -140,7 +142,9 @@ def plan_rewrites(blocks: Iterable[Candidate], bounds: Bounds) -> list[PlannedJo
     return sorted(planned, key=lambda job: job.size_bytes)[: bounds.jobs]
 
 
-def _old_days(blocks: Iterable[Candidate], now_ns: int, bounds: Bounds) -> dict[int, list[Candidate]]:
+def _old_days(
+    blocks: Iterable[CompactionCandidate], now_ns: int, bounds: PlanLimits
+) -> dict[int, list[CompactionCandidate]]:
     """Return the sources of the days that skip the hours, by their start, the latest first."""
     most_bytes = min(bounds.job_bytes, HOURS_BYTES)
     found = {}
@@ -156,9 +160,9 @@ def _old_days(blocks: Iterable[Candidate], now_ns: int, bounds: Bounds) -> dict[
     return found
 
 
-def _wide(blocks: Iterable[Candidate], job_bytes: int) -> list[Candidate]:
+def _wide(blocks: Iterable[CompactionCandidate], job_bytes: int) -> list[CompactionCandidate]:
     """Return the oldest blocks that span more than a day, as far as they fit into one job."""
-    chosen: list[Candidate] = []
+    chosen: list[CompactionCandidate] = []
     for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
         if block.max_time_ns - block.min_time_ns <= DAY_NS or _size([*chosen, block]) > job_bytes:
             continue
@@ -167,15 +171,17 @@ def _wide(blocks: Iterable[Candidate], job_bytes: int) -> list[Candidate]:
     return chosen
 
 
-def _by_window(blocks: Iterable[Candidate], length_ns: int) -> dict[int, list[Candidate]]:
-    windows: dict[int, list[Candidate]] = {}
+def _by_window(blocks: Iterable[CompactionCandidate], length_ns: int) -> dict[int, list[CompactionCandidate]]:
+    windows: dict[int, list[CompactionCandidate]] = {}
     for block in blocks:
         for number in range(block.min_time_ns // length_ns, block.max_time_ns // length_ns + 1):
             windows.setdefault(number * length_ns, []).append(block)
     return windows
 
 
-def _may_share_rows(sources: Sequence[Candidate], blocks: Iterable[Candidate], taken: Collection[str]) -> bool:
+def _may_share_rows(
+    sources: Sequence[CompactionCandidate], blocks: Iterable[CompactionCandidate], taken: Collection[str]
+) -> bool:
     """Return whether a level-1 source overlaps in time with a level-1 block that is in a job."""
     uploads = [block for block in sources if block.level == 1]
     if not uploads:
@@ -187,19 +193,21 @@ def _may_share_rows(sources: Sequence[Candidate], blocks: Iterable[Candidate], t
     )
 
 
-def _at_work(inside: Iterable[Candidate], level: int) -> set[str]:
+def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
     """Return the blocks that a job of ``level`` could take."""
     return {block.ulid for block in inside if block.level in (level - 1, level)}
 
 
-def _sources(inside: Sequence[Candidate], level: int, is_over: bool, job_bytes: int) -> list[Candidate]:
+def _sources(
+    inside: Sequence[CompactionCandidate], level: int, is_over: bool, job_bytes: int
+) -> list[CompactionCandidate]:
     """Return the blocks of a window to merge now; none if no job is due."""
     fresh = [block for block in inside if block.level == level - 1]
     # A day whose hours are not all merged yet is not over.
     is_complete = is_over and not any(block.level < level - 1 for block in inside)
     if not fresh or not (is_complete or (level == 2 and len(fresh) >= MANY)):
         return []
-    chosen: list[Candidate] = []
+    chosen: list[CompactionCandidate] = []
     size_bytes = 0
     fitting = [block for block in fresh if block.size_bytes <= job_bytes]
     for block in sorted(fitting, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
@@ -214,7 +222,7 @@ def _sources(inside: Sequence[Candidate], level: int, is_over: bool, job_bytes: 
     return chosen if is_worth_it else []
 
 
-def _joining(done: Iterable[Candidate], size_bytes: int, job_bytes: int) -> list[Candidate]:
+def _joining(done: Iterable[CompactionCandidate], size_bytes: int, job_bytes: int) -> list[CompactionCandidate]:
     """Return the smallest of ``done`` as far as none is larger than all that is merged with it."""
     ordered = sorted(done, key=lambda block: (block.size_bytes, block.ulid))
     most = 0
@@ -227,7 +235,7 @@ def _joining(done: Iterable[Candidate], size_bytes: int, job_bytes: int) -> list
     return ordered[:most]
 
 
-def _size(blocks: Iterable[Candidate]) -> int:
+def _size(blocks: Iterable[CompactionCandidate]) -> int:
     return sum(block.size_bytes for block in blocks)
 
 

@@ -8,22 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ingest.compaction.plan import Bounds, plan_jobs, plan_rewrites
-from ingest.compaction.ports import Catalogue
+from ingest.compaction.plan import PlanLimits, plan_jobs, plan_rewrites
+from ingest.compaction.ports import CompactionCatalogue
 from ingest.compaction.rebuild import plan_rebuilds
 
 
-class Planning:
+class Planner:
     """Runs rounds."""
 
-    def __init__(self, catalogue: Catalogue, bounds: Bounds, at_once: int) -> None:
+    def __init__(self, catalogue: CompactionCatalogue, bounds: PlanLimits, at_once: int) -> None:
         """``at_once``: jobs of the whole installation that may be at work."""
         self._catalogue = catalogue
         self._bounds = bounds
         self._at_once = at_once
 
     def round(self) -> Sequence[int]:
-        """Plan for every tenant and return the jobs to be sent to workers. Raises Unreadable."""
+        """Plan for every tenant and return the jobs to be sent to workers. Raises CompactionDatabaseError."""
         self._catalogue.recover()
         now_ns = self._catalogue.now_ns()
         for tenant in self._catalogue.tenants():
@@ -36,9 +36,11 @@ class Planning:
         return self.next()
 
     def resume(self) -> Sequence[int]:
-        """Return the jobs whose turn it is if a worker or a message was lost, without planning. Raises Unreadable."""
+        """Return the jobs whose turn it is if a worker or a message was lost, without planning. Raises
+        CompactionDatabaseError.
+        """
         return self.next() if self._catalogue.recover() else ()
 
     def next(self) -> Sequence[int]:
-        """Return the jobs whose turn it is. Raises Unreadable."""
+        """Return the jobs whose turn it is. Raises CompactionDatabaseError."""
         return self._catalogue.next(self._at_once)

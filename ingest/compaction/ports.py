@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from ingest.compaction.plan import Candidate, JobState, PlannedJob
+from ingest.compaction.plan import CompactionCandidate, JobState, PlannedJob
 from ingest.compaction.rebuild import RolledUpBlock
 from ingest.profiles.units import counted, quantity, shown_ns
 from ingest.storage.block.meta import BlockMeta
@@ -37,7 +37,7 @@ class Claim:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptJob:
+class StoredJob:
     """A job for people to look at."""
 
     job: int
@@ -61,18 +61,18 @@ class KeptJob:
 
 
 @dataclass(frozen=True, slots=True)
-class HeldSource:
+class LocalSource:
     """A source on the local disk: all files of the block, as :meth:`ingest.storage.block.reader.Block.open` reads."""
 
     folder: Path
     meta: BlockMeta
 
 
-class Unreadable(Exception):
+class CompactionDatabaseError(Exception):
     """The database cannot be used now."""
 
 
-class NotAsPlanned(Exception):
+class StaleJobError(Exception):
     """The job is void, in a sentence: a source has gone another way, or another worker has taken the job."""
 
 
@@ -81,7 +81,7 @@ class Merger(Protocol):
 
     def merge(
         self,
-        sources: Sequence[HeldSource],
+        sources: Sequence[LocalSource],
         deletions: Sequence[Deletion],
         window_ns: int,
         scratch: Path,
@@ -92,12 +92,14 @@ class Merger(Protocol):
         Deleted profiles are left out, and so are the rows ``duplicates`` of level-1 sources.
 
         Each is the folder ``scratch/<its ULID>``, complete with its meta. May raise anything: the job has failed then.
-        BlockDamaged names the source that cannot be read.
+        BlockDamagedError names the source that cannot be read.
         """
 
 
-class Catalogue(Protocol):
-    """Jobs of all tenants and the blocks they are made of. Times are of the database's clock; all raises Unreadable."""
+class CompactionCatalogue(Protocol):
+    """Jobs of all tenants and the blocks they are made of. Times are of the database's clock; all raises
+    CompactionDatabaseError.
+    """
 
     def now_ns(self) -> int:
         """Return the time."""
@@ -110,10 +112,10 @@ class Catalogue(Protocol):
     def tenants(self) -> Sequence[str]:
         """Return the tenants with blocks below the last level."""
 
-    def candidates(self, tenant: str) -> tuple[Sequence[Candidate], Collection[str]]:
+    def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
         """Return the blocks that queries see, without those of jobs set aside, and which of them are in a job."""
 
-    def to_rewrite(self) -> Mapping[str, Sequence[Candidate]]:
+    def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
         """Return by tenant the blocks that may hold deleted profiles, are in no job and will not be merged anyway."""
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
@@ -137,7 +139,7 @@ class Catalogue(Protocol):
         """Renew the claim of a running job."""
 
     def prefix(self, claim: Claim) -> str:
-        """Return the folder of its tenant in the bucket. Raises NotAsPlanned unless queries see every source."""
+        """Return the folder of its tenant in the bucket. Raises StaleJobError unless queries see every source."""
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
         """Return the claim without these sources, of which nothing is deleted, and note that of them."""
@@ -148,7 +150,7 @@ class Catalogue(Protocol):
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
         """Let queries see the outputs in place of the sources, and end the job: all of it or, raising, nothing.
 
-        Raises NotAsPlanned when the claim is void, or a block is not as it was registered or planned.
+        Raises StaleJobError when the claim is void, or a block is not as it was registered or planned.
         """
 
     def discard(self, outputs: Sequence[BlockMeta]) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from ingest.compaction.plan import MAX_SOURCES, WINDOW_NS, Bounds, Candidate, PlannedJob
+from ingest.compaction.plan import MAX_SOURCES, WINDOW_NS, CompactionCandidate, PlanLimits, PlannedJob
 
 #: Most rebuilds of one tenant that are planned at a time, so that an upgrade does not delay the merging of new blocks.
 MAX_REBUILDS: Final = 4
@@ -21,12 +21,12 @@ MAX_REBUILDS: Final = 4
 class RolledUpBlock:
     """A compacted block whose roll-up has gauges."""
 
-    block: Candidate
+    block: CompactionCandidate
     is_outdated: bool  #: an earlier version wrote the roll-up
     committed_ms: int  #: equal for the outputs of one job
 
 
-def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: Bounds) -> list[PlannedJob]:
+def plan_rebuilds(stale: Iterable[RolledUpBlock], busy: Collection[str], bounds: PlanLimits) -> list[PlannedJob]:
     """Return jobs for the oldest blocks, which retention deletes first. ``busy`` are the blocks that are in a job."""
     due = [sources for group in _overlapping(stale) for sources in _jobs_for(group, bounds)]
     planned = []
@@ -53,7 +53,7 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
         yield group
 
 
-def _jobs_for(group: list[RolledUpBlock], bounds: Bounds) -> list[list[Candidate]]:
+def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[CompactionCandidate]]:
     """Return the sources of each job: the whole group if it fits into one, and otherwise each outdated block alone."""
     blocks = [one.block for one in group]
     fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes

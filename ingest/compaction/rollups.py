@@ -30,20 +30,20 @@ def rollups_folder(tenant: str) -> str:
     return f"{escape_component(tenant)}/rollups"
 
 
-class RollupCatalogue(Protocol):
+class RollupRegistry(Protocol):
     """The list of roll-ups."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
         """Add the roll-up of a block as PENDING, with the bytes of each file. Its job makes it visible.
 
-        Raises Unreadable.
+        Raises CompactionDatabaseError.
         """
 
 
-class Rollups:
+class RollupBuilder:
     """Makes roll-ups."""
 
-    def __init__(self, catalogue: RollupCatalogue, bucket: Bucket, labels: Collection[str]) -> None:
+    def __init__(self, catalogue: RollupRegistry, bucket: Bucket, labels: Collection[str]) -> None:
         """``labels``: names of those that are kept."""
         self._catalogue = catalogue
         self._bucket = bucket
@@ -52,7 +52,7 @@ class Rollups:
     def make(self, blocks: Sequence[BlockMeta], folder: Path) -> None:
         """Upload the roll-ups of blocks that lie in ``folder``.
 
-        Raises BlockDamaged, BucketError, Unreadable, and OSError when the disk fails.
+        Raises BlockDamagedError, BucketError, CompactionDatabaseError, and OSError when the disk fails.
         """
         for block in blocks:
             merged = Block.open(folder / block.ulid)

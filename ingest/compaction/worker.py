@@ -16,16 +16,23 @@ from pathlib import Path
 import structlog
 
 from ingest.compaction.plan import WINDOW_NS, JobState
-from ingest.compaction.ports import Catalogue, Claim, HeldSource, Merger, NotAsPlanned, Unreadable
-from ingest.storage.block.errors import BlockDamaged
+from ingest.compaction.ports import (
+    Claim,
+    CompactionCatalogue,
+    CompactionDatabaseError,
+    LocalSource,
+    Merger,
+    StaleJobError,
+)
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import COMPACTED, META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.series_list import ListedSeries, is_any_deleted, listed_series
 from ingest.storage.block.shipper import block_key, ship_block
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys, find_duplicates
-from ingest.storage.merge.errors import CompactionTooLarge
+from ingest.storage.merge.errors import CompactionTooLargeError
 
 log = structlog.get_logger(__name__)
 
@@ -33,16 +40,16 @@ log = structlog.get_logger(__name__)
 SCRATCH_FACTOR = 3
 
 
-class WrongOutput(Exception):
+class InvalidOutputError(Exception):
     """The output of a merge cannot replace its sources; the message says why."""
 
 
-class NoRoom(Exception):
+class DiskFullError(Exception):
     """The disk has no room for a job."""
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class JobResult:
     """Result of a job."""
 
     claim: Claim
@@ -66,7 +73,7 @@ class Compactor:
 
     def __init__(
         self,
-        catalogue: Catalogue,
+        catalogue: CompactionCatalogue,
         bucket: Bucket,
         merger: Merger,
         scratch: Scratch,
@@ -89,8 +96,8 @@ class Compactor:
         self._series_of = series_of
         self._duplicates_of = duplicates_of
 
-    def run(self, job: int) -> Done | None:
-        """Take a job and carry it out; None if it is not to be had. Raises Unreadable."""
+    def run(self, job: int) -> JobResult | None:
+        """Take a job and carry it out; None if it is not to be had. Raises CompactionDatabaseError."""
         claim = self._catalogue.take(job)
         if claim is None:
             return None
@@ -98,23 +105,25 @@ class Compactor:
         try:
             with self._living(claim), self._folder(claim) as folder:
                 self._replace(claim, folder, outputs)
-            return Done(claim, "done", "", len(outputs), sum(block.size_bytes for block in outputs))
-        except NotAsPlanned as error:
+            return JobResult(claim, "done", "", len(outputs), sum(block.size_bytes for block in outputs))
+        except StaleJobError as error:
             self._catalogue.discard(outputs)
             self._catalogue.drop(claim)
-            return Done(claim, "void", str(error))
+            return JobResult(claim, "void", str(error))
         except Exception as error:  # whatever the merge meets in a block is a failure of this job, not of the worker
-            if not isinstance(error, (StorageError, OSError, WrongOutput, NoRoom, Unreadable)):
+            if not isinstance(
+                error, (StorageError, OSError, InvalidOutputError, DiskFullError, CompactionDatabaseError)
+            ):
                 log.exception("compaction_broke", job=claim.job, tenant=claim.tenant)
             self._catalogue.discard(outputs)
             return self._failed(claim, error)
 
-    def _failed(self, claim: Claim, error: Exception) -> Done:
-        to_blame = error.block if isinstance(error, (BlockDamaged, CompactionTooLarge)) else ""
+    def _failed(self, claim: Claim, error: Exception) -> JobResult:
+        to_blame = error.block if isinstance(error, (BlockDamagedError, CompactionTooLargeError)) else ""
         damaged = to_blame if to_blame in claim.sources else None
         reason = " ".join(str(error).split()) or type(error).__name__
         state = self._catalogue.fail(claim, reason, damaged)
-        return Done(claim, "set aside" if state is JobState.ASIDE else "failed", reason)
+        return JobResult(claim, "set aside" if state is JobState.ASIDE else "failed", reason)
 
     def _replace(self, claim: Claim, folder: Path, outputs: list[BlockMeta]) -> None:
         """Do the job; ``outputs`` has what may lie in the bucket, also when this raises."""
@@ -137,7 +146,7 @@ class Compactor:
             self._make_rollups(outputs, merged)
         self._catalogue.commit(claim, outputs)
 
-    def _duplicates(self, claim: Claim, prefix: str, sources: Sequence[HeldSource]) -> RowKeys:
+    def _duplicates(self, claim: Claim, prefix: str, sources: Sequence[LocalSource]) -> RowKeys:
         """Return the rows of the level-1 sources that are already in a compacted block outside the job."""
         uploads = [Block(source.folder, source.meta) for source in sources if source.meta.level == 1]
         if not (uploads and claim.neighbours):
@@ -148,22 +157,22 @@ class Compactor:
         """Return whether a source has to be read for deleted profiles, by its list of series."""
         try:
             return is_any_deleted(claim.deletions, self._series_of(self._bucket, prefix, ulid))
-        except NotFound:
+        except ObjectNotFoundError:
             return True  # reading it says what is missing
 
-    def _fetch(self, claim: Claim, prefix: str, ulid: str, target: Path) -> HeldSource:
+    def _fetch(self, claim: Claim, prefix: str, ulid: str, target: Path) -> LocalSource:
         target.mkdir(parents=True)
         try:
             content = self._bucket.get(block_key(prefix, ulid, META_FILE))
             meta = BlockMeta.from_json(content, ulid)
             for file in meta.files:
                 self._bucket.download(block_key(prefix, ulid, file.path), target / file.path)
-        except NotFound as error:
-            raise BlockDamaged(ulid, error.key, "is not in the bucket") from error
+        except ObjectNotFoundError as error:
+            raise BlockDamagedError(ulid, error.key, "is not in the bucket") from error
         if meta.tenant != claim.tenant:
-            raise BlockDamaged(ulid, META_FILE, f"is of tenant {meta.tenant!r}")
+            raise BlockDamagedError(ulid, META_FILE, f"is of tenant {meta.tenant!r}")
         (target / META_FILE).write_bytes(content)
-        return HeldSource(target, meta)
+        return LocalSource(target, meta)
 
     @contextmanager
     def _folder(self, claim: Claim) -> Iterator[Path]:
@@ -180,7 +189,7 @@ class Compactor:
             wanted = SCRATCH_FACTOR * claim.size_bytes + self._scratch.min_free_bytes
             free = self._scratch.free_bytes(folder)
             if free < wanted:
-                raise NoRoom(f"{root} has {free >> 20} MiB free, and this job needs {wanted >> 20} MiB")
+                raise DiskFullError(f"{root} has {free >> 20} MiB free, and this job needs {wanted >> 20} MiB")
             yield folder
         finally:
             shutil.rmtree(folder, ignore_errors=True)
@@ -194,7 +203,9 @@ class Compactor:
             while not is_over.wait(self._renew_seconds):
                 try:
                     self._catalogue.renew(claim)
-                except Unreadable as error:  # the lease outlasts some of these, and a lost one makes the job void
+                except (
+                    CompactionDatabaseError
+                ) as error:  # the lease outlasts some of these, and a lost one makes the job void
                     log.warning("compaction_lease_not_renewed", job=claim.job, problem=str(error))
 
         thread = threading.Thread(target=renew, name=f"compaction-{claim.folder}", daemon=True)
@@ -209,7 +220,7 @@ class Compactor:
 def check_outputs(
     claim: Claim, sources: Sequence[BlockMeta], outputs: Sequence[BlockMeta], duplicates: int = 0
 ) -> None:
-    """Raise WrongOutput unless the outputs can be the sources without what these have in common, by their metas.
+    """Raise InvalidOutputError unless the outputs can be the sources without what these have in common, by their metas.
 
     Deleted profiles may be missing too, and ``duplicates`` rows that other blocks have.
     """
@@ -218,16 +229,16 @@ def check_outputs(
     for block in outputs:
         written = (block.tenant, block.owner, block.level)
         if written != (claim.tenant, COMPACTED, claim.level) or not set(block.sources) <= level_1:
-            raise WrongOutput(f"block {block.ulid} is {written} of {block.sources}")
+            raise InvalidOutputError(f"block {block.ulid} is {written} of {block.sources}")
         if block.min_time_ns // window_ns != block.max_time_ns // window_ns:
-            raise WrongOutput(f"block {block.ulid} spans several compaction windows")
+            raise InvalidOutputError(f"block {block.ulid} spans several compaction windows")
     rows = [_rows(block) for block in sources]
     found = sum(map(_rows, outputs))
     least = 0 if claim.deletions else max(rows, default=0) - duplicates
     if not least <= found <= sum(rows):
-        raise WrongOutput(f"the output has {found} rows, but its sources have {rows}")
+        raise InvalidOutputError(f"the output has {found} rows, but its sources have {rows}")
     if _span(sources) != _span(outputs) and not (claim.deletions or duplicates):
-        raise WrongOutput(
+        raise InvalidOutputError(
             f"the profiles of the sources are from {_span(sources)}, those of the outputs {_span(outputs)}"
         )
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from ingest.debuginfo.types import DebugFiles, is_build_id, object_key
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.stacks.places import Frame, Place
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
 
@@ -19,10 +19,10 @@ MAX_KEPT: Final = 100_000
 _MAX_WANTED: Final = 10_000
 
 #: Returns the frames at places, as number and whether it is an offset, by the symbols of their binary.
-FindFrames = Callable[[bytes, list[tuple[int, bool]]], list[list[Frame]] | Rejection]
+FindFrames = Callable[[bytes, list[tuple[int, bool]]], list[list[NativeFrame]] | Rejection]
 
 
-class NativeNames:
+class SymbolCache:
     """Finds the functions at addresses. Thread-safe.
 
     What cannot be found out stays an address: ``trouble`` hears of it, and the query goes on.
@@ -43,7 +43,7 @@ class NativeNames:
         self._now_ms = now_ms
         self._trouble = trouble
         self._max_kept = max_kept
-        self._kept: OrderedDict[tuple[str, int, Place], list[Frame]] = OrderedDict()
+        self._kept: OrderedDict[tuple[str, int, CodeAddress], list[NativeFrame]] = OrderedDict()
         self._wanted: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
 
@@ -51,24 +51,26 @@ class NativeNames:
         """Return whether there are symbols for any binary of these tenants."""
         return self._files.has_names(tenants)
 
-    def frames(self, tenants: Sequence[str], places: Sequence[Place]) -> list[list[Frame]]:
+    def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> list[list[NativeFrame]]:
         """Return the frames at each place, the innermost first; none where no symbols say more."""
-        by_build: dict[str, list[Place]] = {}
+        by_build: dict[str, list[CodeAddress]] = {}
         for place in places:
             if is_build_id(place.build_id):
                 by_build.setdefault(place.build_id, []).append(place)
         if not by_build:
             return [[] for _ in places]
         named = self._files.named(tenants, by_build)
-        known: dict[Place, list[Frame]] = {}
+        known: dict[CodeAddress, list[NativeFrame]] = {}
         for build_id, (tenant, version) in named.items():
             known |= self._of_binary(tenant, version, build_id, by_build[build_id])
         if len(tenants) == 1:
             self._want(tenants[0], {build: those[0].file for build, those in by_build.items() if build not in named})
         return [known.get(place, []) for place in places]
 
-    def _of_binary(self, tenant: str, version: int, build_id: str, places: list[Place]) -> Mapping[Place, list[Frame]]:
-        found: dict[Place, list[Frame]] = {}
+    def _of_binary(
+        self, tenant: str, version: int, build_id: str, places: list[CodeAddress]
+    ) -> Mapping[CodeAddress, list[NativeFrame]]:
+        found: dict[CodeAddress, list[NativeFrame]] = {}
         with self._lock:
             for place in places:
                 kept = self._kept.get((tenant, version, place))

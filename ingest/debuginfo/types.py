@@ -48,7 +48,7 @@ class DebugFile:
 
 
 class DebugFiles(Protocol):
-    """Storage of the list of debug files. Every method raises :class:`ingest.querier.types.Unavailable` without a
+    """Storage of the list of debug files. Every method raises :class:`ingest.querier.types.UnavailableError` without a
     database.
     """
 

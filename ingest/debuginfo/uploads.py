@@ -27,7 +27,7 @@ class Offer:
 
 
 class DebugUploads:
-    """Takes files of debug information. Every method may raise Unavailable, or BucketError."""
+    """Takes files of debug information. Every method may raise UnavailableError, or BucketError."""
 
     def __init__(
         self, files: DebugFiles, bucket: Bucket, now_ms: Callable[[], int], send: Callable[[str, str], None]

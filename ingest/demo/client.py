@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from ingest.addresses import BadAddress, parse_address
+from ingest.addresses import InvalidUrlError, parse_address
 from ingest.demo.schedule import Push
 from ingest.profiles.suspects import DEMO_CLIENT
 
@@ -25,7 +25,7 @@ _RETRYABLE = frozenset({429, 502, 503, 504})
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class DemoPushResult:
     """Result of one push."""
 
     stored: bool
@@ -57,11 +57,11 @@ class PushClient:
         for connection in self._opened:
             connection.close()
 
-    def push(self, push: Push) -> Verdict:
+    def push(self, push: Push) -> DemoPushResult:
         """Push until the server decided. Trying again is safe: the same profile is never stored twice."""
         body = push.recording.restamped(push.time_ns)
         path = f"{self._address.path}/api/v1/profiles?{urlencode(push.labels)}"
-        verdict = Verdict(stored=False)
+        verdict = DemoPushResult(stored=False)
         for attempt in range(1, MAX_ATTEMPTS + 1):
             verdict, wait_seconds = self._attempt(path, body, attempt)
             if wait_seconds is None or attempt == MAX_ATTEMPTS or self._wait(wait_seconds):
@@ -85,17 +85,17 @@ class PushClient:
             return False, str(error) or type(error).__name__
         return status == 200, body.decode("utf-8", "replace").strip()
 
-    def _attempt(self, path: str, body: bytes, attempt: int) -> tuple[Verdict, float | None]:
+    def _attempt(self, path: str, body: bytes, attempt: int) -> tuple[DemoPushResult, float | None]:
         """Return the verdict so far and the seconds to wait before another try, None when there is to be none."""
         try:
             status, retry_after, answer = self._request("POST", path, body)
         except (OSError, http.client.HTTPException) as error:
             wait_seconds = min(FIRST_WAIT_SECONDS * 2 ** (attempt - 1), MAX_WAIT_SECONDS)
-            return Verdict(False, ("unreachable",), str(error) or type(error).__name__, attempt), wait_seconds
+            return DemoPushResult(False, ("unreachable",), str(error) or type(error).__name__, attempt), wait_seconds
         if status == 200:
             return _accepted(answer, attempt), None
         reason, message = _refused(status, answer)
-        verdict = Verdict(False, (reason,), message, attempt)
+        verdict = DemoPushResult(False, (reason,), message, attempt)
         return verdict, (_wait_seconds(retry_after) if status in _RETRYABLE else None)
 
     def _request(self, method: str, path: str, body: bytes | None) -> tuple[int, str, bytes]:
@@ -123,17 +123,17 @@ def parse_url(url: str) -> SplitResult:
     """Return the parts of the address of a server, without user and password; raises ValueError when it is not one."""
     try:
         parts = urlsplit(parse_address(url).url)
-    except BadAddress as error:
-        raise BadAddress(f"--url is not an address like http://127.0.0.1:4040: {error}") from error
+    except InvalidUrlError as error:
+        raise InvalidUrlError(f"--url is not an address like http://127.0.0.1:4040: {error}") from error
     if parts.query:
-        raise BadAddress("--url is not an address like http://127.0.0.1:4040: it has parameters")
+        raise InvalidUrlError("--url is not an address like http://127.0.0.1:4040: it has parameters")
     return parts._replace(path=parts.path.rstrip("/"))
 
 
-def _accepted(answer: bytes, attempt: int) -> Verdict:
+def _accepted(answer: bytes, attempt: int) -> DemoPushResult:
     document = _document(answer)
     refusals = tuple(str(one.get("reason", "unknown")) for one in document.get("rejected", []))
-    return Verdict(bool(document.get("stored")) or bool(document.get("empty")), refusals, attempts=attempt)
+    return DemoPushResult(bool(document.get("stored")) or bool(document.get("empty")), refusals, attempts=attempt)
 
 
 def _refused(status: int, answer: bytes) -> tuple[str, str]:

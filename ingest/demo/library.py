@@ -16,7 +16,7 @@ RECORDINGS_DIR = Path(__file__).parent / "recordings"
 
 
 @dataclass(frozen=True)
-class Recording:
+class DemoRecording:
     """One pprof profile of a real program, with what ``index.json`` says about it."""
 
     name: str
@@ -54,11 +54,11 @@ class Recording:
         return profile_pb2.Profile.FromString(gzip.decompress(self.raw()))
 
 
-def load_recordings(directory: Path = RECORDINGS_DIR) -> tuple[Recording, ...]:
+def load_recordings(directory: Path = RECORDINGS_DIR) -> tuple[DemoRecording, ...]:
     """Return all recordings in the order of the index."""
     described = json.loads((directory / "index.json").read_text())
     return tuple(
-        Recording(**{name: _frozen(value) for name, value in one.items()}, directory=directory) for one in described
+        DemoRecording(**{name: _frozen(value) for name, value in one.items()}, directory=directory) for one in described
     )
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import xxhash
 
-from ingest.demo.library import Recording
+from ingest.demo.library import DemoRecording
 
 SECOND_NS = 1_000_000_000
 #: One "day" of the shop.
@@ -54,13 +54,13 @@ STREAMS = (
 class Push:
     """One profile to push."""
 
-    recording: Recording
+    recording: DemoRecording
     labels: tuple[tuple[str, str], ...]  #: sorted, with ``__name__`` and ``service_name``
     time_ns: int
 
 
 def schedule(
-    recordings: Iterable[Recording],
+    recordings: Iterable[DemoRecording],
     start_ns: int,
     end_ns: int,
     interval_seconds: int,
@@ -86,7 +86,7 @@ def load_at(stream: Stream, number: int, time_ns: int) -> float:
     return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
-def _push(by_load: Mapping[str, Sequence[Recording]], stream: Stream, number: int, time_ns: int) -> Push:
+def _push(by_load: Mapping[str, Sequence[DemoRecording]], stream: Stream, number: int, time_ns: int) -> Push:
     kind = stream.kinds[time_ns // SECOND_NS // ROLLOUT_SECONDS % len(stream.kinds)]
     choice = by_load[kind]
     recording = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
@@ -94,9 +94,9 @@ def _push(by_load: Mapping[str, Sequence[Recording]], stream: Stream, number: in
     return Push(recording, tuple(sorted(labels.items())), time_ns)
 
 
-def _by_load(recordings: Iterable[Recording]) -> dict[str, list[Recording]]:
+def _by_load(recordings: Iterable[DemoRecording]) -> dict[str, list[DemoRecording]]:
     """Return the recordings of each kind, the quietest first."""
-    by_kind: dict[str, list[Recording]] = defaultdict(list)
+    by_kind: dict[str, list[DemoRecording]] = defaultdict(list)
     for recording in recordings:
         by_kind[recording.kind].append(recording)
     return {kind: sorted(found, key=lambda one: one.load) for kind, found in by_kind.items()}

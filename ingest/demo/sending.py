@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 
-from ingest.demo.client import Verdict
+from ingest.demo.client import DemoPushResult
 from ingest.demo.schedule import Push
 
 #: Pushes under way or waiting for a thread, per thread: enough that none is idle, few enough to stop quickly.
@@ -16,7 +16,7 @@ _AHEAD = 2
 
 
 @dataclass(slots=True)
-class Tally:
+class PushTally:
     """Results of all pushes so far."""
 
     stored: Counter[tuple[str, str]] = field(default_factory=Counter)  #: by service and ``__name__``
@@ -25,7 +25,7 @@ class Tally:
     messages: dict[str, str] = field(default_factory=dict)  #: one example per reason
     retries: int = 0
 
-    def add(self, push: Push, verdict: Verdict) -> None:
+    def add(self, push: Push, verdict: DemoPushResult) -> None:
         """Count one push."""
         key = (push.recording.service, push.recording.labels["__name__"])
         (self.stored if verdict.stored else self.not_stored)[key] += 1
@@ -50,17 +50,17 @@ class Tally:
 
 def send_all(
     pushes: Iterable[Push],
-    push: Callable[[Push], Verdict],
+    push: Callable[[Push], DemoPushResult],
     threads: int,
     stop: threading.Event,
-    on_done: Callable[[Push, Verdict], None],
+    on_done: Callable[[Push, DemoPushResult], None],
 ) -> None:
     """Push with ``threads`` threads until all is done or ``stop`` is set; what is under way is always waited for.
 
     ``on_done`` is called in this thread.
     """
     waiting = iter(pushes)
-    under_way: dict[Future[Verdict], Push] = {}
+    under_way: dict[Future[DemoPushResult], Push] = {}
     with ThreadPoolExecutor(threads, thread_name_prefix="push") as pool:
         while True:
             while not stop.is_set() and len(under_way) < threads * _AHEAD and (one := next(waiting, None)) is not None:

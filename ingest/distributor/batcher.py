@@ -31,7 +31,7 @@ from dataclasses import dataclass
 from ingest.distributor.ports import Batch, Publisher, ReplicaSet
 from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.record.record import SAMPLES_MAGIC
-from ring.core.quorum import KeyTracker, Verdict
+from ring.core.quorum import KeyTracker, QuorumOutcome
 
 #: Bounds the size of a message, and the work that waits for one fsync.
 MAX_WRITES_A_BATCH = 512
@@ -82,11 +82,11 @@ class Write:
     record: bytes
     replicas: ReplicaSet
     wait: PushWait
-    verdict: Verdict = Verdict.PENDING
+    verdict: QuorumOutcome = QuorumOutcome.PENDING
     client_code: AckCode | None = None  #: last client error
     server_code: AckCode | None = None  #: last server error
 
-    def resolve(self, verdict: Verdict) -> None:
+    def resolve(self, verdict: QuorumOutcome) -> None:
         """Set the outcome. The last write of a push wakes its request thread."""
         self.verdict = verdict
         self.wait.open -= 1
@@ -109,12 +109,12 @@ class _Payload:
 
     def take(self, ack: Ack, name: str) -> int:
         """Count one replica's ack, and return the number of writes that it resolved."""
-        if self._together.verdict is not Verdict.PENDING:
+        if self._together.verdict is not QuorumOutcome.PENDING:
             return 0
         if not self._alone:
             if ack.stored_all(name, len(self.writes)):
                 verdict = self._together.record(True)
-                if verdict is Verdict.PENDING:
+                if verdict is QuorumOutcome.PENDING:
                     return 0
                 for write in self.writes:
                     write.resolve(verdict)
@@ -122,21 +122,21 @@ class _Payload:
             self._alone = [copy.copy(self._together) for _ in self.writes]
         decided = 0
         for write, tracker, code in zip(self.writes, self._alone, ack.codes_of(name, len(self.writes)), strict=True):
-            if write.verdict is not Verdict.PENDING:
+            if write.verdict is not QuorumOutcome.PENDING:
                 continue
             if code.is_client_error:
                 write.client_code = code
             elif not code.is_success:
                 write.server_code = code
             verdict = tracker.record(code.is_success, code.is_client_error)
-            if verdict is not Verdict.PENDING:
+            if verdict is not QuorumOutcome.PENDING:
                 write.resolve(verdict)
                 decided += 1
         return decided
 
 
 @dataclass(slots=True, eq=False)
-class _Sent:
+class _InflightBatch:
     """A batch that not every ingester has acked yet."""
 
     payloads: dict[str, _Payload | None]  #: values become None once all writes are resolved
@@ -148,7 +148,7 @@ class _Sent:
 
 
 @dataclass(slots=True, eq=False)
-class _Hinted:
+class _HintedBatch:
     """A batch that only unavailable ingesters have not acked."""
 
     names: tuple[str, ...]
@@ -175,8 +175,8 @@ class Batcher:
         self._ttl_seconds = keep_seconds
         self._waiting: deque[Write] = deque()
         self._outstanding_bytes = 0
-        self._sent: OrderedDict[str, _Sent] = OrderedDict()
-        self._hinted: OrderedDict[str, _Hinted] = OrderedDict()
+        self._sent: OrderedDict[str, _InflightBatch] = OrderedDict()
+        self._hinted: OrderedDict[str, _HintedBatch] = OrderedDict()
         self._lock = threading.Lock()
         self._max_unresolved_batches = max_unresolved_batches
         self._unresolved: OrderedDict[str, float] = OrderedDict()  # batch id -> seconds at which it was sent
@@ -307,7 +307,9 @@ class Batcher:
         size_bytes = sum(map(len, bodies.values()))
         with self._lock:
             self._forget_old()
-            self._sent[batch_id] = _Sent(payloads, set(messages), set(hints), size_bytes, now_seconds, len(writes))
+            self._sent[batch_id] = _InflightBatch(
+                payloads, set(messages), set(hints), size_bytes, now_seconds, len(writes)
+            )
         batch = Batch(batch_id, bodies, messages, hints)
         if excused := self._publisher.publish(batch):
             self.excuse(batch, excused)
@@ -323,7 +325,7 @@ class Batcher:
         if unneeded:
             self._publisher.discard(unneeded)
 
-    def _take_sent(self, ack: Ack, sent: _Sent, is_late: bool) -> tuple[str, ...]:
+    def _take_sent(self, ack: Ack, sent: _InflightBatch, is_late: bool) -> tuple[str, ...]:
         """Count an ack for its writes, and return the names of the payloads that can be deleted."""
         if ack.instance in sent.hinted:
             sent.hinted.discard(ack.instance)
@@ -343,7 +345,7 @@ class Batcher:
             names = tuple(sent.payloads)
             if not sent.hinted:
                 return names
-            self._hinted[ack.batch_id] = _Hinted(names, sent.hinted, sent.sent_at_seconds)
+            self._hinted[ack.batch_id] = _HintedBatch(names, sent.hinted, sent.sent_at_seconds)
             if len(self._hinted) > MAX_HINTED_BATCHES:
                 self._hinted.popitem(last=False)
         elif not sent.undecided:

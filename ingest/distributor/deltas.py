@@ -30,12 +30,12 @@ _MAX_RECENT_DELTAS: Final = 32
 _ATTEMPTS: Final = 5
 
 
-class TotalsAway(Exception):
+class TotalsUnavailableError(Exception):
     """The totals cannot be read or changed now."""
 
 
-class Totals(Protocol):
-    """The totals that all web processes share. Both methods may raise :class:`TotalsAway`."""
+class DeltaTotals(Protocol):
+    """The totals that all web processes share. Both methods may raise :class:`TotalsUnavailableError`."""
 
     def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
         """Return the latest value of each name, never a stale one; empty if there is none."""
@@ -46,7 +46,7 @@ class Totals(Protocol):
         ...
 
 
-class Summed(NamedTuple):
+class AccumulatedDeltas(NamedTuple):
     """Result of adding deltas to their totals."""
 
     totals: list[NumberedSamples[Any]]  #: the samples to store
@@ -93,8 +93,10 @@ class _Stream:
         del total.marks[:-_MAX_RECENT_DELTAS]
 
 
-def summed(totals: Totals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]) -> Summed:
-    """Add deltas to the totals of the series ``identities``. Raises TotalsAway or TooManySamples."""
+def summed(
+    totals: DeltaTotals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]
+) -> AccumulatedDeltas:
+    """Add deltas to the totals of the series ``identities``. Raises TotalsUnavailableError or TooManySamplesError."""
     assert deltas.periods is not None
     are_histograms = isinstance(deltas.values, Histograms)
     contents = deltas.values.digests() if are_histograms else deltas.values.view(np.uint64)
@@ -120,8 +122,8 @@ def summed(totals: Totals, tenant: str, deltas: NumberedSamples[Any], identities
         waiting = [one for one, done in zip(waiting, is_done.tolist(), strict=True) if not done]
         if not waiting:
             late = sum(one.late for one in streams.values())
-            return Summed(found, len(deltas) - sum(map(len, found)) - late, late)
-    raise TotalsAway("other requests keep changing the same series")
+            return AccumulatedDeltas(found, len(deltas) - sum(map(len, found)) - late, late)
+    raise TotalsUnavailableError("other requests keep changing the same series")
 
 
 def _add(streams: Sequence[_Stream], deltas: Any) -> tuple[I64, I64, Any]:

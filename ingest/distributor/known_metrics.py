@@ -10,7 +10,7 @@ from typing import Final, Generic, NamedTuple
 import numpy as np
 
 from ingest.distributor.metric_places import metric_token
-from ingest.distributor.replicas import Elections, Replica
+from ingest.distributor.replicas import HATracker, Replica
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
@@ -28,7 +28,7 @@ _IS_GOOD, _TOKEN, _REPLICA, _GENERATION = range(4)
 _NO_REPLICA: Final = -1
 
 
-class Identified(NamedTuple):
+class IdentifiedSeries(NamedTuple):
     """A valid series."""
 
     identity: bytes  #: see :mod:`ingest.storage.metrics.samples`
@@ -37,7 +37,7 @@ class Identified(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class NumberedSamples(Generic[V]):
-    """Samples whose series are identified by their numbers in a :class:`KnownMetrics`."""
+    """Samples whose series are identified by their numbers in a :class:`TenantMetricCache`."""
 
     numbers: I64  #: int64[series]
     offsets: I64  #: int64[series + 1]: where the samples of each begin
@@ -66,10 +66,12 @@ class NumberedSamples(Generic[V]):
         return self if mask.all() else self.where(np.repeat(mask, self.counts))
 
 
-class KnownMetrics:
+class TenantMetricCache:
     """One tenant's series, with everything that depends only on their labels computed once. Thread-safe."""
 
-    def __init__(self, tenant: str, identify: Callable[[bytes], Identified | Rejection], hash_seed: int = 0) -> None:
+    def __init__(
+        self, tenant: str, identify: Callable[[bytes], IdentifiedSeries | Rejection], hash_seed: int = 0
+    ) -> None:
         """``identify`` returns the series of a key, or why it is rejected."""
         self._tenant = tenant
         self._identify = identify
@@ -112,7 +114,7 @@ class KnownMetrics:
         tokens: I64 = self._columns[_TOKEN][numbers]
         return tokens
 
-    def heard(self, samples: NumberedSamples[V], elections: Elections) -> NumberedSamples[V]:
+    def heard(self, samples: NumberedSamples[V], elections: HATracker) -> NumberedSamples[V]:
         """Return the samples that come from an elected HA replica, or from a sender without a replica label."""
         whose = self._columns[_REPLICA][samples.numbers]
         present = np.unique(whose[whose != _NO_REPLICA]).tolist()
@@ -149,26 +151,26 @@ class KnownMetrics:
         self._identities.append(identity)  # last, so that a failed addition is retried
 
 
-class MetricsMemory:
+class MetricSeriesCache:
     """The series caches of all tenants in one process. Thread-safe: a race only causes recomputation."""
 
     def __init__(self, hash_seed: int, max_bytes: int = MAX_KNOWN_BYTES) -> None:
         self._hash_seed = hash_seed
         self._max_bytes = max_bytes
         #: (tenant, key format) -> (limits used for validation, cache, bytes accounted)
-        self._known: dict[tuple[str, Hashable], tuple[Limits, KnownMetrics, int]] = {}
+        self._known: dict[tuple[str, Hashable], tuple[Limits, TenantMetricCache, int]] = {}
         self._held_bytes = 0
 
     def series(
-        self, tenant: str, form: Hashable, limits: Limits, identify: Callable[[bytes], Identified | Rejection]
-    ) -> KnownMetrics:
+        self, tenant: str, form: Hashable, limits: Limits, identify: Callable[[bytes], IdentifiedSeries | Rejection]
+    ) -> TenantMetricCache:
         """Return the cache of a tenant for keys of this format. It is reset when the limits change.
 
         The memory that a request adds is accounted for at the next request.
         """
         since, known, counted_bytes = self._known.get((tenant, form), (None, None, 0))
         if known is None or since is not limits:
-            known = KnownMetrics(tenant, identify, self._hash_seed)
+            known = TenantMetricCache(tenant, identify, self._hash_seed)
         size_bytes = known.memory_bytes
         self._held_bytes += size_bytes - counted_bytes
         if self._held_bytes > self._max_bytes:

@@ -22,15 +22,15 @@ from operator import attrgetter
 from typing import Any
 
 from ingest.distributor.batcher import MAX_LINGER_SECONDS, Batcher, PushWait, Write
-from ingest.distributor.deltas import Totals
+from ingest.distributor.deltas import DeltaTotals
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.distributor.rates import RateLimiter
-from ingest.distributor.replicas import Elections
+from ingest.distributor.replicas import HATracker
 from ingest.distributor.samples import SampleDistributor
 from ingest.distributor.series import GroupSeries, SeriesLimiter, series_of
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.budget import CURRENT_BUDGET, MAX_ITEMS, RequestBudget, too_many_items
-from ingest.profiles.direct import Direct, DirectReader, Group
+from ingest.profiles.direct import FastPathDecoder, FastPathGroup, FastPathProfile
 from ingest.profiles.labels.labels import (
     about_series,
     byte_length,
@@ -38,12 +38,12 @@ from ingest.profiles.labels.labels import (
 )
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import claimed_bytes as told_bytes
-from ingest.profiles.prepare import Prepared, PreparedGroup, inflate_profile, prepare_message
+from ingest.profiles.prepare import PreparedGroup, PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.identity import id_text
 from ingest.profiles.stacks.columns import Labels
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 
 #: Retry-After of a failed push: long enough for a restarted ingester to rejoin.
 RETRY_AFTER_SECONDS = 2
@@ -73,7 +73,7 @@ class _Part:
     """The groups of one profile that go to one replica set."""
 
     write: Write
-    groups: Sequence[Group | PreparedGroup]
+    groups: Sequence[FastPathGroup | PreparedGroup]
 
 
 @dataclass(slots=True)
@@ -81,7 +81,7 @@ class _Item:
     """One profile of a push in progress."""
 
     result: ItemResult  #: its result if all parts are stored
-    prepared: Direct | Prepared | None = None  #: None if there is nothing to store
+    prepared: FastPathProfile | PreparedProfile | None = None  #: None if there is nothing to store
     placements: list[str] = field(default_factory=list)  #: placement string of each group
     series: list[GroupSeries] = field(default_factory=list)  #: series of each group, once looked up
     parts: list[_Part] = field(default_factory=list)  #: their writes decide the result
@@ -100,7 +100,7 @@ class _Job:
         self.series = series
         self.budget = budget  #: of its request, which need not be the request of the thread that prepares it
         self.is_deferred = False  #: it decompressed to more than it claimed, and is left to its own thread
-        self.known: list[KnownSeries] = []  #: cache entry of each series
+        self.known: list[CachedSeries] = []  #: cache entry of each series
         self.read_ns = 0  #: when it was prepared
         self.wait = PushWait(1)  # counts the preparation
         self.is_sent = False  #: whether all writes have been submitted
@@ -135,9 +135,9 @@ class Distributor:
         admission: Callable[[], Rejection | None] = lambda: None,
         rates: RateLimiter | None = None,
         series: SeriesLimiter | None = None,
-        elections: Elections | None = None,
+        elections: HATracker | None = None,
         hash_seed: int = 0,
-        totals: Totals | None = None,
+        totals: DeltaTotals | None = None,
     ) -> None:
         """``admission`` returns why no push can be accepted now, or None. It is called before any work.
 
@@ -147,7 +147,7 @@ class Distributor:
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._prepares = threading.Lock()
-        self._memory = SeriesMemory()
+        self._memory = SeriesCache()
         self._placement = placement
         self._batcher = batcher
         self._limits_of = limits_of
@@ -318,7 +318,7 @@ class Distributor:
 
     @staticmethod
     def _has_new_series(
-        item: _Item, groups: Sequence[Group | PreparedGroup], known: KnownSeries, limiter: SeriesLimiter
+        item: _Item, groups: Sequence[FastPathGroup | PreparedGroup], known: CachedSeries, limiter: SeriesLimiter
     ) -> bool:
         """Return whether a profile has series that must be registered, and store its series in ``item``."""
         kinds = limiter.era(), groups[0].sample_types, groups[0].period_type, hash(tuple(item.placements))
@@ -345,7 +345,7 @@ class Distributor:
                 self._place(job, item, item.prepared)
             first += count
 
-    def _place(self, job: _Job, item: _Item, prepared: Direct | Prepared) -> None:
+    def _place(self, job: _Job, item: _Item, prepared: FastPathProfile | PreparedProfile) -> None:
         """Encode one record for each distinct replica set of a profile's groups."""
         sets: list[ReplicaSet] = []
         for found in self._placement.replica_sets(job.tenant, item.placements):
@@ -369,7 +369,7 @@ def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[Rep
     return by_set.items()
 
 
-def _read(blank: ItemResult, data: bytes | Rejection, known: KnownSeries, now_ns: int) -> _Item:
+def _read(blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_ns: int) -> _Item:
     """Decode one decompressed profile, by the fast path if possible."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
@@ -383,7 +383,7 @@ def _read(blank: ItemResult, data: bytes | Rejection, known: KnownSeries, now_ns
     return _placeable(blank, prepared)
 
 
-def _placeable(blank: ItemResult, prepared: Direct | Prepared) -> _Item:
+def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -> _Item:
     """Return the item of a prepared profile, with its result in case all groups are stored."""
     groups = prepared.groups
     result = ItemResult(
@@ -408,7 +408,7 @@ def _placeable(blank: ItemResult, prepared: Direct | Prepared) -> _Item:
     return _Item(result, prepared, list(map(_PLACEMENT, groups))) if groups else _Item(result)
 
 
-def _stored(groups: Sequence[Group | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
+def _stored(groups: Sequence[FastPathGroup | PreparedGroup]) -> tuple[tuple[str, ...], int, int]:
     """Return the ids of the groups, their number of samples and their number of series."""
     series = len(groups) * len(groups[0].sample_types) if groups else 0
     return tuple(map(id_text, map(_ID, groups))), sum(map(_SAMPLES, groups)), series
@@ -447,16 +447,16 @@ def _settle(item: _Item) -> ItemResult:
     if not parts:
         return item.result
     rejections: AckCode | None = None
-    stored: list[Group | PreparedGroup] = []
+    stored: list[FastPathGroup | PreparedGroup] = []
     for part in parts:
         match part.write.verdict:
-            case Verdict.OK:
+            case QuorumOutcome.OK:
                 stored += part.groups
-            case Verdict.FAILED_CLIENT:
+            case QuorumOutcome.FAILED_CLIENT:
                 rejections = rejections or part.write.client_code
-            case Verdict.FAILED_SERVER:
+            case QuorumOutcome.FAILED_SERVER:
                 return _failed(item.result, Reason.INGESTER_UNAVAILABLE, _what_failed(part.write.server_code))
-            case Verdict.PENDING:
+            case QuorumOutcome.PENDING:
                 message = "A quorum of ingesters did not confirm the profile in time."
                 return _failed(item.result, Reason.DEADLINE, message)
     result = item.result
@@ -503,25 +503,25 @@ MAX_SERIES = 4096
 
 
 @dataclass(slots=True)
-class KnownSeries:
+class CachedSeries:
     """Cached data that depends only on tenant, labels and limits."""
 
     tenant: str
     limits: Limits
     labels: Labels | Rejection  #: before relabelling
     label_bytes: int  #: as they were sent
-    reader: DirectReader | None = None  #: None where rules may drop sample types
+    reader: FastPathDecoder | None = None  #: None where rules may drop sample types
     #: Generation, types and placement hash of the last profile whose series were all registered.
     registered: tuple[object, ...] = ()
 
 
-class SeriesMemory:
+class SeriesCache:
     """The series cache of all tenants in one process. Thread-safe: racing threads compute the same entry."""
 
     def __init__(self) -> None:
-        self._known: dict[tuple[str, Labels], KnownSeries] = {}
+        self._known: dict[tuple[str, Labels], CachedSeries] = {}
 
-    def series(self, tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
+    def series(self, tenant: str, sent: Labels, limits: Limits) -> CachedSeries:
         """Return the cache entry for the labels as they were sent, creating it if necessary."""
         key = tenant, sent
         known = self._known.get(key)
@@ -534,9 +534,9 @@ class SeriesMemory:
         return known
 
 
-def _new_entry(tenant: str, sent: Labels, limits: Limits) -> KnownSeries:
+def _new_entry(tenant: str, sent: Labels, limits: Limits) -> CachedSeries:
     labels = prepare_series_labels(sent, limits)
     label_bytes = byte_length("".join([text for pair in sent for text in pair]))
     if isinstance(labels, Rejection) or limits.sample_type_relabeling_rules:
-        return KnownSeries(tenant, limits, labels, label_bytes)
-    return KnownSeries(tenant, limits, labels, label_bytes, DirectReader(tenant, labels, limits))
+        return CachedSeries(tenant, limits, labels, label_bytes)
+    return CachedSeries(tenant, limits, labels, label_bytes, FastPathDecoder(tenant, labels, limits))

@@ -1,8 +1,8 @@
 """Per-tenant rate limiting with one token bucket shared by all distributors.
 
-A push costs the bytes of its labels and decompressed profiles. The bucket is in a shared store (:class:`Lender`). A
-distributor leases what a push needs plus a tenth of a second's rate, and serves the following pushes from that lease,
-so most pushes need no round trip.
+A push costs the bytes of its labels and decompressed profiles. The bucket is in a shared store
+(:class:`TokenBucketStore`). A distributor leases what a push needs plus a tenth of a second's rate, and serves the
+following pushes from that lease, so most pushes need no round trip.
 
 Guarantees, with N distributors and a rate and burst in bytes:
 
@@ -46,7 +46,7 @@ class Lease:
     level_bytes: int  #: bytes left in the bucket
 
 
-class Lender(Protocol):
+class TokenBucketStore(Protocol):
     """Stores each tenant's token bucket, which starts full and refills at the rate up to the burst."""
 
     def lend(
@@ -57,7 +57,7 @@ class Lender(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class RateRejection:
     """Why a push is rejected, and when a retry would succeed."""
 
     rejection: Rejection
@@ -79,20 +79,20 @@ class _Account:
 class RateLimiter:
     """Enforces the rate limits of all tenants in one process. Thread-safe."""
 
-    def __init__(self, lender: Lender, clock_seconds: Callable[[], float]) -> None:
+    def __init__(self, lender: TokenBucketStore, clock_seconds: Callable[[], float]) -> None:
         self._store = lender
         self._clock_seconds = clock_seconds
         self._accounts: OrderedDict[str, _Account] = OrderedDict()
         self._lock = threading.Lock()
         self._unavailable_until_seconds = -math.inf
 
-    def take(self, tenant: str, size_bytes: int, limits: Limits) -> Refusal | None:
+    def take(self, tenant: str, size_bytes: int, limits: Limits) -> RateRejection | None:
         """Charge a push before any work is done for it. Return why it is rejected, or None."""
         rate, burst = limits.ingestion_rate_bytes_per_second, limits.ingestion_burst_bytes
         if not rate:
             return None
         if size_bytes > burst:
-            return Refusal(_larger_than_burst(size_bytes, limits), None)
+            return RateRejection(_larger_than_burst(size_bytes, limits), None)
         account = self._account(tenant)
         with account.lock:
             ahead_bytes = int(rate * LEASE_SECONDS)
@@ -158,11 +158,11 @@ def _larger_than_burst(size_bytes: int, limits: Limits) -> Rejection:
     return Rejection(Reason.BODY_SIZE_LIMIT_EXCEEDED, message)
 
 
-def _used_up(size_bytes: int, retry_after_seconds: int, limits: Limits) -> Refusal:
+def _used_up(size_bytes: int, retry_after_seconds: int, limits: Limits) -> RateRejection:
     message = (
         f"The tenant sends more than {format_bytes(limits.ingestion_rate_bytes_per_second)} a second with bursts of "
         f"{format_bytes(limits.ingestion_burst_bytes)} (ingestion_rate_bytes_per_second, ingestion_burst_bytes); this "
         f"request counts {size_bytes} bytes of labels and uncompressed profiles. Nothing of it was stored; try again "
         f"in {retry_after_seconds} s."
     )
-    return Refusal(Rejection(Reason.RATE_LIMITED, message), retry_after_seconds)
+    return RateRejection(Rejection(Reason.RATE_LIMITED, message), retry_after_seconds)

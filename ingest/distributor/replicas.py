@@ -23,7 +23,7 @@ class Replica(NamedTuple):
     name: str
 
 
-class Elections(Protocol):
+class HATracker(Protocol):
     """Tracks the elected replica of each cluster."""
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:

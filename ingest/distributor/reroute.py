@@ -21,7 +21,7 @@ from ingest.profiles.record.record import SAMPLES_MAGIC, decode_record, encode_r
 from ingest.profiles.record.record_columns import RecordError
 from ingest.profiles.stacks.columns import ProfileGroup
 from ingest.storage.metrics.record import decode_samples, encode_samples
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,12 +32,12 @@ class QueuedMessage:
     payload_names: tuple[str, ...] | None  #: None if it is not a push message
 
 
-class QueuesUnreachable(Exception):
+class QueuesUnreachableError(Exception):
     """The queues cannot be read or changed now."""
 
 
 class Queues(Protocol):
-    """The queues of ingesters. Every method may raise :class:`QueuesUnreachable`."""
+    """The queues of ingesters. Every method may raise :class:`QueuesUnreachableError`."""
 
     def depth(self, instance: str) -> int:
         """Return the number of queued push messages."""
@@ -80,7 +80,7 @@ class QueueOutcome:
 
 
 @dataclass(slots=True)
-class _Opened:
+class _ReroutedMessage:
     """The records of one message, placed on the current ring."""
 
     writes: list[Write] = field(default_factory=list)
@@ -124,7 +124,7 @@ class Rerouter:
                     return self._stopped(done, step)
                 self._queues.remove(instance, message)
                 done = together(done, step)
-        except QueuesUnreachable as error:
+        except QueuesUnreachableError as error:
             left = max(0, done.left - done.messages)
             return replace(done, left=left, why_left=f"Redis cannot be reached: {error}.")
         return replace(done, left=0)
@@ -136,7 +136,7 @@ class Rerouter:
         """Store a message's payloads. Return the outcome, or why the message must stay queued."""
         if message.payload_names is None:
             return QueueOutcome("", messages=1, damaged=1)
-        opened = _Opened()
+        opened = _ReroutedMessage()
         wait = PushWait(0)
         for payload in self._queues.payloads(message.payload_names):
             if payload is None:
@@ -149,18 +149,18 @@ class Rerouter:
                 return "Too much data is waiting for ingesters."
             self._batcher.wait(wait, self._deadline_seconds)
         verdicts = [write.verdict for write in opened.writes]
-        if Verdict.PENDING in verdicts or Verdict.FAILED_SERVER in verdicts:
+        if QuorumOutcome.PENDING in verdicts or QuorumOutcome.FAILED_SERVER in verdicts:
             return "A quorum of ingesters did not confirm a message."
         return QueueOutcome(
             "",
             messages=1,
-            records=verdicts.count(Verdict.OK),
-            refused=verdicts.count(Verdict.FAILED_CLIENT),
+            records=verdicts.count(QuorumOutcome.OK),
+            refused=verdicts.count(QuorumOutcome.FAILED_CLIENT),
             gone=opened.gone,
             damaged=opened.damaged,
         )
 
-    def _open(self, instance: str, payload: bytes, opened: _Opened, wait: PushWait) -> NoReplicaSet | None:
+    def _open(self, instance: str, payload: bytes, opened: _ReroutedMessage, wait: PushWait) -> NoReplicaSet | None:
         """Place the records of one payload. Damage skips the rest of the payload, but not the other payloads."""
         try:
             for raw in iter_records(payload):
@@ -209,7 +209,7 @@ def purge(queues: Queues, instance: str) -> QueueOutcome:
     """Drop everything that waits for ``instance``, which must not be in the ring."""
     try:
         return QueueOutcome(instance, messages=queues.drop(instance), reads=queues.drop_reads(instance))
-    except QueuesUnreachable as error:
+    except QueuesUnreachableError as error:
         return QueueOutcome(instance, why_left=f"Redis cannot be reached: {error}.")
 
 

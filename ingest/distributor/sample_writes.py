@@ -8,13 +8,13 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.distributor.batcher import Batcher, PushWait, Write
-from ingest.distributor.known_metrics import KnownMetrics, NumberedSamples
+from ingest.distributor.known_metrics import NumberedSamples, TenantMetricCache
 from ingest.distributor.metric_places import place
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.storage.metrics.record import encode_samples
 from ingest.storage.metrics.samples import Samples
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 
 #: Timestamps probed per round trip in the search for the oldest accepted one.
 _PROBES: Final = 16
@@ -28,7 +28,9 @@ class SampleWriter:
         self._batcher = batcher
         self._deadline_seconds = deadline_seconds
 
-    def write(self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: KnownMetrics) -> list[int] | Rejection:
+    def write(
+        self, tenant: str, parts: Sequence[NumberedSamples[Any]], known: TenantMetricCache
+    ) -> list[int] | Rejection:
         """Return how many samples of each part a quorum stored (the others were too old), or a retryable rejection."""
         owners: list[int] = []
         records: list[tuple[ReplicaSet, Samples[Any]]] = []
@@ -79,8 +81,8 @@ class SampleWriter:
             return Rejection(Reason.INGESTER_UNAVAILABLE, "Too much data is waiting for ingesters; nothing was stored.")
         self._batcher.wait(wait, self._deadline_seconds)
         verdicts = [write.verdict for write in writes]
-        if Verdict.FAILED_SERVER in verdicts:
+        if QuorumOutcome.FAILED_SERVER in verdicts:
             return Rejection(Reason.INGESTER_UNAVAILABLE, "A quorum of ingesters could not store the samples.")
-        if Verdict.PENDING in verdicts:
+        if QuorumOutcome.PENDING in verdicts:
             return Rejection(Reason.DEADLINE, "A quorum of ingesters did not confirm the samples in time.")
-        return [verdict is Verdict.OK for verdict in verdicts]
+        return [verdict is QuorumOutcome.OK for verdict in verdicts]

@@ -14,16 +14,16 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.distributor.batcher import Batcher
-from ingest.distributor.deltas import Summed, Totals, TotalsAway, summed
-from ingest.distributor.known_metrics import Identified, KnownMetrics, MetricsMemory, NumberedSamples
+from ingest.distributor.deltas import AccumulatedDeltas, DeltaTotals, TotalsUnavailableError, summed
+from ingest.distributor.known_metrics import IdentifiedSeries, MetricSeriesCache, NumberedSamples, TenantMetricCache
 from ingest.distributor.ports import Placement
 from ingest.distributor.rates import RateLimiter
-from ingest.distributor.replicas import Elections, without_replica
+from ingest.distributor.replicas import HATracker, without_replica
 from ingest.distributor.sample_writes import SampleWriter
 from ingest.distributor.series import SeriesLimiter, series_of_metric
 from ingest.distributor.types import ItemResult, Outcome, PushResult
 from ingest.profiles.budget import MAX_SERIES, too_many_items
-from ingest.profiles.formats.message_fields import Damaged
+from ingest.profiles.formats.message_fields import MalformedMessageError
 from ingest.profiles.formats.remote_write import read_version_1
 from ingest.profiles.formats.sent_samples import STALE, Metadata, SentHistograms, SentSamples
 from ingest.profiles.histograms import SUM, Histograms
@@ -31,7 +31,7 @@ from ingest.profiles.labels.labels import LABEL_NAME, validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
-from ingest.promql.series import TooManySamples
+from ingest.promql.series import TooManySamplesError
 from ingest.storage.metrics.exemplars import exemplar_labels
 from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
 from ingest.storage.metrics.union import F64
@@ -81,9 +81,9 @@ class SampleDistributor:
         admission: Callable[[], Rejection | None],
         rates: RateLimiter | None,
         series: SeriesLimiter | None,
-        elections: Elections | None,
+        elections: HATracker | None,
         hash_seed: int,
-        totals: Totals | None = None,
+        totals: DeltaTotals | None = None,
     ) -> None:
         """The parameters are those of :class:`ingest.distributor.push.Distributor`, which shares them."""
         self._writer = SampleWriter(placement, batcher, deadline_seconds)
@@ -94,7 +94,7 @@ class SampleDistributor:
         self._rates = rates
         self._series = series
         self._elections = elections
-        self._memory = MetricsMemory(hash_seed)
+        self._memory = MetricSeriesCache(hash_seed)
         self._described: set[tuple[str, Metadata]] = set()  # metadata stored in the current interval
         self._described_ms = 0
         self._exemplar_counts: Counter[str] = Counter()  # exemplars per tenant in the current minute
@@ -133,9 +133,9 @@ class SampleDistributor:
         return self._take(tenant, samples, self._limits_of(tenant), push_id, None)
 
     def _take(
-        self, tenant: str, request: SentSamples, limits: Limits, push_id: str, elections: Elections | None
+        self, tenant: str, request: SentSamples, limits: Limits, push_id: str, elections: HATracker | None
     ) -> PushResult:
-        rejected = _Refused(request.refused)
+        rejected = _RejectedSamples(request.refused)
         identify = partial(_identify, request.labels_of, limits, elections is not None)
         known = self._memory.series(tenant, (request.labels_of, elections is not None), limits, identify)
         numbers = known.numbers(request.keys)
@@ -149,7 +149,7 @@ class SampleDistributor:
                 sent = _numbered(request, request.histograms, numbers)
                 chosen, passed_histograms = self._chosen(tenant, sent, known, limits, rejected, elections)
                 histograms = [part for some in chosen for part in _with_ends_apart(some)]
-        except TotalsAway as error:
+        except TotalsUnavailableError as error:
             message = f"The deltas could not be added to their totals: {error}"
             return PushResult(push_id, (_failed(Rejection(Reason.INGESTER_UNAVAILABLE, message)),))
         parts = [*floats, *histograms]
@@ -174,23 +174,23 @@ class SampleDistributor:
         self,
         tenant: str,
         sent: NumberedSamples[V],
-        known: KnownMetrics,
+        known: TenantMetricCache,
         limits: Limits,
-        rejected: _Refused,
-        elections: Elections | None,
+        rejected: _RejectedSamples,
+        elections: HATracker | None,
     ) -> tuple[list[NumberedSamples[V]], int]:
-        """Return the samples to store, and the number of duplicates that are skipped. Raises TotalsAway."""
+        """Return the samples to store, and the number of duplicates that are skipped. Raises TotalsUnavailableError."""
         valid = self._valid(sent, known, limits, rejected)
         elected = valid if elections is None else known.heard(valid, elections)
         parts, repeated = self._whole(tenant, self._admitted(tenant, elected, known, limits, rejected), known, rejected)
         return parts, len(valid) - len(elected) + repeated
 
     def _whole(
-        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, rejected: _Refused
+        self, tenant: str, samples: NumberedSamples[V], known: TenantMetricCache, rejected: _RejectedSamples
     ) -> tuple[list[NumberedSamples[V]], int]:
         """Return the samples with deltas replaced by totals, and the number of deltas that were already counted.
 
-        Raises TotalsAway.
+        Raises TotalsUnavailableError.
         """
         if samples.periods is None or not samples.periods.any():
             return [samples], 0
@@ -199,15 +199,15 @@ class SampleDistributor:
             rejected.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
             return [others], 0
         try:
-            found: Summed = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
-        except TooManySamples:
+            found: AccumulatedDeltas = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
+        except TooManySamplesError:
             rejected.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
             return [others], 0
         rejected.add(_LATE_DELTA, found.late, _LATE_DELTA.message)
         return [others, *found.totals], found.repeated
 
     def _valid(
-        self, sent: NumberedSamples[V], known: KnownMetrics, limits: Limits, rejected: _Refused
+        self, sent: NumberedSamples[V], known: TenantMetricCache, limits: Limits, rejected: _RejectedSamples
     ) -> NumberedSamples[V]:
         """Return the samples that are valid."""
         is_good = known.is_good(sent.numbers)
@@ -264,12 +264,17 @@ class SampleDistributor:
         texts = [[(key, value[:_METADATA_CHARS]) for key, value in one._asdict().items() if value] for one in news]
         series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *one]))) for one in texts]
         known, described = _own(tenant, series, np.full(len(series), now_ms), np.ones(len(series)), False)
-        admitted = self._admitted(tenant, described, known, limits, _Refused())
+        admitted = self._admitted(tenant, described, known, limits, _RejectedSamples())
         if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
             self._described.update((tenant, one) for one in news)
 
     def _admitted(
-        self, tenant: str, samples: NumberedSamples[V], known: KnownMetrics, limits: Limits, rejected: _Refused
+        self,
+        tenant: str,
+        samples: NumberedSamples[V],
+        known: TenantMetricCache,
+        limits: Limits,
+        rejected: _RejectedSamples,
     ) -> NumberedSamples[V]:
         """Return the samples whose series are within the tenant's limit."""
         if self._series is None or not limits.max_global_series_per_tenant:
@@ -290,7 +295,7 @@ class SampleDistributor:
         return samples.of_series(is_within)
 
 
-class _Refused:
+class _RejectedSamples:
     """Counts rejected samples by reason, with the first message of each reason."""
 
     def __init__(self, found: Iterable[tuple[Rejection, int]] = ()) -> None:
@@ -332,22 +337,22 @@ def _with_ends_apart(samples: NumberedSamples[Histograms]) -> list[NumberedSampl
 
 def _identify(
     labels_of: Callable[[bytes], Labels], limits: Limits, is_replicated: bool, key: bytes
-) -> Identified | Rejection:
+) -> IdentifiedSeries | Rejection:
     """Return the series of a key, or why it is rejected. ``is_replicated`` enables HA deduplication."""
     try:
         labels = labels_of(key)
-    except Damaged:
+    except MalformedMessageError:
         return Rejection(Reason.INVALID_LABELS, "The labels of a series cannot be read.")
     return validate_metric_labels(labels, limits) or _identified(is_replicated, identity_of(labels))
 
 
-def _identified(is_replicated: bool, identity: bytes) -> Identified:
-    return Identified(*without_replica(identity)) if is_replicated else Identified(identity)
+def _identified(is_replicated: bool, identity: bytes) -> IdentifiedSeries:
+    return IdentifiedSeries(*without_replica(identity)) if is_replicated else IdentifiedSeries(identity)
 
 
 def _own(
     tenant: str, series: Sequence[bytes], times_ms: I64, values: F64, is_replicated: bool
-) -> tuple[KnownMetrics, NumberedSamples]:
+) -> tuple[TenantMetricCache, NumberedSamples]:
     """Return one sample for each of some metadata or exemplar series, which bypass the series cache."""
-    known = KnownMetrics(tenant, partial(_identified, is_replicated))
+    known = TenantMetricCache(tenant, partial(_identified, is_replicated))
     return known, NumberedSamples(known.numbers(series), np.arange(len(series) + 1), times_ms, values)

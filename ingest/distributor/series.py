@@ -40,7 +40,7 @@ class GroupSeries:
 
 
 @dataclass(frozen=True, slots=True)
-class Registered:
+class Registration:
     """Result of registering series."""
 
     refused: tuple[int, ...]  #: indexes of the groups with a series beyond the limit
@@ -52,7 +52,7 @@ class Registered:
 class SeriesRegistry(Protocol):
     """Counts the series of each tenant."""
 
-    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registered | None:
+    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
         """Count the series of these groups as active. Return None if the registry is unavailable.
 
         A group whose new series would exceed the limit is rejected as a whole.
@@ -131,7 +131,7 @@ class SeriesLimiter:
                 self._forget()
             return self._known.get(tenant, set())
 
-    def _cache(self, tenant: str, keys: Sequence[int], now_seconds: float, registration: Registered) -> None:
+    def _cache(self, tenant: str, keys: Sequence[int], now_seconds: float, registration: Registration) -> None:
         with self._lock:
             if registration.window < self._window:
                 return  # the window has ended, so these series must be registered again

@@ -24,7 +24,7 @@ _LAST_MS: Final = (2**63 - 1) // _MS_NS
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class ImportPolicy:
     """What holds for the samples of one import."""
 
     limits: Limits
@@ -33,10 +33,10 @@ class Policy:
     now_ns: int
 
 
-class Admission:
+class SampleAdmission:
     """Admits the batches of one source, and counts the samples that it leaves out by the reason."""
 
-    def __init__(self, policy: Policy, labels: Labels) -> None:
+    def __init__(self, policy: ImportPolicy, labels: Labels) -> None:
         """``labels`` are those of the source."""
         self._policy = policy
         self._added = {**dict(labels), **dict(policy.labels)}

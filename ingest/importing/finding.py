@@ -8,17 +8,17 @@ from pathlib import Path
 from typing import Final
 
 from ingest.importing.openmetrics import OpenMetricsFile
-from ingest.importing.source import Source, Unreadable
+from ingest.importing.source import ImportSource, UnreadableSourceError
 from ingest.importing.tsdb_block import DELETION_MARK, META, TsdbBlock
 
 _ULID: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 
 @dataclass(slots=True)
-class Found:
+class DiscoveredSources:
     """Sources, and sentences about all else that was there."""
 
-    sources: list[Source] = field(default_factory=list)
+    sources: list[ImportSource] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)  #: about what is passed over on purpose
     faults: list[str] = field(default_factory=list)
 
@@ -31,7 +31,7 @@ class Found:
                 self._add_block(path)
             else:
                 self._add_folder(path)
-        except Unreadable as error:
+        except UnreadableSourceError as error:
             self.faults.append(str(error))
         except OSError as error:
             self.faults.append(f"{error.filename or path}: {error.strerror}")
@@ -57,7 +57,7 @@ class Found:
             below = [one for one in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(one)]
             # The tenants of a bucket must not end up in one.
             hint = f"; name one of the folders that have some, such as {below[0]}" if below else ""
-            raise Unreadable(f"{folder} has no TSDB blocks{hint}")
+            raise UnreadableSourceError(f"{folder} has no TSDB blocks{hint}")
 
 
 def _blocks_in(folder: Path) -> list[Path]:

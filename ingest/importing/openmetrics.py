@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import xxhash
 
-from ingest.importing.source import Batch, Unreadable
+from ingest.importing.source import SampleBatch, UnreadableSourceError
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Labels, Series
 
@@ -35,7 +35,7 @@ _MOST_SECONDS: Final = 1e15
 
 
 class OpenMetricsFile:
-    """See :class:`ingest.importing.source.Source`."""
+    """See :class:`ingest.importing.source.ImportSource`."""
 
     labels: Labels = ()
 
@@ -53,25 +53,25 @@ class OpenMetricsFile:
                 digest.update(data)
         return digest.digest()
 
-    def batches(self) -> Iterator[Batch]:
+    def batches(self) -> Iterator[SampleBatch]:
         """Yield the samples of all lines. Files that were put behind each other are read as one."""
         before, last = 0, ""
         with self._path.open("rb") as file:
             while data := file.read(_BYTES_AT_ONCE) + file.readline(_BYTES_AT_ONCE):
                 lines = self._lines(data, before)
-                yield Batch(self._series(lines, before), len(data))
+                yield SampleBatch(self._series(lines, before), len(data))
                 before += len(lines)
                 written = lines.filter(pc.not_equal(lines, ""))
                 last = written[-1].as_py() if len(written) else last
         if last != _END:
-            raise Unreadable(f"{self._path}: the last line is not '{_END}', so the file may be cut off")
+            raise UnreadableSourceError(f"{self._path}: the last line is not '{_END}', so the file may be cut off")
 
     def _lines(self, data: bytes, before: int) -> Any:
         try:
             text = data.decode("utf-8" if before else "utf-8-sig")
         except UnicodeDecodeError as error:
             line = before + data.count(b"\n", 0, error.start) + 1
-            raise Unreadable(
+            raise UnreadableSourceError(
                 f"{self._path}, line {line}: not UTF-8 text; if the file is compressed, decompress it first"
             ) from error
         return pc.ascii_rtrim_whitespace(pc.split_pattern(pa.array([text.removesuffix("\n")]), "\n").flatten())
@@ -81,10 +81,10 @@ class OpenMetricsFile:
         rows = np.flatnonzero(is_sample.to_numpy(zero_copy_only=False))
         found = pc.extract_regex(lines.filter(is_sample), _SAMPLE)
 
-        def fault(sample: int) -> Unreadable:
+        def fault(sample: int) -> UnreadableSourceError:
             line = lines[int(rows[sample])].as_py()
             why = "has no timestamp" if _WITHOUT_TIME.fullmatch(line) else 'is not like: name{label="a"} 1.5 1700000000'
-            return Unreadable(f"{self._path}, line {before + rows[sample] + 1}: {line[:200]!r} {why}")
+            return UnreadableSourceError(f"{self._path}, line {before + rows[sample] + 1}: {line[:200]!r} {why}")
 
         if found.null_count:
             raise fault(pc.index(found.is_null(), True).as_py())

@@ -18,14 +18,14 @@ from typing import Final
 import msgspec
 from ulid import ULID
 
-from ingest.importing.admission import Admission, Policy
-from ingest.importing.source import Source
-from ingest.importing.staging import Room, Staging
+from ingest.importing.admission import ImportPolicy, SampleAdmission
+from ingest.importing.source import ImportSource
+from ingest.importing.staging import MemoryLimits, Staging
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.block.shipper import Meta, ship_block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
 
 #: Raised when more of the same source can be imported, which makes earlier receipts void.
@@ -45,27 +45,27 @@ class Receipt(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Importer:
-    """Imports sources into one tenant. Everything raises Unreadable, StorageError and OSError."""
+    """Imports sources into one tenant. Everything raises UnreadableSourceError, StorageError and OSError."""
 
     tenant: str
-    policy: Policy
+    policy: ImportPolicy
     bucket: Bucket
     publish: Callable[[Meta, str], None]  #: makes a block with its prefix visible to queries
     scratch: Path
     new_ulid: Callable[[], str]
-    room: Room = field(default_factory=Room)
+    room: MemoryLimits = field(default_factory=MemoryLimits)
 
-    def receipt(self, source: Source) -> Receipt | None:
+    def receipt(self, source: ImportSource) -> Receipt | None:
         """Return the result of an earlier import of the same samples under the same policy."""
         try:
             return msgspec.json.decode(self.bucket.get(self._receipt_key(self._name(source))), type=Receipt)
-        except (NotFound, msgspec.DecodeError):
+        except (ObjectNotFoundError, msgspec.DecodeError):
             return None
 
-    def run(self, source: Source, advance: Callable[[float], object]) -> Receipt:
+    def run(self, source: ImportSource, advance: Callable[[float], object]) -> Receipt:
         """Import a source. ``advance`` is given parts of its size as the work goes on."""
         name = self._name(source)
-        admission = Admission(self.policy, source.labels)
+        admission = SampleAdmission(self.policy, source.labels)
         identity = BlockIdentity(name, self.tenant, COMPACTED, self.policy.now_ns, sources=(name,))
         samples, times_ns = 0, []
         with tempfile.TemporaryDirectory(dir=self.scratch) as folder:
@@ -88,7 +88,7 @@ class Importer:
     def _publish(self, prefix: str, meta: Meta) -> None:
         self.publish(meta, prefix)
 
-    def _name(self, source: Source) -> str:
+    def _name(self, source: ImportSource) -> str:
         """Return a ULID for a source with all that decides which of its samples are stored."""
         limits, periods = self.policy.limits, self.policy.periods
         decisive = (

@@ -10,12 +10,12 @@ from ingest.profiles.histograms import Histograms
 from ingest.promql.series import Labels, Series
 
 
-class Unreadable(Exception):
+class UnreadableSourceError(Exception):
     """A source is damaged, or of an unknown kind. Names the file and the cause, without a point."""
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class SampleBatch:
     """The next samples of a source. A series may come again, and its samples in any order."""
 
     series: Series
@@ -24,8 +24,8 @@ class Batch:
     histograms: Histograms | None = None  #: one for each sample, in the place of its float
 
 
-class Source(Protocol):
-    """A block or a file. Whatever reads raises Unreadable and OSError."""
+class ImportSource(Protocol):
+    """A block or a file. Whatever reads raises UnreadableSourceError and OSError."""
 
     @property
     def name(self) -> str:
@@ -42,5 +42,5 @@ class Source(Protocol):
     def fingerprint(self) -> bytes:
         """Return bytes that differ between sources with different samples, wherever they lie."""
 
-    def batches(self) -> Iterator[Batch]:
+    def batches(self) -> Iterator[SampleBatch]:
         """Yield all samples, some million at a time."""

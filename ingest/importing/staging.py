@@ -27,7 +27,7 @@ _DAY_BYTES: Final = 128 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class MemoryLimits:
     """Bounds of memory."""
 
     #: Floats that wait for a run, or their weight in histograms: some 80 bytes each while it is sorted.
@@ -39,7 +39,7 @@ class Room:
 class Staging:
     """The samples of one source on their way into blocks, in a folder of its own."""
 
-    def __init__(self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], room: Room) -> None:
+    def __init__(self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], room: MemoryLimits) -> None:
         """``identity`` is that of all runs, but for the ULID."""
         self._folder = folder
         self._identity = identity

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from ingest.importing.source import Batch, Unreadable
+from ingest.importing.source import SampleBatch, UnreadableSourceError
 from ingest.importing.tsdb_files import Chunks, Entries, Index, read_tombstones
 from ingest.profiles.formats.sent_histograms import checked
 from ingest.promql.series import I64, Flags, Labels, Series
@@ -41,19 +41,21 @@ class _Meta(msgspec.Struct):
 
 
 class TsdbBlock:
-    """See :class:`ingest.importing.source.Source`."""
+    """See :class:`ingest.importing.source.ImportSource`."""
 
     def __init__(self, folder: Path) -> None:
-        """Read the meta. Raises Unreadable and OSError."""
+        """Read the meta. Raises UnreadableSourceError and OSError."""
         self._folder = folder
         if not (folder / META).exists():
-            raise Unreadable(f"{folder / META} is missing: the block was not copied or uploaded to its end")
+            raise UnreadableSourceError(f"{folder / META} is missing: the block was not copied or uploaded to its end")
         try:
             self._meta = msgspec.json.decode((folder / META).read_bytes(), type=_Meta)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Unreadable(f"{folder / META} is not that of a TSDB block: {error}") from error
+            raise UnreadableSourceError(f"{folder / META} is not that of a TSDB block: {error}") from error
         if self._meta.version != 1:
-            raise Unreadable(f"{folder / META} has version {self._meta.version}, which this program cannot read")
+            raise UnreadableSourceError(
+                f"{folder / META} has version {self._meta.version}, which this program cannot read"
+            )
         self.name = str(folder)
         self.size_bytes = sum(path.stat().st_size for path in folder.glob("chunks/*"))
         # Mimir notes its tenant and shards in names with underscores; Thanos what tells its Prometheus servers apart.
@@ -73,7 +75,7 @@ class TsdbBlock:
         """Return the ULID with the tombstones: nothing else of a block ever changes."""
         return repr((self._meta.ulid, sorted(read_tombstones(self._folder / "tombstones").items()))).encode()
 
-    def batches(self) -> Iterator[Batch]:
+    def batches(self) -> Iterator[SampleBatch]:
         """Yield the samples that are not deleted, series by series."""
         index, tombstones = Index(self._folder / "index"), read_tombstones(self._folder / "tombstones")
         done = done_bytes = 0
@@ -85,13 +87,13 @@ class TsdbBlock:
                 kept = _undeleted(entries, offsets, times_ms, tombstones)
                 series = _left(Series(entries.labels, offsets, times_ms, np.zeros(len(kept))), kept)
                 left_out = {why.message.rstrip("."): count for why, count in refused}
-                yield Batch(series, 0, {**left_out, DELETED: int((~kept).sum())}, values[kept])
+                yield SampleBatch(series, 0, {**left_out, DELETED: int((~kept).sum())}, values[kept])
             offsets, times_ms, floats = chunks.floats()
             series = Series(entries.labels, offsets[entries.offsets], times_ms, floats)
             kept = _undeleted(entries, series.offsets, times_ms, tombstones)
             done += len(entries.labels)
             before, done_bytes = done_bytes, self.size_bytes * done // len(index)
-            yield Batch(_left(series, kept), done_bytes - before, {DELETED: int((~kept).sum())})
+            yield SampleBatch(_left(series, kept), done_bytes - before, {DELETED: int((~kept).sum())})
 
 
 def _undeleted(

@@ -18,10 +18,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.importing.source import Unreadable
+from ingest.importing.source import UnreadableSourceError
 from ingest.profiles import histograms
 from ingest.profiles.formats import tsdb_kernels as kernels
-from ingest.profiles.formats.sent_histograms import Draft, Side
+from ingest.profiles.formats.sent_histograms import BucketSide, UncheckedHistograms
 from ingest.promql.series import F64, I64, Flags, Labels
 
 Bytes = NDArray[np.uint8]
@@ -66,19 +66,19 @@ class Entries:
 
 
 class Index:
-    """The series of a block. Everything raises Unreadable and OSError."""
+    """The series of a block. Everything raises UnreadableSourceError and OSError."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         data = _mapped(path, *_INDEX)
         contents = len(data) - _CONTENTS.size
         if contents < _HEADER.size or not kernels.has_checksum(data, contents, len(data) - 4):
-            raise Unreadable(f"{path}: the table of contents has a wrong checksum; the file may be cut off")
+            raise UnreadableSourceError(f"{path}: the table of contents has a wrong checksum; the file may be cut off")
         symbols, *_, postings, _ = _CONTENTS.unpack(data[contents:].tobytes())
         count, start, end = self._section(data, symbols, "symbol table")
         self._starts, self._ends = _room(min(count, end - start)), _room(min(count, end - start))
         if not kernels.find_symbols(data, start, end, self._starts, self._ends):
-            raise Unreadable(f"{path}: the symbol table is malformed")
+            raise UnreadableSourceError(f"{path}: the symbol table is malformed")
         self._references = self._all_series(data, postings)
 
     def __len__(self) -> int:
@@ -104,7 +104,7 @@ class Index:
         _check(found, self._path, "series", references * _ALIGNMENT)
         symbols = symbols[: symbol_offsets[-1]]
         if ((symbols < 0) | (symbols >= len(self._starts))).any():
-            raise Unreadable(f"{self._path}: a series has a label that the symbol table lacks")
+            raise UnreadableSourceError(f"{self._path}: a series has a label that the symbol table lacks")
 
         @lru_cache(None)
         def text(symbol: int) -> str:
@@ -125,10 +125,10 @@ class Index:
         numbers = _room(13)
         kernels.read_numbers(data, start, min(end, start + len(numbers)), numbers)
         if numbers[:3].tolist() != [2, 0, 0]:  # two texts, both empty
-            raise Unreadable(f"{self._path}: the list of all series is missing")
+            raise UnreadableSourceError(f"{self._path}: the list of all series is missing")
         count, start, end = self._section(data, int(numbers[3]), "list of all series")
         if end - start != 4 * count:
-            raise Unreadable(f"{self._path}: the list of all series has an unknown encoding")
+            raise UnreadableSourceError(f"{self._path}: the list of all series has an unknown encoding")
         return data[start:end].view(">u4").astype(np.int64)
 
     def _section(self, data: Bytes, at: int, name: str) -> tuple[int, int, int]:
@@ -136,7 +136,7 @@ class Index:
         length, count = (int.from_bytes(data[place : place + 4].tobytes()) for place in (at, at + 4))
         end = at + 4 + length
         if at < 0 or length < 4 or end + 4 > len(data) or not kernels.has_checksum(data, at + 4, end):
-            raise Unreadable(f"{self._path}: the {name} has a wrong checksum")
+            raise UnreadableSourceError(f"{self._path}: the {name} has a wrong checksum")
         return count, at + 8, end
 
 
@@ -168,12 +168,12 @@ class _File:
         return _File(self.path, self.data, *(np.ascontiguousarray(one[chosen]) for one in columns))
 
     def check(self, found: tuple[int, int]) -> None:
-        """Raise Unreadable for what a kernel has found."""
+        """Raise UnreadableSourceError for what a kernel has found."""
         _check(found, self.path, "chunk", self.places)
 
 
 class Chunks:
-    """Chunks in the files of a folder. Everything raises Unreadable and OSError."""
+    """Chunks in the files of a folder. Everything raises UnreadableSourceError and OSError."""
 
     def __init__(self, folder: Path, references: I64) -> None:
         self._count = len(references)
@@ -185,7 +185,9 @@ class Chunks:
             file = _File(path, _mapped(path, *_CHUNKS), chosen, places, _room(len(chosen)), _room(len(chosen)))
             file.check(kernels.find_entries(file.data, places, 1, file.starts, file.ends))
             if len(unknown := np.setdiff1d(file.encodings, _ENCODINGS)):
-                raise Unreadable(f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read")
+                raise UnreadableSourceError(
+                    f"{path}: chunks have the encoding {unknown[0]}, which this version cannot read"
+                )
             are_floats = np.isin(file.encodings, (_XOR, _XOR2))
             self._floats.append(file.of(are_floats))
             self._histograms.append(file.of(~are_floats & (file.counts > 0)))
@@ -203,7 +205,7 @@ class Chunks:
             file.check(kernels.read_chunks(file.data, starts, file.ends, are_xor2, firsts, file.counts, times_ms, bits))
         return offsets, times_ms, bits.view(np.float64)
 
-    def histograms(self) -> Iterator[Draft]:
+    def histograms(self) -> Iterator[UncheckedHistograms]:
         """Yield the native histograms, some at a time, with the numbers of their chunks as those of series."""
         for file in self._histograms:
             widths = _room(len(file.numbers))
@@ -216,7 +218,7 @@ class Chunks:
                 yield _draft(file.of(slice(low, high)), widths[low:high])
 
 
-def _draft(file: _File, widths: I64) -> Draft:
+def _draft(file: _File, widths: I64) -> UncheckedHistograms:
     """Return the histograms of chunks with so many buckets and bounds each."""
     counts, are_floats = file.counts, np.isin(file.encodings, (_FLOAT_HISTOGRAM, _FLOAT_HISTOGRAM_ST))
     chunks = np.repeat(np.arange(len(counts)), counts)
@@ -233,28 +235,32 @@ def _draft(file: _File, widths: I64) -> Draft:
     are_gauges = file.data[np.where(has_start_times, file.starts + 1, starts - 1)] & _GAUGE_FLAGS == _GAUGE_FLAGS
     heads[:, histograms.HINT] = np.where(are_gauges, histograms.GAUGE, histograms.NO_HINT)[chunks]
 
-    def side(kind: int) -> Side:
+    def side(kind: int) -> BucketSide:
         here = cells[:, 0] == kind
-        return Side(rows[here], cells[here, 1], cells[here, 2].view(np.float64))
+        return BucketSide(rows[here], cells[here, 1], cells[here, 2].view(np.float64))
 
     negative, positive, bounds = side(kernels.NEGATIVE), side(kernels.POSITIVE), side(kernels.BOUND)
     # Prometheus has counted their buckets when it took them, or has answered with them as they are ever since.
     none = np.zeros(len(chunks), np.bool_)
-    return Draft(file.numbers[chunks], times_ms, heads, negative, positive, bounds.rows, bounds.counts, none, none)
+    return UncheckedHistograms(
+        file.numbers[chunks], times_ms, heads, negative, positive, bounds.rows, bounds.counts, none, none
+    )
 
 
 def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
-    """Return the deleted ranges, ends included, by the reference of their series. Raises Unreadable and OSError."""
+    """Return the deleted ranges, ends included, by the reference of their series. Raises UnreadableSourceError and
+    OSError.
+    """
     if not path.exists():  # Mimir uploads none
         return {}
     data = _mapped(path, *_TOMBSTONES)
     end = len(data) - 4
     if end < _HEADER.size or not kernels.has_checksum(data, _HEADER.size, end):
-        raise Unreadable(f"{path}: the checksum is wrong")
+        raise UnreadableSourceError(f"{path}: the checksum is wrong")
     numbers = _room(end)
     count = kernels.read_numbers(data, _HEADER.size, end, numbers)
     if count < 0 or count % 3:
-        raise Unreadable(f"{path}: the entries are malformed")
+        raise UnreadableSourceError(f"{path}: the entries are malformed")
     found = defaultdict(list)
     for reference, *zigzag in numbers[:count].view(np.uint64).reshape(-1, 3).tolist():
         first, last = (one >> 1 ^ -(one & 1) for one in zigzag)
@@ -265,15 +271,15 @@ def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
 def _mapped(path: Path, magic: int, versions: Sequence[int]) -> Bytes:
     """Return the bytes of a file that begins as it should."""
     if not path.is_file():
-        raise Unreadable(f"{path} is missing")
+        raise UnreadableSourceError(f"{path} is missing")
     if path.stat().st_size < _HEADER.size:
-        raise Unreadable(f"{path}: the file is cut off")
+        raise UnreadableSourceError(f"{path}: the file is cut off")
     data = np.asarray(np.memmap(path, np.uint8, "r"))
     found, version = _HEADER.unpack(data[: _HEADER.size].tobytes())
     if found != magic:
-        raise Unreadable(f"{path}: the file does not begin as those of Prometheus do")
+        raise UnreadableSourceError(f"{path}: the file does not begin as those of Prometheus do")
     if version not in versions:
-        raise Unreadable(f"{path}: the file has version {version}, which this program cannot read")
+        raise UnreadableSourceError(f"{path}: the file has version {version}, which this program cannot read")
     return data
 
 
@@ -284,4 +290,4 @@ def _room(count: int) -> I64:
 def _check(found: tuple[int, int], path: Path, what: str, places: I64) -> None:
     status, number = found
     if status != kernels.OK:
-        raise Unreadable(f"{path}: the {what} at byte {places[number]} {_CAUSES[status]}")
+        raise UnreadableSourceError(f"{path}: the {what} at byte {places[number]} {_CAUSES[status]}")

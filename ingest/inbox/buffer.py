@@ -8,7 +8,7 @@ from itertools import chain
 from operator import attrgetter
 
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.inbox.types import Cause, Latest, Tally, Verdict
+from ingest.inbox.types import Cause, LatestPush, PushStatus, Tally
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection
 from ingest.profiles.suspects import DEMO_CLIENT, Suspect
 
@@ -102,7 +102,7 @@ class InboxBuffer:
         dropped = tuple(item.dropped)
         verdict = _verdict(item, dropped)
         reason = item.reason
-        if verdict is Verdict.EMPTY:
+        if verdict is PushStatus.EMPTY:
             reason = _MEANT if _MEANT.value in dropped else Reason.EMPTY_PROFILE
         elif reason is None and item.outcome is not Outcome.STORED:
             reason = Reason.UNKNOWN
@@ -115,7 +115,7 @@ class InboxBuffer:
         if len(item.profile_ids) > 1:
             item = item._replace(profile_ids=())  # a profile of many series has as many
         now_ms = self._clock_ms()
-        latest = Latest(now_ms, body_bytes, item)
+        latest = LatestPush(now_ms, body_bytes, item)
         with self._lock:
             tally = self._waiting.get(cause)
             if tally is not None:
@@ -128,16 +128,16 @@ class InboxBuffer:
                 self._lost += 1
 
 
-def _verdict(item: ItemResult, dropped: Sequence[str]) -> Verdict:
+def _verdict(item: ItemResult, dropped: Sequence[str]) -> PushStatus:
     match item.outcome:
         case Outcome.STORED:
-            return Verdict.ACCEPTED if CLIPPING.isdisjoint(dropped) else Verdict.CLIPPED
+            return PushStatus.ACCEPTED if CLIPPING.isdisjoint(dropped) else PushStatus.CLIPPED
         case Outcome.EMPTY:
-            return Verdict.EMPTY
+            return PushStatus.EMPTY
         case Outcome.REJECTED if CONNECT_CODE[item.reason or Reason.UNKNOWN] not in _OUR_FAULTS:
-            return Verdict.REJECTED
+            return PushStatus.REJECTED
         case _:
-            return Verdict.FAILED
+            return PushStatus.FAILED
 
 
 def _clipped(labels: Labels) -> Labels:

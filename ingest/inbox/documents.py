@@ -25,7 +25,7 @@ from typing import Any
 import msgspec
 import xxhash
 
-from ingest.inbox.types import Cause, Latest
+from ingest.inbox.types import Cause, LatestPush
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
@@ -90,7 +90,7 @@ def row_key(cause: Cause) -> str:
     return xxhash.xxh3_64_hexdigest(repr(parts).encode("utf-8", "surrogatepass"))
 
 
-def encode_document(cause: Cause, latest: Latest) -> bytes:
+def encode_document(cause: Cause, latest: LatestPush) -> bytes:
     """Return the document of a row, at most MAX_DOCUMENT_BYTES."""
     item = latest.item
     labels = dict(sorted(cause.labels))

@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from ingest.inbox.agents import BY_HAND, IN_EACH_FORK, LABEL_LINES, SEES_NO_FORKS, faults_of
-from ingest.inbox.types import Row, Verdict
+from ingest.inbox.types import PushStatus, Row
 from ingest.profiles.units import counted
 
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
@@ -82,7 +82,7 @@ class Sender:
     notes: list[Note] = field(default_factory=list)
 
 
-class Finding(NamedTuple):
+class SenderFinding(NamedTuple):
     """Senders of whom the same is known."""
 
     topic: Topic
@@ -96,7 +96,7 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
     senders: dict[tuple[str, str, str], Sender] = {}
     for row in rows:
         document = row.document
-        is_stored = document["verdict"] not in (Verdict.REJECTED, Verdict.FAILED)
+        is_stored = document["verdict"] not in (PushStatus.REJECTED, PushStatus.FAILED)
         if not is_stored or not document["service_name"] or document["client"] in BY_HAND:
             continue
         who = (document["service_name"], document["client"], document["version"])
@@ -105,7 +105,7 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
         sender.first_ms = min(sender.first_ms, row.first_ms)
         sender.last_ms = max(sender.last_ms, document["at_ms"])
         sender.profiles += row.count
-        sender.empty += row.count if document["verdict"] == Verdict.EMPTY else 0
+        sender.empty += row.count if document["verdict"] == PushStatus.EMPTY else 0
         if row.count >= _LEAST_PROFILES:
             period_ms = (document["at_ms"] - row.first_ms) / (row.count - 1)
             sender.period_ms = min(sender.period_ms or period_ms, period_ms)
@@ -141,12 +141,12 @@ def shared_series_note(label: str, value: str) -> Note:
     return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent, with {value} as its value.")
 
 
-def findings_of(senders: Iterable[Sender]) -> list[Finding]:
+def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
     """Return the notes on all senders by their advice, the worst first."""
-    found: dict[tuple[Topic, str], Finding] = {}
+    found: dict[tuple[Topic, str], SenderFinding] = {}
     for sender in senders:
         for note in sender.notes:
-            finding = Finding(note.topic, _TITLES[note.topic], note.advice, [])
+            finding = SenderFinding(note.topic, _TITLES[note.topic], note.advice, [])
             found.setdefault((note.topic, note.advice), finding).told.append((sender, note.text))
     return sorted(found.values(), key=lambda one: list(_TITLES).index(one.topic))
 

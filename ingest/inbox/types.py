@@ -16,7 +16,7 @@ from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 
 
-class Verdict(StrEnum):
+class PushStatus(StrEnum):
     """Result of a profile."""
 
     ACCEPTED = "accepted"  #: stored as it came
@@ -33,7 +33,7 @@ class Cause(NamedTuple):
     endpoint: str
     user_agent: str
     labels: tuple[tuple[str, str], ...]  #: of the series as sent, clipped
-    verdict: Verdict
+    verdict: PushStatus
     reason: Reason | None
     suspects: tuple[Suspect, ...]
     dropped: tuple[str, ...]  #: names of what was left out
@@ -41,10 +41,10 @@ class Cause(NamedTuple):
     @property
     def is_trouble(self) -> bool:
         """Return whether the row shows a problem."""
-        return self.verdict is not Verdict.ACCEPTED or bool(self.suspects)
+        return self.verdict is not PushStatus.ACCEPTED or bool(self.suspects)
 
 
-class Latest(NamedTuple):
+class LatestPush(NamedTuple):
     """The last push of a row."""
 
     at_ms: int
@@ -59,7 +59,7 @@ class Tally:
     first_ms: int
     count: int
     raw_bytes: int  #: of all of them, once decompressed
-    latest: Latest
+    latest: LatestPush
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class HourCount:
     """Number of profiles of one hour with the same result."""
 
     hour_ms: int  #: when the hour began
-    verdict: Verdict
+    verdict: PushStatus
     reason: str  #: empty for those that went well
     count: int
     raw_bytes: int  #: of all of them, once decompressed

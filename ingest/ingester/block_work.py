@@ -26,11 +26,11 @@ SMALL_BYTES: Final = 1 << 20
 BATCH_BLOCKS: Final = 64
 
 
-class OutOfTime(StorageError):
+class DeadlineExceededError(StorageError):
     """The deadline passed before all blocks were processed."""
 
 
-class EachBlock(Protocol):
+class BlockExecutor(Protocol):
     """Calls ``work`` for each block of a batch. After the first error it starts no further block and raises
     that error.
     """
@@ -56,8 +56,8 @@ def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[lis
         yield small[start : start + BATCH_BLOCKS]
 
 
-class BlockWork:
-    """An :class:`EachBlock` with a deadline and its own threads, which reuse their connections."""
+class BlockThreadPool:
+    """An :class:`BlockExecutor` with a deadline and its own threads, which reuse their connections."""
 
     def __init__(self, now_seconds: Callable[[], float] = time.monotonic) -> None:
         self._now_seconds = now_seconds
@@ -78,7 +78,9 @@ class BlockWork:
         self._threads.shutdown()
 
     def __call__(self, work: Callable[[T], None], blocks: Sequence[T]) -> None:
-        """Call ``work`` for each block and wait for the threads. Raises OutOfTime if blocks remain at the deadline."""
+        """Call ``work`` for each block and wait for the threads. Raises DeadlineExceededError if blocks remain at the
+        deadline.
+        """
         waiting = list(reversed(blocks))
         errors: list[BaseException] = []
         lock = threading.Lock()
@@ -102,4 +104,6 @@ class BlockWork:
         if errors:
             raise errors[0]
         if waiting:
-            raise OutOfTime("the upload deadline has passed; the remaining blocks stay on this ingester's disk")
+            raise DeadlineExceededError(
+                "the upload deadline has passed; the remaining blocks stay on this ingester's disk"
+            )

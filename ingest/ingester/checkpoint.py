@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ingest.ingester.marks import HeadMark, decode_mark, encode_mark
 from ingest.profiles.record.record import iter_records
 from ingest.profiles.record.record_columns import RecordError
-from ingest.storage.files.errors import WalFailed
+from ingest.storage.files.errors import WalWriteError
 from ingest.storage.files.fs import Buffer
 from ingest.storage.metrics.record import tenant_of
 from ingest.storage.wal.checkpoint import LogReplay
@@ -33,7 +33,7 @@ class CheckpointPlan:
 def checkpoint_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int, Buffer]]:
     """Yield the (kind, payload) records of a checkpoint: those of live heads in WAL order, then the HEAD_WRITTEN marks.
 
-    Raises WalFailed at the end of a damaged WAL. The WAL is then left unchanged, because the read error may be
+    Raises WalWriteError at the end of a damaged WAL. The WAL is then left unchanged, because the read error may be
     transient.
     """
     if plan.reads_log:
@@ -43,7 +43,7 @@ def checkpoint_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[i
 
 
 def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int, Buffer]]:
-    live = _Sieve(plan)
+    live = _LiveRecordFilter(plan)
     for record in log:
         needed: Buffer | None = record.data
         match record.kind:
@@ -59,10 +59,10 @@ def _living_records(log: LogReplay, plan: CheckpointPlan) -> Iterator[tuple[int,
         if needed is not None:
             yield record.kind, needed
     if log.report.damages:
-        raise WalFailed(f"{len(log.report.damages)} damaged ranges in the WAL; no checkpoint was written")
+        raise WalWriteError(f"{len(log.report.damages)} damaged ranges in the WAL; no checkpoint was written")
 
 
-class _Sieve:
+class _LiveRecordFilter:
     """Follows the marks in a WAL and selects the records of live heads."""
 
     def __init__(self, plan: CheckpointPlan) -> None:

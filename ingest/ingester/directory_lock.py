@@ -11,7 +11,7 @@ from ingest.storage.files.errors import StorageError
 LOCK_NAME = "lock"
 
 
-class DirectoryInUse(StorageError):
+class DirectoryInUseError(StorageError):
     """Another process holds the directory."""
 
 
@@ -27,7 +27,7 @@ class DirectoryLock:
         self._fd: int | None = None
 
     def acquire(self) -> None:
-        """Create and lock the directory. Raises DirectoryInUse if it is locked, even by this process."""
+        """Create and lock the directory. Raises DirectoryInUseError if it is locked, even by this process."""
         self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:
@@ -35,7 +35,7 @@ class DirectoryLock:
         except BlockingIOError as error:
             holder = os.pread(fd, 20, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(fd)
-            raise DirectoryInUse(
+            raise DirectoryInUseError(
                 f"{self._path.parent} is in use by process {holder}: two ingesters cannot share a data directory. "
                 "Give each its own PHLARE_INSTANCE_ID, or its own PHLARE_DATA_DIR."
             ) from error

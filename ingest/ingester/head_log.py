@@ -17,7 +17,7 @@ from pathlib import Path
 from ingest.ingester.checkpoint import CheckpointPlan, checkpoint_records
 from ingest.ingester.heads import AnyHead
 from ingest.ingester.marks import HeadMark, encode_mark
-from ingest.ingester.replay import Extent, Replayed, Replayer, ReplayRoom, TenantHeads
+from ingest.ingester.replay import Extent, Replayer, ReplayMemoryLimiter, ReplayResult, TenantHeads
 from ingest.storage.files.errors import WalError
 from ingest.storage.files.fs import Buffer, Files, directory_bytes
 from ingest.storage.head.states import HeadState
@@ -37,11 +37,11 @@ from ingest.storage.wal.writer import WalWriter, list_segments
 
 
 @dataclass(frozen=True, slots=True)
-class HeadLogOpened:
+class HeadLogOpenResult:
     """Result of opening a head log."""
 
     name: str
-    replayed: Replayed
+    replayed: ReplayResult
     log: ReplayReport
 
 
@@ -90,8 +90,11 @@ class HeadLog:
         return self._checkpoint_bytes + sum((self._directory / name).stat().st_size for name in segments)
 
     def open(
-        self, has_block: Callable[[str], bool], memory_limiter: ReplayRoom, progress: Callable[[WalRecord], None]
-    ) -> HeadLogOpened:
+        self,
+        has_block: Callable[[str], bool],
+        memory_limiter: ReplayMemoryLimiter,
+        progress: Callable[[WalRecord], None],
+    ) -> HeadLogOpenResult:
         """Replay the WAL, then start a new segment. Must return before any other method is called.
 
         Heads are visible during the replay, so that ``room`` can write blocks for the sealed ones.
@@ -104,7 +107,7 @@ class HeadLog:
         self._orphan_heads = replayed.orphan_heads
         self._wal = WalWriter(self._directory, self._segment_bytes, self._files, after=self._checkpoint)
         self.quarantine_bytes = directory_bytes(self._directory / QUARANTINE)
-        return HeadLogOpened(self.name, replayed, log.report)
+        return HeadLogOpenResult(self.name, replayed, log.report)
 
     def close(self) -> None:
         """Flush and close the WAL. The heads are replayed from it at the next start."""
@@ -166,7 +169,7 @@ class HeadLog:
         """Delete the checkpoint and the oldest segments if they are no longer needed.
 
         They are needed for a live head's records, or for a mark that says that later records are in a block; only a
-        checkpoint can free those. Raises WalFailed or OSError.
+        checkpoint can free those. Raises WalWriteError or OSError.
         """
         number = self._replaceable()
         if number is None or self._written_marks(number):
@@ -206,8 +209,8 @@ class HeadLog:
     def adopt_checkpoint(self, plan: CheckpointPlan) -> None:
         """Switch to a written checkpoint and delete what it replaces.
 
-        Raises WalFailed or OSError. Files that remain are then no longer read, and are deleted by the next truncation
-        or start.
+        Raises WalWriteError or OSError. Files that remain are then no longer read, and are deleted by the next
+        truncation or start.
         """
         self._checkpoint = plan.number
         self._checkpoint_bytes = self._size_of_checkpoint()

@@ -17,13 +17,13 @@ from typing import Protocol
 
 import structlog
 
-from ingest.ingester.block_work import BlockWork, batches
+from ingest.ingester.block_work import BlockThreadPool, batches
 from ingest.ingester.checkpoint import CheckpointPlan
 from ingest.ingester.committer import Committer
 from ingest.ingester.head_log import HeadLog
 from ingest.ingester.store import IngesterStore
 from ingest.storage.block.reader import Block
-from ingest.storage.block.shipper import Meta, Shipped, ship_block
+from ingest.storage.block.shipper import Meta, UploadStats, ship_block
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import StorageError
 
@@ -63,7 +63,7 @@ class Maintenance:
         bucket: Bucket,
         register: BlockRegister,
         config: MaintenanceConfig,
-        on_shipped: Callable[[Shipped], None],
+        on_shipped: Callable[[UploadStats], None],
     ) -> None:
         self._store = store
         self._committer = committer
@@ -71,7 +71,7 @@ class Maintenance:
         self._register = register
         self._config = config
         self._on_shipped = on_shipped
-        self._each = BlockWork()
+        self._each = BlockThreadPool()
         self._wake = threading.Event()
         store.on_sealed_for_size = self._wake.set
         self._closing = False
@@ -172,7 +172,7 @@ class Maintenance:
     def _ship_batch(self, batch: Sequence[Block]) -> None:
         """Upload blocks, then register those that succeeded, even if others failed."""
         visible: list[tuple[Meta, str]] = []
-        arrived: list[tuple[Block, Shipped]] = []
+        arrived: list[tuple[Block, UploadStats]] = []
 
         def upload(block: Block) -> None:
             prefix = block.meta.folder
@@ -187,7 +187,7 @@ class Maintenance:
             for block, shipped in arrived:
                 self._note_shipped(block, shipped)
 
-    def _note_shipped(self, block: Block, shipped: Shipped) -> None:
+    def _note_shipped(self, block: Block, shipped: UploadStats) -> None:
         self._store.blocks.mark_uploaded(block.directory)
         self.last_upload_seconds = time.time()
         self._on_shipped(shipped)

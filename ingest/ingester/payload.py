@@ -16,7 +16,7 @@ Record = PackedPush | SampleRecord
 
 
 @dataclass(slots=True)
-class Received:
+class ReceivedPayload:
     """A decoded payload. The lists have one entry per record, in payload order."""
 
     payload: bytes
@@ -42,9 +42,9 @@ class Received:
                     self.payload = b"".join(self.views)
 
 
-def receive(payload: bytes) -> Received:
+def receive(payload: bytes) -> ReceivedPayload:
     """Decode every record of a payload. A damaged record does not affect the others."""
-    received = Received(payload)
+    received = ReceivedPayload(payload)
     try:
         for view in iter_records(payload):
             received.views.append(view)
@@ -59,7 +59,7 @@ def receive(payload: bytes) -> Received:
 
 
 def admit_all(
-    received: Iterable[Received],
+    received: Iterable[ReceivedPayload],
     known: Mapping[str, TenantTimes],
     half_range_ns: int,
     window_ns_of: Callable[[str], int],
@@ -103,7 +103,7 @@ def _admit(
     return admission
 
 
-def tenant_bytes(received: Iterable[Received], admission: Admission) -> dict[str, int]:
+def tenant_bytes(received: Iterable[ReceivedPayload], admission: Admission) -> dict[str, int]:
     """Return the bytes per tenant of the records with this admission."""
     sizes: dict[str, int] = {}
     for one in received:
@@ -113,7 +113,7 @@ def tenant_bytes(received: Iterable[Received], admission: Admission) -> dict[str
     return sizes
 
 
-def earliest_samples(received: Iterable[Received]) -> dict[str, int]:
+def earliest_samples(received: Iterable[ReceivedPayload]) -> dict[str, int]:
     """Return the time of each tenant's earliest sample of metrics, in Unix milliseconds."""
     earliest: dict[str, int] = {}
     for record in (record for one in received for record in one.records):
@@ -123,6 +123,6 @@ def earliest_samples(received: Iterable[Received]) -> dict[str, int]:
     return earliest
 
 
-def tenants_of(received: Iterable[Received]) -> set[str]:
+def tenants_of(received: Iterable[ReceivedPayload]) -> set[str]:
     """Return the tenants that have records in these payloads."""
     return {record.tenant for one in received for record in one.records if not isinstance(record, RecordError)}

@@ -9,7 +9,7 @@ from ingest.ingester.heads import AnyHead
 from ingest.ingester.marks import HeadMark, decode_mark
 from ingest.profiles.record.record import iter_records
 from ingest.profiles.record.record_columns import RecordError
-from ingest.profiles.stacks.intern_table import SymbolStoreFull
+from ingest.profiles.stacks.intern_table import SymbolStoreFullError
 from ingest.storage.files.errors import StorageError
 from ingest.storage.head.states import HeadState
 from ingest.storage.metrics.record import decode_any
@@ -33,7 +33,7 @@ class TenantHeads:
 
 
 @dataclass(slots=True)
-class Replayed:
+class ReplayResult:
     """The heads and statistics that a replay produced."""
 
     tenants: dict[str, TenantHeads] = field(default_factory=dict)
@@ -56,7 +56,7 @@ class Replayer:
         new_ulid: Callable[[], str],
         now_ns: Callable[[], int],
         has_block: Callable[[str], bool],
-        limiter: ReplayRoom,
+        limiter: ReplayMemoryLimiter,
     ) -> None:
         """``has_block(ulid)`` returns whether a complete local block exists.
 
@@ -70,9 +70,9 @@ class Replayer:
         self._limiter = limiter
         self._memory_bytes: dict[str, int] = {}  # head ULID -> last size reported to the limiter
         self._skipping: dict[str, str] = {}  # tenant -> ULID of the head whose records are not needed any more
-        self.result = Replayed()
+        self.result = ReplayResult()
 
-    def feed(self, records: Iterable[WalRecord]) -> Replayed:
+    def feed(self, records: Iterable[WalRecord]) -> ReplayResult:
         """Apply the records in order and return the result."""
         for record in records:
             match record.kind:
@@ -150,7 +150,7 @@ class Replayer:
         self._note(head.part_id, segment, view)
         try:
             head.append(push)
-        except SymbolStoreFull:
+        except SymbolStoreFullError:
             self.result.unreadable += 1
         memory_bytes = head.memory_bytes
         growth = memory_bytes - self._memory_bytes[head.part_id]
@@ -166,7 +166,7 @@ class Replayer:
         extent[segment] = extent.get(segment, 0) + len(view)
 
 
-class ReplayRoom:
+class ReplayMemoryLimiter:
     """Bounds the memory of heads during a replay by writing the blocks of sealed heads.
 
     The bound is half of the total limit, at which a serving store seals heads. The heads that were open together before

@@ -17,14 +17,14 @@ from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import BlockRegister, Maintenance, MaintenanceConfig
 from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
-from ingest.ingester.store_status import Opened
+from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
 from ingest.reading.answer import answer_ahead
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.samples import OF_SAMPLES, answer_samples
-from ingest.storage.block.shipper import Shipped
+from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.parts.interruption import Abandoned, check_wanted, reading_while
+from ingest.storage.parts.interruption import QueryCancelledError, check_wanted, reading_while
 
 log = structlog.get_logger(__name__)
 
@@ -102,7 +102,7 @@ class Ingester:
         register: BlockRegister,
         maintenance: MaintenanceConfig,
         on_commit: Callable[[list[bytes]], None],
-        on_shipped: Callable[[Shipped], None],
+        on_shipped: Callable[[UploadStats], None],
         on_crash: Callable[[BaseException], None],
     ) -> None:
         self.instance = instance
@@ -130,11 +130,11 @@ class Ingester:
     def lock(self) -> None:
         """Lock the data directory until ``close``. Call this first.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUse` if another process has locked it.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked it.
         """
         self._lock_of_directory.acquire()
 
-    def open(self) -> Opened:
+    def open(self) -> StoreOpenResult:
         """Replay the WALs, logging progress every few seconds. Blocks until the store is restored."""
         self._replay_started = self._last_progress = time.monotonic()
         opened = self._store.open(self._progress)
@@ -242,7 +242,7 @@ class Ingester:
                 else:
                     result = answer_ahead(request, self._store.parts(request.tenant))
             reply(result)
-        except Abandoned:
+        except QueryCancelledError:
             return
         except Exception as error:  # the querier must be notified of any failure
             log.exception("read_failed", op=request.op, tenant=request.tenant)

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ingest.ingester.admission import Admission, TenantTimes, after_part
-from ingest.ingester.block_work import EachBlock, batches, one_by_one
+from ingest.ingester.block_work import BlockExecutor, batches, one_by_one
 from ingest.ingester.checkpoint import CheckpointPlan
 from ingest.ingester.disk import ReadOnly, probe, shortage
 from ingest.ingester.eviction import ROOM_FACTOR, make_room
@@ -32,12 +32,20 @@ from ingest.ingester.head_log import HeadLog
 from ingest.ingester.head_sizes import HeadSizes
 from ingest.ingester.heads import AnyHead
 from ingest.ingester.local_blocks import LocalBlocks
-from ingest.ingester.payload import Received, Record, admit_all, earliest_samples, receive, tenant_bytes, tenants_of
-from ingest.ingester.replay import ReplayRoom
-from ingest.ingester.store_status import Opened, StoreStatus
+from ingest.ingester.payload import (
+    ReceivedPayload,
+    Record,
+    admit_all,
+    earliest_samples,
+    receive,
+    tenant_bytes,
+    tenants_of,
+)
+from ingest.ingester.replay import ReplayMemoryLimiter
+from ingest.ingester.store_status import StoreOpenResult, StoreStatus
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record_columns import RecordError
-from ingest.profiles.stacks.intern_table import SymbolStoreFull
+from ingest.profiles.stacks.intern_table import SymbolStoreFullError
 from ingest.reading.samples import SamplePart
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
@@ -107,7 +115,7 @@ class IngesterStore:
         #: Called during a commit with each tenant's earliest sample time, once the samples are readable.
         self.on_samples: Callable[[Mapping[str, int]], None] = lambda earliest_ms: None
 
-    def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> Opened:
+    def open(self, progress: Callable[[int, int], None] = lambda done_bytes, total_bytes: None) -> StoreOpenResult:
         """Open the local blocks, replay the WALs and start a new segment in each.
 
         The memory limit of heads also applies during the replay: above it, the blocks of sealed heads are written.
@@ -124,11 +132,11 @@ class IngesterStore:
             done_bytes += RECORD_HEADER_BYTES + len(record.data)
             progress(done_bytes, total_bytes)
 
-        limiter = ReplayRoom(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
+        limiter = ReplayMemoryLimiter(self._config.heads_max_bytes // 2, self.write_blocks, self._held_bytes)
         wal, wbl, metrics = (head_log.open(self.blocks.has, limiter, watch) for head_log in self._head_logs.values())
         self._recall_heads()
         progress(total_bytes, total_bytes)
-        return Opened(wal, wbl, metrics, damaged, limiter.written, limiter.failure)
+        return StoreOpenResult(wal, wbl, metrics, damaged, limiter.written, limiter.failure)
 
     def close(self) -> None:
         """Flush and close the WALs. The heads are replayed from them at the next start."""
@@ -206,7 +214,7 @@ class IngesterStore:
 
     # ------------------------------------------------------------------------------------------------ maintenance
 
-    def write_blocks(self, each: EachBlock = one_by_one) -> int:
+    def write_blocks(self, each: BlockExecutor = one_by_one) -> int:
         """Replace every sealed head by its block, and return the number written.
 
         Raises StorageError or OSError if a block cannot be written. Its head then stays readable until the next
@@ -327,7 +335,7 @@ class IngesterStore:
     def _held_bytes(self) -> int:
         return sum(head.memory_bytes for head_log in self._head_logs.values() for head in head_log.heads())
 
-    def _log(self, admission: Admission, received: Sequence[Received]) -> str:
+    def _log(self, admission: Admission, received: Sequence[ReceivedPayload]) -> str:
         """Write the records with this admission to their WAL. Return an error message, or an empty string."""
         payloads = [cut for one in received if (cut := one.cut_to(admission)) is not None]
         try:
@@ -348,7 +356,7 @@ class IngesterStore:
             raise RuntimeError("a record reached a tenant without an open head")
         try:
             outcomes = head.append(record)
-        except SymbolStoreFull:
+        except SymbolStoreFullError:
             return AckCode.OVERLOADED
         if AppendOutcome.PARTLY in outcomes:
             return AckCode.TOO_OLD

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.ingester.head_log import HeadLogOpened
+from ingest.ingester.head_log import HeadLogOpenResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,12 +31,12 @@ class StoreStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class StoreOpenResult:
     """Result of opening a store."""
 
-    wal: HeadLogOpened
-    wbl: HeadLogOpened
-    metrics: HeadLogOpened
+    wal: HeadLogOpenResult
+    wbl: HeadLogOpenResult
+    metrics: HeadLogOpenResult
     damaged_blocks: tuple[str, ...]
     blocks_written: int  #: blocks written during the replay to bound memory
     write_failure: str  #: why writing them failed; empty if it did not

@@ -34,7 +34,7 @@ _CAN_WAIT = frozenset(
 )
 
 
-class Progress(NamedTuple):
+class CompilationProgress(NamedTuple):
     """How many of the first kernel modules are compiled."""
 
     done: int
@@ -73,14 +73,14 @@ def _lock(until: ExitStack, how: int) -> None:
         fcntl.flock(folder, how)
 
 
-def progress() -> Progress | None:
+def progress() -> CompilationProgress | None:
     """Return how far another process is with the first kernels; None when there is nothing to wait for."""
     first = first_kernel_modules()
     missing = kernel_cache.missing(first)
-    return Progress(len(first) - len(missing), len(first)) if missing and is_under_way() else None
+    return CompilationProgress(len(first) - len(missing), len(first)) if missing and is_under_way() else None
 
 
-class Awaited:
+class OptionalKernels:
     """A kernel module that its user can do without."""
 
     def __init__(self, module: str) -> None:

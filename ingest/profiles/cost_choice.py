@@ -17,7 +17,7 @@ class CostView(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class CostChoice:
+class CostFilter:
     """A question about costs. Travels inside read requests."""
 
     view: CostView

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ingest.profiles import direct_kernels as kernels
-from ingest.profiles.compiling import DIRECT_KERNELS, Awaited
+from ingest.profiles.compiling import DIRECT_KERNELS, OptionalKernels
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, told_language
 from ingest.profiles.pprof.normalize import SLOT_SEED, dropped_of, mended_types, plain_type, reserved_labels, with_head
@@ -33,14 +33,14 @@ from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
 #: Most of their arguments come from tuples, which the type checker cannot count.
 _read_profile: Any = kernels.read_profile
 _pack_record: Any = kernels.pack_record
-_IS_AWAITED = Awaited(DIRECT_KERNELS)
+_IS_AWAITED = OptionalKernels(DIRECT_KERNELS)
 #: What is remembered of texts: so many entries in each place, of so many bytes at most.
 _KNOWN, _KNOWN_BYTES = 4096, 1024
 #: The texts of a record name the labels of each group, and seldom come again where groups are many.
 _KNOWN_GROUPS = 8
 
 
-class Group(NamedTuple):
+class FastPathGroup(NamedTuple):
     """The samples of a profile that have the same labels."""
 
     labels: Labels
@@ -53,12 +53,14 @@ class Group(NamedTuple):
 
 
 @dataclass(slots=True)
-class Direct:
-    """A profile ready to be sent to its ingesters, with the fields of :class:`~ingest.profiles.prepare.Prepared`."""
+class FastPathProfile:
+    """A profile ready to be sent to its ingesters, with the fields of
+    :class:`~ingest.profiles.prepare.PreparedProfile`.
+    """
 
     columns: tuple[Any, ...]  #: as the kernels have them
     text_bytes: int  #: of its types and of the labels of all groups
-    groups: tuple[Group, ...]
+    groups: tuple[FastPathGroup, ...]
     raw_bytes: int
     time_ns: int
     language: Language
@@ -67,7 +69,7 @@ class Direct:
     rejected_groups: tuple[Rejection, ...] = ()
     damaged_text: str = ""
 
-    def record(self, tenant: str, received_ns: int, groups: Sequence[Group]) -> bytes:
+    def record(self, tenant: str, received_ns: int, groups: Sequence[FastPathGroup]) -> bytes:
         """Return the push record of some of its groups. Raises RecordError for one that no ingester would read."""
         labels, types, periods, ids, _, _, numbers = zip(*groups, strict=True)
         has_few_texts = self.text_bytes <= _KNOWN_BYTES and len(groups) <= _KNOWN_GROUPS
@@ -90,7 +92,7 @@ def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tu
 _known_texts = lru_cache(_KNOWN)(_texts)
 
 
-class DirectReader:
+class FastPathDecoder:
     """Reads the profiles that one tenant pushes with the same labels. Thread-safe: it does not change."""
 
     __slots__ = ("_arguments", "_label_bytes", "_labels", "_limits", "_tenant")
@@ -118,7 +120,7 @@ class DirectReader:
             SLOT_SEED,
         )
 
-    def read(self, data: bytes, now_ns: int) -> Direct | None:
+    def read(self, data: bytes, now_ns: int) -> FastPathProfile | None:
         """Return an uncompressed profile that was received now.
 
         None for one that is not ordinary, and while a first start still compiles the kernels.
@@ -148,14 +150,14 @@ class DirectReader:
             if series is None:
                 return None
             profile_id = profile_id_in(series.digest, time_ns, *digests[number])
-            groups.append(Group(series.labels, *types, profile_id, series.placement, counts[number], number))
+            groups.append(FastPathGroup(series.labels, *types, profile_id, series.placement, counts[number], number))
         if len(groups) > 1 and len({group.placement for group in groups}) < len(groups):  # to be summed
             return None
         suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), types[0], duration_ns)
         if (odd_time := suspect_time(told_ns, duration_ns, now_ns)) is not None:
             suspects.append(odd_time)
         counters = numbers[kernels.AT_COUNTERS :]
-        return Direct(
+        return FastPathProfile(
             columns=(wide, narrow, single, rows, report),
             text_bytes=len(texts) + self._label_bytes,
             groups=tuple(groups),
@@ -172,7 +174,7 @@ class DirectReader:
         return None if isinstance(found, Rejection) else found
 
 
-_series = DirectReader.series
+_series = FastPathDecoder.series
 _known_series = lru_cache(2 * _KNOWN)(_series)
 
 

@@ -74,7 +74,9 @@ _QUOTE, _BACKSLASH, _SPACE = 0x22, 0x5C, 0x20
 
 @kernel
 def _tables(raw: U8, header: I64) -> Any:
-    """Return whether the message could be read, and its tables as :class:`~ingest.profiles.pprof.decode.Decoded`."""
+    """Return whether the message could be read, and its tables as
+    :class:`~ingest.profiles.pprof.decode.DecodedProfile`.
+    """
     is_read = count_records(raw, header) == OK
     size = 0
     for table in range(len(COLUMNS)):

@@ -12,7 +12,7 @@ from yaml.constructor import SafeConstructor
 from ingest.profiles.bounded_yaml import MAX_NODES, BoundedComposer, YamlLimitError
 
 
-class NotPlain(ValueError):
+class InvalidYamlError(ValueError):
     """The text cannot be parsed; the message says why."""
 
 
@@ -30,14 +30,14 @@ class _RuleComposer(BoundedComposer):
 
 
 def load(text: str) -> Any:
-    """Return the value of a document; None if it is empty. Raises NotPlain."""
+    """Return the value of a document; None if it is empty. Raises InvalidYamlError."""
     node = compose(text)
     with _explained():
         return None if node is None else SafeConstructor().construct_document(node)
 
 
 def compose(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
-    """Return a document as nodes, which have line numbers; None if it is empty. Raises NotPlain."""
+    """Return a document as nodes, which have line numbers; None if it is empty. Raises InvalidYamlError."""
     with _explained():
         return _RuleComposer(text, max_nodes).get_single_node()
 
@@ -47,6 +47,6 @@ def _explained() -> Iterator[None]:
     try:
         yield
     except YamlLimitError as error:
-        raise NotPlain(f"The rules are rejected: {error}.") from error
+        raise InvalidYamlError(f"The rules are rejected: {error}.") from error
     except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # as constructors of tags raise them
-        raise NotPlain(f"The rules are neither YAML nor JSON: {' '.join(str(error).split())[:300]}.") from error
+        raise InvalidYamlError(f"The rules are neither YAML nor JSON: {' '.join(str(error).split())[:300]}.") from error

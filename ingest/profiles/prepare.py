@@ -26,11 +26,11 @@ from ingest.profiles.labels.profile_type import is_gauge_type
 from ingest.profiles.labels.relabel import RelabelRule, relabel
 from ingest.profiles.labels.relabel_text import relabeling_of
 from ingest.profiles.limits import Limits
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.go import without_type_parameters
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.language import Language, language_of
-from ingest.profiles.pprof.normalize import Normalized, merge_rows, normalize, sample_types_of
+from ingest.profiles.pprof.normalize import NormalizedProfile, merge_rows, normalize, sample_types_of
 from ingest.profiles.pprof.source import with_source
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
@@ -38,7 +38,7 @@ from ingest.profiles.record.identity import profile_id_in, series_digest
 from ingest.profiles.record.record import encode_record
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
-from ingest.profiles.validate import Checked, check_profile, check_size
+from ingest.profiles.validate import ValidatedProfile, check_profile, check_size
 
 _NO_SPANS = np.zeros(0, np.uint64)
 #: Sets of sample labels whose series are remembered, some 2 kB each, and the characters that such a set may have
@@ -62,7 +62,7 @@ class PreparedGroup(ProfileGroup):
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedProfile:
     """A profile ready to be sent to its ingesters."""
 
     symbols: Symbols
@@ -90,7 +90,7 @@ class StoredSeries(NamedTuple):
 
 def prepare_profile(
     raw: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int
-) -> Prepared | Rejection:
+) -> PreparedProfile | Rejection:
     """Prepare one pushed pprof profile, gzipped or not.
 
     ``series_labels`` come from :func:`ingest.profiles.labels.labels.prepare_series_labels`. The result is a function of
@@ -110,7 +110,7 @@ def inflate_profile(raw: bytes, limits: Limits) -> bytes | Rejection:
 
 def prepare_message(
     data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int
-) -> Prepared | Rejection:
+) -> PreparedProfile | Rejection:
     """Prepare one pushed profile as :func:`prepare_profile` does, once it is decompressed."""
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
@@ -136,13 +136,13 @@ def prepare_message(
 
 
 def _normalized(
-    decoded: Decoded,
-    checked: Checked,
+    decoded: DecodedProfile,
+    checked: ValidatedProfile,
     language: Language,
     series_labels: Labels,
     rules: Sequence[RelabelRule],
     limits: Limits,
-) -> Normalized | Rejection:
+) -> NormalizedProfile | Rejection:
     """Mend what the language asks for, leave out the sample types that rules drop, and normalise."""
     decoded, digests = with_source(decoded, checked.string_digests, series_labels)
     if language is Language.GO:
@@ -162,7 +162,7 @@ def _keeps(rules: Sequence[RelabelRule], series_labels: Labels, kind: SampleType
     return relabel(rules, tuple(labels.items())) is not None
 
 
-def _with_sample_types(decoded: Decoded, columns: list[int]) -> Decoded:
+def _with_sample_types(decoded: DecodedProfile, columns: list[int]) -> DecodedProfile:
     """Return a checked profile with only these columns of values."""
     if len(columns) == decoded.type_count:
         return decoded
@@ -172,14 +172,14 @@ def _with_sample_types(decoded: Decoded, columns: list[int]) -> Decoded:
 
 
 def _prepared(
-    normalized: Normalized,
-    checked: Checked,
+    normalized: NormalizedProfile,
+    checked: ValidatedProfile,
     language: Language,
     tenant: str,
     series_labels: Labels,
     limits: Limits,
     now_ns: int,
-) -> Prepared:
+) -> PreparedProfile:
     """Divide a normalised profile into its groups and tell of what is left out and odd."""
     decoded, dropped = normalized.decoded, normalized.dropped
     if checked.truncated_strings:
@@ -210,7 +210,7 @@ def _prepared(
             dropped[DROPPED_BY_RULES] = dropped_sets
         if series:
             groups = _groups(normalized, series, group_of_set, checked.time_ns)
-    return Prepared(
+    return PreparedProfile(
         normalized.symbols,
         groups,
         checked.raw_bytes,
@@ -289,7 +289,7 @@ def _characters(labels: Labels) -> int:
 
 
 def _groups(
-    normalized: Normalized, series: Sequence[StoredSeries], group_of_set: list[int], time_ns: int
+    normalized: NormalizedProfile, series: Sequence[StoredSeries], group_of_set: list[int], time_ns: int
 ) -> tuple[PreparedGroup, ...]:
     """Return a group for each series; label sets that lead to the same one are summed."""
     rows = merge_rows(normalized, group_of_set, len(series))

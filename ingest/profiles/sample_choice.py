@@ -33,7 +33,7 @@ class Band:
 
 
 @dataclass(frozen=True, slots=True)
-class SampleChoice:
+class SampleFilter:
     """The choice; what is empty or 0 chooses nothing away. Travels inside read requests."""
 
     profile_ids: tuple[bytes, ...] = ()  #: only profiles of these identities, 16 bytes each
@@ -75,4 +75,4 @@ class SampleChoice:
         return self.keep_locations > 0 or self.aggregate_callees
 
 
-EVERY_SAMPLE = SampleChoice()
+EVERY_SAMPLE = SampleFilter()

@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ingest.profiles.formats.convert import read_text
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.flamebearer import is_flamebearer, read_flamebearer
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.text import utf8_file
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
@@ -52,13 +52,15 @@ def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfi
         text = utf8_file(read_text(data, limits))
         if is_flamebearer(text):
             return (UploadedProfile(*read_flamebearer(text, limits)),)
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
     imported = import_file(text, ImportHints(now_ns=now_ns), limits)
     return imported if isinstance(imported, Rejection) else _merged(imported.profiles, limits, now_ns)
 
 
-def _merged(converted: Iterable[Converted], limits: Limits, now_ns: int) -> tuple[UploadedProfile, ...] | Rejection:
+def _merged(
+    converted: Iterable[ConvertedProfile], limits: Limits, now_ns: int
+) -> tuple[UploadedProfile, ...] | Rejection:
     """Sum up by type of value all that a file was converted to."""
     found: dict[tuple[SampleType, SampleType], list[StackProfile]] = {}
     for one in converted:

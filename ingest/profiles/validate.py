@@ -22,7 +22,7 @@ import numpy as np
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import check_kernels as check
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.digest_kernels import digest_strings
 from ingest.profiles.pprof.text_kernels import mend_texts
 from ingest.profiles.reasons import Reason, Rejection
@@ -34,10 +34,10 @@ MAX_SAMPLE_TYPES = 256
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class ValidatedProfile:
     """A decoded profile after validation, without its tables, which may have been mended in place."""
 
-    decoded: Decoded  #: the profile, mended
+    decoded: DecodedProfile  #: the profile, mended
     time_ns: int  #: the profile's own time, or now when it has none
     string_digests: U64  #: uint64[S, 2]
     truncated_strings: int
@@ -56,7 +56,7 @@ def check_size(size_bytes: int, limits: Limits) -> Rejection | None:
     )
 
 
-def check_profile(decoded: Decoded, limits: Limits, now_ns: int) -> Checked | Rejection:
+def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> ValidatedProfile | Rejection:
     """Judge a decoded profile; cuts long strings and mends function ids in its tables."""
     time_ns = int(decoded.header[wire.TIME_NANOS])
     if not 0 < decoded.type_count <= MAX_SAMPLE_TYPES:
@@ -90,10 +90,10 @@ def check_profile(decoded: Decoded, limits: Limits, now_ns: int) -> Checked | Re
         decoded, mended, first = _with_valid_texts(decoded, limits)
         digest_strings(decoded.raw, decoded.strings, digests)
     truncated = int(report[check.TRUNCATED_STRINGS])
-    return Checked(decoded, time_ns if time_ns > 0 else now_ns, digests, truncated, mended, first, size_bytes)
+    return ValidatedProfile(decoded, time_ns if time_ns > 0 else now_ns, digests, truncated, mended, first, size_bytes)
 
 
-def _with_valid_texts(decoded: Decoded, limits: Limits) -> tuple[Decoded, int, str]:
+def _with_valid_texts(decoded: DecodedProfile, limits: Limits) -> tuple[DecodedProfile, int, str]:
     """Return a profile whose strings are all UTF-8, how many were not, and the first of these."""
     report = np.zeros(2, np.int64)
     texts = np.zeros(mend_texts(decoded.raw, decoded.strings, np.zeros(0, np.uint8), report), np.uint8)
@@ -136,7 +136,7 @@ def _check_sample_count(count: int, limits: Limits) -> Rejection | None:
     )
 
 
-def _broken_rule(status: int, index: int, number: int, decoded: Decoded, limits: Limits) -> Rejection:
+def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, limits: Limits) -> Rejection:
     """Return the refusal for a rule that the tables break."""
     if status == check.SAMPLE_LABELS:
         return Rejection(

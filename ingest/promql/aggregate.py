@@ -14,7 +14,18 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql import histogram_math
 from ingest.promql import window_kernels as kernels
 from ingest.promql.notes import MIXED_SCHEMAS, RECONCILED, Notes
-from ingest.promql.series import F64, I64, Flags, Labels, Placed, QueryError, Scalar, Vector, some_of, with_label
+from ingest.promql.series import (
+    F64,
+    I64,
+    Flags,
+    IndexedHistograms,
+    Labels,
+    QueryError,
+    Scalar,
+    Vector,
+    some_of,
+    with_label,
+)
 
 #: A label set without metric name -> that of its group.
 Grouping = Callable[[Labels], Labels]
@@ -110,7 +121,7 @@ def folded(
 
 
 def _with_totals(
-    floats: Vector, vector: Vector, placed: Placed, group_of: Grouping, notes: Notes, *, are_means: bool
+    floats: Vector, vector: Vector, placed: IndexedHistograms, group_of: Grouping, notes: Notes, *, are_means: bool
 ) -> Vector:
     """Return the results for floats with those for histograms. A group that has both at a step has none."""
     members = Members(Vector(vector.labels, placed.rows.astype(np.float64), vector.is_histogram), group_of)

@@ -29,13 +29,13 @@ from ingest.promql.range_functions import Windows, windows_of
 from ingest.promql.series import (
     I64,
     STALE,
+    IndexedHistograms,
     Labels,
-    Placed,
     QueryError,
     Scalar,
     Series,
     SeriesSource,
-    TooManySamples,
+    TooManySamplesError,
     Vector,
     check_buckets,
     empty_vector,
@@ -114,7 +114,7 @@ class Evaluator:
     def _of_steps(self, expression: ast.Expr, steps: I64) -> Value:
         try:
             return self._at(expression, steps)
-        except TooManySamples:
+        except TooManySamplesError:
             if len(steps) == 1:
                 raise
         return self._joined(list(self._in_parts(expression, steps)))
@@ -126,7 +126,7 @@ class Evaluator:
             self._check_time()
             try:
                 value = self._at(expression, steps[at : at + size])
-            except TooManySamples:
+            except TooManySamplesError:
                 if size == 1:
                     raise
                 size, may_grow = size // 2, False
@@ -160,9 +160,9 @@ class Evaluator:
         check_buckets(sum(len(table.keys) for table in tables))
         numbers, before = np.full(values.shape, -1), 0
         for one, table, place, (first, last) in zip(vectors, tables, places, pairwise(ends), strict=True):
-            own = Placed.of(one.is_histogram, table)
+            own = IndexedHistograms.of(one.is_histogram, table)
             numbers[place, first:last], before = np.where(own.flags, own.rows + before, -1), before + len(table)
-        return Vector(list(rows), values, present, Placed(numbers, Histograms.joined(tables)))
+        return Vector(list(rows), values, present, IndexedHistograms(numbers, Histograms.joined(tables)))
 
     def samples(self, expression: ast.Expr) -> Series:
         """Return the samples that a range, such as ``x[5m]`` or ``x[5m:30s]``, means at the end of the query."""
@@ -546,7 +546,9 @@ def _negated(value: Vector | Scalar) -> Vector | Scalar:
     if not isinstance(value, Vector):
         return -value
     if placed := value.histograms:
-        placed = Placed(placed.rows, histogram_math.multiplied(placed.table, np.full(len(placed.table), -1.0)))
+        placed = IndexedHistograms(
+            placed.rows, histogram_math.multiplied(placed.table, np.full(len(placed.table), -1.0))
+        )
     return Vector(value.labels, -value.values, value.present, placed).unnamed()
 
 
@@ -557,10 +559,10 @@ def _named(function: str, found: Vector) -> Vector:
     return replace(found, histograms=found.histograms and _without_resets(found.histograms))
 
 
-def _without_resets(placed: Placed) -> Placed:
+def _without_resets(placed: IndexedHistograms) -> IndexedHistograms:
     """Return histograms that do not say that their counter began anew: a sample may stand for many steps."""
     hints = placed.table.heads[:, HINT]
-    return Placed(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))
+    return IndexedHistograms(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))
 
 
 def _as_vector(number: Scalar) -> Vector:

@@ -26,7 +26,7 @@ _SMALL: Final = 2.0**-32
 _AMOUNTS: Final = [ZERO, COUNT, SUM]
 
 
-class Sums(NamedTuple):
+class HistogramSums(NamedTuple):
     """Sums of histograms."""
 
     histograms: Histograms
@@ -34,8 +34,8 @@ class Sums(NamedTuple):
     is_reconciled: Flags  #: custom bounds differed: those that all terms have are left
 
 
-def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> Sums:
-    """Return the sum of each window of terms, which are rows of the table; none is empty. Raises TooManySamples.
+def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> HistogramSums:
+    """Return the sum of each window of terms, which are rows of the table; none is empty. Raises TooManySamplesError.
 
     A sum has the coarsest schema and the widest zero bucket of its terms. It is a gauge if one of them is.
     """
@@ -49,10 +49,10 @@ def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> 
         room = min(2 * room, MAX_BUCKETS)
         keys, counts = np.resize(keys, room), np.resize(counts, room)
     found = Histograms(heads, offsets, keys[: offsets[-1]], counts[: offsets[-1]])
-    return Sums(found.compacted(), outcomes != kernels.INCOMPATIBLE, outcomes == kernels.RECONCILED)
+    return HistogramSums(found.compacted(), outcomes != kernels.INCOMPATIBLE, outcomes == kernels.RECONCILED)
 
 
-def totals(table: Histograms, terms: I64, low: I64, high: I64, *, are_means: bool = False) -> Sums:
+def totals(table: Histograms, terms: I64, low: I64, high: I64, *, are_means: bool = False) -> HistogramSums:
     """Return the sum or the mean of each window of terms."""
     sums = add_up(table, terms, np.full(len(terms), _SMALL if are_means else 1.0), low, high)
     return (
@@ -62,7 +62,7 @@ def totals(table: Histograms, terms: I64, low: I64, high: I64, *, are_means: boo
     )
 
 
-def pairwise_sums(table: Histograms, left: I64, right: I64, sign: float) -> Sums:
+def pairwise_sums(table: Histograms, left: I64, right: I64, sign: float) -> HistogramSums:
     """Return ``left + sign * right`` for these rows of the table."""
     low = 2 * np.arange(len(left))
     return add_up(table, np.column_stack((left, right)).ravel(), np.tile([1.0, sign], len(left)), low, low + 2)

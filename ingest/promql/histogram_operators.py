@@ -9,14 +9,14 @@ import numpy as np
 from ingest.profiles.histograms import GAUGE, Histograms
 from ingest.promql import histogram_math as math
 from ingest.promql.notes import RECONCILED, Notes
-from ingest.promql.series import F64, Flags, Placed, Vector
+from ingest.promql.series import F64, Flags, IndexedHistograms, Vector
 
 
 class Operand(NamedTuple):
     """One side of an operator: values by series and step, or by step alone."""
 
     values: F64
-    histograms: Placed | None = None
+    histograms: IndexedHistograms | None = None
 
     def at(self, cells: Flags) -> F64:
         """Return the floats in these cells."""

@@ -13,7 +13,7 @@ from ingest.profiles.histograms import COUNT, GAUGE, HINT, offsets_of
 from ingest.promql import histogram_math as math
 from ingest.promql.notes import IGNORED_IN_RANGE, MIXED_SCHEMAS, MIXED_TYPES, NOT_COUNTER, NOT_GAUGE, RECONCILED, Notes
 from ingest.promql.range_functions import OF_ONE_RANGE, Windows
-from ingest.promql.series import F64, I64, Flags, Placed, Vector, check_buckets, some_of
+from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Vector, check_buckets, some_of
 from ingest.promql.window_kernels import EXTRAPOLATION
 
 _MS_PER_SECOND: Final = 1000.0
@@ -47,7 +47,7 @@ _OfFloats = Callable[[Windows], Vector]
 class _Mixed:
     """Windows that may have both kinds of samples."""
 
-    def __init__(self, windows: Windows, placed: Placed, notes: Notes) -> None:
+    def __init__(self, windows: Windows, placed: IndexedHistograms, notes: Notes) -> None:
         self._all, self._placed, self._table, self._notes = windows, placed, placed.table, notes
         self._is_histogram = placed.flags
         before = offsets_of(self._is_histogram)
@@ -97,7 +97,7 @@ class _Mixed:
         sums = sums._replace(histograms=math.multiplied(sums.histograms, factors).with_hints(GAUGE))
         return self._result(of_floats(self.floats).where(~self.has_both), cells, sums, "subtraction")
 
-    def _growth(self, first: I64, last: I64) -> math.Sums:
+    def _growth(self, first: I64, last: I64) -> math.HistogramSums:
         """Return by how much counters grew: the last less the first, and what they had before each reset.
 
         A first sample that a reset follows would be taken away and added again. It is left out: its buckets may be of
@@ -169,7 +169,7 @@ class _Mixed:
     def _warn(self, sentence: str, cells: Flags, is_meant: Flags) -> None:
         self._notes.warn_of(sentence, self._all.labels, some_of(cells, is_meant))
 
-    def _result(self, floats: Vector, cells: Flags, sums: math.Sums, operation: str) -> Vector:
+    def _result(self, floats: Vector, cells: Flags, sums: math.HistogramSums, operation: str) -> Vector:
         self._warn(MIXED_SCHEMAS, cells, ~sums.is_compatible)
         if sums.is_reconciled.any():
             self._notes.inform(f"{RECONCILED} {operation}")

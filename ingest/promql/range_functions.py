@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from ingest.promql import window_kernels as kernels
-from ingest.promql.series import F64, I64, Flags, Labels, Placed, QueryError, Scalar, Series, Vector
+from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Labels, QueryError, Scalar, Series, Vector
 
 _MS_PER_SECOND: Final = 1000.0
 
@@ -26,7 +26,7 @@ class Windows:
     ends_ms: I64  #: by step
     length_ms: int
     steps_ms: I64  #: when the steps are evaluated, which an offset or @ moves the windows away from
-    histograms: Placed | None = None  #: the functions here are not for windows that have any
+    histograms: IndexedHistograms | None = None  #: the functions here are not for windows that have any
 
     @property
     def filled(self) -> Flags:

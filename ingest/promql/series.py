@@ -32,34 +32,34 @@ class QuerySyntaxError(QueryError):
     """The text is no query."""
 
 
-class TooManySamples(QueryError):
+class TooManySamplesError(QueryError):
     """A source has more samples for a selector than it hands over at once; those of a shorter range may be fewer."""
 
 
 def check_buckets(count: int) -> None:
-    """Raise TooManySamples for more buckets than there may be at once."""
+    """Raise TooManySamplesError for more buckets than there may be at once."""
     if count > MAX_BUCKETS:
-        raise TooManySamples(
+        raise TooManySamplesError(
             f"the histograms of the query have more than {MAX_BUCKETS} buckets; choose fewer series or a longer step"
         )
 
 
 @dataclass(frozen=True, slots=True)
-class Placed:
+class IndexedHistograms:
     """The native histograms among some values, which have NaN in their places."""
 
     rows: I64  #: in the shape of the values: the row of the table, or -1 for a float
     table: Histograms
 
     @classmethod
-    def of(cls, flags: Flags, table: Histograms) -> Placed:
+    def of(cls, flags: Flags, table: Histograms) -> IndexedHistograms:
         """Return the histograms of a table in these places, in their order."""
         rows = np.full(flags.shape, -1)
         rows[flags] = np.arange(len(table))
         return cls(rows, table)
 
     @classmethod
-    def joined(cls, parts: Sequence[Series] | Sequence[Vector]) -> Placed | None:
+    def joined(cls, parts: Sequence[Series] | Sequence[Vector]) -> IndexedHistograms | None:
         """Return the histograms of parts whose values are joined along their first axis."""
         tables = [part.histograms.table for part in parts if part.histograms is not None]
         if not tables:
@@ -79,17 +79,17 @@ class Placed:
         """Which of the values are histograms."""
         return self.rows >= 0
 
-    def __getitem__(self, chosen: Any) -> Placed:
-        return Placed(self.rows[chosen], self.table)
+    def __getitem__(self, chosen: Any) -> IndexedHistograms:
+        return IndexedHistograms(self.rows[chosen], self.table)
 
-    def at(self, places: I64, present: Flags) -> Placed:
+    def at(self, places: I64, present: Flags) -> IndexedHistograms:
         """Return those among the samples at these places, which count only where ``present`` is true."""
         rows = np.full(places.shape, -1)
         rows[present] = self.rows[places[present]]
-        return Placed(rows, self.table)
+        return IndexedHistograms(rows, self.table)
 
-    def in_order(self) -> Placed | None:
-        """Return the same with a row of the table for each place, in their order. Raises TooManySamples."""
+    def in_order(self) -> IndexedHistograms | None:
+        """Return the same with a row of the table for each place, in their order. Raises TooManySamplesError."""
         flags = self.flags
         rows = self.rows[flags]
         if not len(rows):
@@ -97,7 +97,7 @@ class Placed:
         if len(rows) == len(self.table) and (np.diff(rows) == 1).all():
             return self
         check_buckets(int(self.table.sizes[rows].sum()) + HEAD_WEIGHT * len(rows))
-        return Placed.of(flags, self.table[rows])
+        return IndexedHistograms.of(flags, self.table[rows])
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class Series:
     offsets: I64
     times_ms: I64
     values: F64
-    histograms: Placed | None = None  #: :meth:`Placed.in_order`
+    histograms: IndexedHistograms | None = None  #: :meth:`IndexedHistograms.in_order`
 
     def selected(self, rows: I64) -> Series:
         """Return these series in this order."""
@@ -155,7 +155,7 @@ class Series:
             np.searchsorted(series[order], np.arange(len(numbers) + 1)),
             times_ms[order],
             np.concatenate((self.values, np.full(len(table), np.nan)))[order],
-            Placed(np.maximum(order - len(self.values), -1), table).in_order(),
+            IndexedHistograms(np.maximum(order - len(self.values), -1), table).in_order(),
         )
 
 
@@ -173,7 +173,7 @@ class Vector:
     labels: Sequence[Labels]
     values: F64  #: by series and step
     present: Flags  #: the same
-    histograms: Placed | None = None
+    histograms: IndexedHistograms | None = None
 
     @property
     def is_histogram(self) -> Flags:
@@ -195,7 +195,7 @@ class Vector:
             self if self.histograms is None else Vector(self.labels, self.values, self.present & ~self.histograms.flags)
         )
 
-    def histograms_at(self, cells: Flags) -> Placed | None:
+    def histograms_at(self, cells: Flags) -> IndexedHistograms | None:
         """Return the histograms among the values in these cells, for a :class:`Series` of them.
 
         ``cells`` may have further rows, of series that the vector has not.
@@ -204,7 +204,7 @@ class Vector:
             return None
         rows = np.full(cells.shape, -1)
         rows[: len(self.labels)] = np.where(self.present, self.histograms.rows, -1)
-        return Placed(rows[cells], self.histograms.table).in_order()
+        return IndexedHistograms(rows[cells], self.histograms.table).in_order()
 
     def table_of(self, cells: Flags) -> Histograms:
         """Return the histograms in these cells, by series and step."""
@@ -213,14 +213,16 @@ class Vector:
 
     def with_histograms(self, cells: Flags, table: Histograms, kept: Flags | None = None) -> Vector:
         """Return the vector with histograms in cells that are empty: one for each, of which some may not be kept."""
-        rows = Placed.of(cells, table).rows
+        rows = IndexedHistograms.of(cells, table).rows
         if kept is not None:
             cells = some_of(cells, kept)
             rows[~cells] = -1
         if self.histograms is not None:
             rows = np.where(cells, rows + len(self.histograms.table), self.histograms.rows)
             table = Histograms.joined([self.histograms.table, table])
-        return Vector(self.labels, np.where(cells, np.nan, self.values), self.present | cells, Placed(rows, table))
+        return Vector(
+            self.labels, np.where(cells, np.nan, self.values), self.present | cells, IndexedHistograms(rows, table)
+        )
 
     def renamed(self, labels: Iterable[Labels]) -> Vector:
         """Return the same values under other labels. Rows that become equal are one if they never are together.
@@ -233,7 +235,7 @@ class Vector:
             return Vector(list(rows), self.values, self.present, self.histograms)
         values = np.zeros((len(rows), self.values.shape[1]))
         present = np.zeros(values.shape, np.bool_)
-        histograms = self.histograms and Placed(np.full(values.shape, -1), self.histograms.table)
+        histograms = self.histograms and IndexedHistograms(np.full(values.shape, -1), self.histograms.table)
         for row, into in enumerate(target):
             here = self.present[row]
             if (present[into] & here).any():
@@ -255,7 +257,7 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
         [labels for one in vectors for labels in one.labels],
         np.concatenate([one.values for one in vectors]),
         np.concatenate([one.present for one in vectors]),
-        Placed.joined(vectors),
+        IndexedHistograms.joined(vectors),
     )
 
 

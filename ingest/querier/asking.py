@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class QuorumGroup:
     """Instances that count together."""
 
     name: str
@@ -26,7 +26,7 @@ class Group:
 
 
 @dataclass(frozen=True, slots=True)
-class Next:
+class NextStep:
     """Next step after an event."""
 
     ask: tuple[str, ...] = ()  #: send the question to these now
@@ -34,10 +34,10 @@ class Next:
     done: bool = False  #: there is nothing more to wait for
 
 
-class Asking:
+class QuorumReadTracker:
     """One round of questions. Not thread-safe."""
 
-    def __init__(self, groups: Sequence[Group], needed: int, hedge_seconds: float) -> None:
+    def __init__(self, groups: Sequence[QuorumGroup], needed: int, hedge_seconds: float) -> None:
         """``groups`` come in the order of preference, ``needed`` of them have to be complete.
 
         Raises ValueError for a negative delay, and when nobody would be needed: such an answer would hold nothing.
@@ -65,22 +65,22 @@ class Asking:
         """Return the members of the groups that are asked first, so many."""
         return frozenset(member for group in self._groups[:groups] for member in group.members)
 
-    def started(self, now_seconds: float) -> Next:
+    def started(self, now_seconds: float) -> NextStep:
         """Begin."""
         return self._go_on(now_seconds, 0)
 
-    def answered(self, source: str, is_good: bool, now_seconds: float) -> Next:
+    def answered(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
         """Note an answer; one that is not good (an error, or damaged data) does not count for its group."""
         (self._good if is_good else self._failed).add(source)
         return self._go_on(now_seconds, 0)
 
-    def waited(self, now_seconds: float) -> Next:
+    def waited(self, now_seconds: float) -> NextStep:
         """Handle the passing of time: once the delay is over, one more group is asked."""
         return self._go_on(now_seconds, int(now_seconds >= self._wake_at_seconds))
 
-    def _go_on(self, now_seconds: float, hedges: int) -> Next:
+    def _go_on(self, now_seconds: float, hedges: int) -> NextStep:
         if self.is_complete:
-            return Next(done=True)
+            return NextStep(done=True)
         begun = self._groups[: self._begun]
         hopeful = sum(group.is_whole and not self._failed.intersection(group.members) for group in begun)
         ask = self._begin(max(hedges, self._needed - hopeful))
@@ -88,7 +88,7 @@ class Asking:
             self._asked.update(ask)
             self._wake_at_seconds = now_seconds + self._hedge_seconds
         wake_at_seconds = self._wake_at_seconds if self._begun < len(self._groups) else None
-        return Next(ask, wake_at_seconds, done=self._asked <= self._good | self._failed)
+        return NextStep(ask, wake_at_seconds, done=self._asked <= self._good | self._failed)
 
     def _begin(self, wanted: int) -> tuple[str, ...]:
         """Return the members of up to ``wanted`` more groups; of all that are left when no whole one is."""

@@ -9,13 +9,13 @@ from typing import Any, Final, Literal
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import Answer, Selection
+from ingest.querier.types import QueryResult, Selection
 from ingest.storage.parts.costs import Costs, added, decode_costs, summed
 
 Order = Literal["self", "total"]
@@ -34,7 +34,7 @@ class CostQuery:
     """A question about the profiles of CPU time in a selection, which has no profile type."""
 
     selection: Selection
-    choice: CostChoice
+    choice: CostFilter
     order: Order
     limit: int  #: rows of each list
 
@@ -71,14 +71,14 @@ class CostReport:
     lists: dict[str, CostList] = field(default_factory=dict)  #: libraries, services, functions or callers
 
 
-def cost_report(querier: Querier, query: CostQuery) -> Answer[CostReport]:
-    """Return the costs in a selection. Raises QueryRefused and Unavailable."""
+def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
+    """Return the costs in a selection. Raises QueryRejectedError and UnavailableError."""
     sel, choice = query.selection, query.choice
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
     # Types are listed from profiles. Where retention has deleted all of them, roll-ups still have their costs.
     cpu_types = [one for one in types.value if one.is_cpu_time] or [_USUAL_CPU_TYPE]
     of_type = {one: replace(sel, profile_type=one) for one in cpu_types}
-    lists = {one: querier.costs(of_type[one], CostChoice(CostView.LIBRARIES)) for one in of_type}
+    lists = {one: querier.costs(of_type[one], CostFilter(CostView.LIBRARIES)) for one in of_type}
     tables = {one: added(decode_costs(reply.table) for reply in found.value) for one, found in lists.items()}
     chosen, times_ns, others = _one_type_a_service(tables)
     answers = list(lists.values())
@@ -93,7 +93,7 @@ def cost_report(querier: Querier, query: CostQuery) -> Answer[CostReport]:
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * _NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
     sources = together([types.sources, *(one.sources for one in answers)])
-    return Answer(report, sources, sum(one.profiles for one in lists.values()))
+    return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
 
 
 def monthly(cores: float, core_hour_price: float) -> float:

@@ -19,7 +19,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import matchers_from_json, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import U64
-from ingest.querier.plan import PartDigest, PartIdentities, PartRead, Plan, is_all_of, make_plan, settle
+from ingest.querier.plan import PartDigest, PartIdentities, PartRead, ReadPlan, is_all_of, make_plan, settle
 from ingest.querier.ports import (
     BUCKET,
     BlockTotals,
@@ -30,10 +30,10 @@ from ingest.querier.ports import (
     MinimizedReads,
     Sources,
 )
-from ingest.querier.reading import Reading
-from ingest.querier.rolled_up import RolledUp, Rollups, rows_of_blocks
+from ingest.querier.reading import ReadSources
+from ingest.querier.rolled_up import RollupQuerier, RollupResult, rows_of_blocks
 from ingest.querier.time_weights import ProcessLayout
-from ingest.querier.types import QueryRefused, SourceReport, Unavailable
+from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
 from ingest.reading.messages import (
     BlockRef,
     PartSelection,
@@ -50,7 +50,7 @@ MAX_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Gathered:
+class FanoutResult:
     """The replies that together hold every row of the selection once, and who is missing from them."""
 
     replies: tuple[ReadReply, ...]
@@ -58,11 +58,11 @@ class Gathered:
     rows: int
 
 
-class _Interrupted(Exception):
+class _StalePlanError(Exception):
     """A source failed or a part went away after the plan was made: the plan has to be made again."""
 
 
-class Gatherer:
+class QueryFanout:
     """Asks sources. Thread-safe: each reading keeps its own state."""
 
     def __init__(
@@ -74,7 +74,7 @@ class Gatherer:
         max_blocks: int,
         minimized: MinimizedReads | None = None,
         deletions: DeletionsOf = lambda _tenant, _start_ns, _end_ns: [],
-        rollups: Rollups | None = None,
+        rollups: RollupQuerier | None = None,
     ) -> None:
         """``max_blocks`` of the bucket are read for one query at most; one that needs more is refused.
 
@@ -90,25 +90,25 @@ class Gatherer:
         self._rollups = rollups
         self._rotation = itertools.count()
 
-    def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Gatherer:
+    def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> QueryFanout:
         """Return a gatherer with the same sources and another catalogue of blocks."""
         sources, seconds = self._sources, self._timeout_seconds
-        return Gatherer(self._membership, sources, catalogue, seconds, self._max_blocks, self._minimized, deletions)
+        return QueryFanout(self._membership, sources, catalogue, seconds, self._max_blocks, self._minimized, deletions)
 
-    def rows(self, request: ReadRequest, rotation: int, from_rollups: bool = False) -> Gathered:
+    def rows(self, request: ReadRequest, rotation: int, from_rollups: bool = False) -> FanoutResult:
         """Answer ``request`` (one that counts rows, without parts) over de-duplicated rows, or sums of them."""
-        reading = Reading(self._membership.read_set(request.tenant))
+        reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         for attempt in range(MAX_ATTEMPTS):
             try:
                 return self._attempt(reading, request, rotation + attempt, from_rollups)
-            except _Interrupted:
+            except _StalePlanError:
                 continue
-        raise Unavailable("Data moved while the query was running. Try again.")
+        raise UnavailableError("Data moved while the query was running. Try again.")
 
-    def metadata(self, request: ReadRequest) -> Gathered:
+    def metadata(self, request: ReadRequest) -> FanoutResult:
         """Answer ``request`` (PROJECT, LABEL_NAMES or LABEL_VALUES) from every source; nothing has to be counted."""
-        reading = Reading(self._membership.read_set(request.tenant))
+        reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         replies = self._ask_ingesters(reading, request.shared_by(len(reading.ingesters)))
         answered = {part_id for reply in replies.values() for part_id in reply.whole}
@@ -120,21 +120,21 @@ class Gatherer:
         if blocks:
             self._check_blocks(len(blocks))
             replies |= self._ask_bucket(reading, request, blocks)
-        return Gathered(tuple(replies.values()), reading.report(), 0)
+        return FanoutResult(tuple(replies.values()), reading.report(), 0)
 
-    def held(self, request: ReadRequest) -> tuple[Gathered, BlockTotals]:
+    def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
         """Answer ``request`` (HELD) from the ingesters, and say what the catalogue knows of the bucket."""
-        reading = Reading(self._membership.read_set(request.tenant))
+        reading = ReadSources(self._membership.read_set(request.tenant))
         replies = self._ask_ingesters(reading, request)
         totals = self._catalogue.totals(request.tenant, request.start_ns, request.end_ns)
-        return Gathered(tuple(replies.values()), reading.report(), 0), totals
+        return FanoutResult(tuple(replies.values()), reading.report(), 0), totals
 
     def _without_deleted(self, request: ReadRequest) -> ReadRequest:
         """Return the request with what its sources are to pass over."""
         deleted = self._deletions(request.tenant, *request.scan_range)
         return msgspec.structs.replace(request, deleted=list(deleted))
 
-    def _attempt(self, reading: Reading, request: ReadRequest, rotation: int, from_rollups: bool) -> Gathered:
+    def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
         reading.forget_damage()
         # 1. Ask everybody what they hold: a digest per series. Some have answered the whole question as well.
         told, ignored, blocks = self._digests(reading, request)
@@ -157,7 +157,7 @@ class Gatherer:
         reads = settle(plan, identities)
         layout = None if request.weighting is None else ProcessLayout(counted, reads)
         # 4. Use the roll-ups that can stand in for rows.
-        summed = RolledUp()
+        summed = RollupResult()
         if self._rollups is not None and from_rollups:
             summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
         rest = [read for read in reads if read.part_id not in summed.blocks and read.source not in done]
@@ -171,10 +171,10 @@ class Gatherer:
         replies = (*done.values(), *self._ask_parts(reading, request, planned, blocks).values(), *summed.replies)
         if layout is not None:
             replies = tuple(layout.upgraded(request, reply) for reply in replies)
-        return Gathered(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
+        return FanoutResult(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
 
     def _digests(
-        self, reading: Reading, request: ReadRequest
+        self, reading: ReadSources, request: ReadRequest
     ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef]]:
         """Return the digests of each source, the parts that do not count, and the blocks of the bucket."""
         ask = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
@@ -199,10 +199,10 @@ class Gatherer:
                 f"The query would read {blocks} blocks; the limit query_max_blocks is {self._max_blocks}. "
                 "Query a shorter range."
             )
-            raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
+            raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
 
     def _identities(
-        self, reading: Reading, request: ReadRequest, plan: Plan, blocks: Mapping[str, BlockRef]
+        self, reading: ReadSources, request: ReadRequest, plan: ReadPlan, blocks: Mapping[str, BlockRef]
     ) -> list[PartIdentities]:
         disputed = (
             (source, PartSelection(part_id, whole=u64_bytes(fingerprint)))
@@ -213,7 +213,7 @@ class Gatherer:
 
     def _timestamps(
         self,
-        reading: Reading,
+        reading: ReadSources,
         request: ReadRequest,
         reads: Sequence[PartRead],
         wanted: Mapping[str, U64],
@@ -230,7 +230,7 @@ class Gatherer:
 
     def _ask_parts(
         self,
-        reading: Reading,
+        reading: ReadSources,
         request: ReadRequest,
         selections: Iterable[tuple[str, PartSelection]],
         blocks: Mapping[str, BlockRef],
@@ -245,19 +245,19 @@ class Gatherer:
         }
         return self._ask_planned(reading, requests)
 
-    def _ask_planned(self, reading: Reading, requests: Mapping[str, ReadRequest]) -> dict[str, ReadReply]:
+    def _ask_planned(self, reading: ReadSources, requests: Mapping[str, ReadRequest]) -> dict[str, ReadReply]:
         """Send the requests of a plan. Any failure means that the plan no longer holds."""
         damage_before = reading.damage
         replies = self._ask(reading, requests, can_do_without=_nobody)
         if reading.damage != damage_before:
             reading.give_up_damaged_sources()
-            raise _Interrupted
+            raise _StalePlanError
         if len(replies) < len(requests) or any(reply.gone for reply in replies.values()):
-            raise _Interrupted
+            raise _StalePlanError
         return replies
 
     def _ask(
-        self, reading: Reading, requests: Mapping[str, ReadRequest], can_do_without: CanDoWithout | None = None
+        self, reading: ReadSources, requests: Mapping[str, ReadRequest], can_do_without: CanDoWithout | None = None
     ) -> dict[str, ReadReply]:
         """Ask; sources that do not answer are noted in the reading and left out."""
         if not requests:
@@ -266,7 +266,7 @@ class Gatherer:
         return self._noted(reading, asked)
 
     def _ask_ingesters(
-        self, reading: Reading, request: ReadRequest, ahead: ReadOp | None = None
+        self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
     ) -> dict[str, ReadReply]:
         """Ask all ingesters, or as few as hold every acknowledged write. Those whose copies are the first choice do
         ``ahead`` at once, which saves another question where the copies turn out to agree.
@@ -285,7 +285,9 @@ class Gatherer:
         reading.expect(asked)
         return self._noted(reading, asked)
 
-    def _ask_bucket(self, reading: Reading, request: ReadRequest, blocks: Sequence[BlockRef]) -> dict[str, ReadReply]:
+    def _ask_bucket(
+        self, reading: ReadSources, request: ReadRequest, blocks: Sequence[BlockRef]
+    ) -> dict[str, ReadReply]:
         """Ask the bucket for these blocks, and all ingesters when it, or one of the blocks, cannot be read: each keeps
         its blocks for a while after their upload.
         """
@@ -302,7 +304,7 @@ class Gatherer:
             replies |= self._ask(reading, dict.fromkeys(others, request))
         return replies
 
-    def _noted(self, reading: Reading, asked: Mapping[str, ReadReply | str]) -> dict[str, ReadReply]:
+    def _noted(self, reading: ReadSources, asked: Mapping[str, ReadReply | str]) -> dict[str, ReadReply]:
         replies: dict[str, ReadReply] = {}
         for source, reply in asked.items():
             if isinstance(reply, str):

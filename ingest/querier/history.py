@@ -18,14 +18,14 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.reading.progress import current
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.parts.interruption import Abandoned, check_wanted
-from ingest.storage.rollups.reader import HourSums, Wanted, read_function
+from ingest.storage.parts.interruption import QueryCancelledError, check_wanted
+from ingest.storage.rollups.reader import HourSums, RollupQuery, read_function
 from ingest.storage.rollups.schema import HOUR_NS
 
 log = structlog.get_logger(__name__)
@@ -53,7 +53,7 @@ class StoredRollup:
 
 
 class RollupCatalogue(Protocol):
-    """List of the roll-ups. Raises Unavailable."""
+    """List of the roll-ups. Raises UnavailableError."""
 
     def rollups(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredRollup]:
         """Return the roll-ups with profiles of ``start_ns <= time < end_ns``."""
@@ -183,11 +183,11 @@ class History:
         return self._labels
 
     def of(self, query: HistoryQuery) -> FunctionHistory:
-        """Return the history of a function. Raises QueryRefused and Unavailable."""
+        """Return the history of a function. Raises QueryRejectedError and UnavailableError."""
         self.check_labels([*(matcher.name for matcher in query.matchers), *query.group_by])
         asked = whole_hours(query.start_ms, query.end_ms)
         services = [one.value for one in query.matchers if one.op == "=" and one.name in _SERVICE_LABELS]
-        wanted = Wanted(
+        wanted = RollupQuery(
             query.function, query.profile_type.id, services[0] if services else None, asked.from_ns, asked.until_ns
         )
 
@@ -218,7 +218,7 @@ class History:
     ) -> Iterator[tuple[str, StoredRollup, list[T]]]:
         """Yield the roll-ups with profiles of these hours, each with its tenant and what ``read`` finds in it.
 
-        Hours that no roll-up tells of are added to ``missing``. Raises Unavailable.
+        Hours that no roll-up tells of are added to ``missing``. Raises UnavailableError.
         """
         # Before the roll-ups: what appears in between is there and said to be missing, never the other way around.
         missing += [span for tenant in tenants for span in self._missing(tenant, asked)]
@@ -240,17 +240,17 @@ class History:
                     missing.append(_hours_of(rollup.min_time_ns, rollup.max_time_ns))
                 else:
                     yield tenant, rollup, found
-        except Abandoned as error:
-            raise Unavailable("The client has stopped waiting.") from error
+        except QueryCancelledError as error:
+            raise UnavailableError("The client has stopped waiting.") from error
         finally:
             pool.shutdown(cancel_futures=True)
 
     def check_labels(self, names: Sequence[str]) -> None:
-        """Raise QueryRefused if roll-ups do not keep one of these labels."""
+        """Raise QueryRejectedError if roll-ups do not keep one of these labels."""
         if unknown := sorted(set(names) - self._labels):
             kept = ", ".join(sorted(self._labels - {LABEL_PRIVATE_SERVICE_NAME}))
             message = f"The history of functions does not know the label {unknown[0]}. It keeps: {kept}."
-            raise QueryRefused(Rejection(Reason.BAD_REQUEST, message))
+            raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
 
     def _missing(self, tenant: str, asked: Span) -> Iterable[Span]:
         """Yield the times of a tenant without roll-ups: before the first one, and blocks that are not merged."""
@@ -262,16 +262,18 @@ class History:
         yield whole_hours(self._now_ms() - self._upload_ms, asked.until_ms - 1)
 
     def _read(self, rollup: StoredRollup, read: Callable[[io.IOBase], list[T]], until: float) -> list[T] | None:
-        """Return the rows that ``read`` finds in a roll-up; None if that is lost or damaged. Raises Unavailable."""
+        """Return the rows that ``read`` finds in a roll-up; None if that is lost or damaged. Raises
+        UnavailableError.
+        """
         if self._monotonic() > until:
-            raise Unavailable("The history was not read in time. Choose a service or a shorter range.")
+            raise UnavailableError("The history was not read in time. Choose a service or a shorter range.")
         try:
             return read(open_object(self._bucket, rollup.key, rollup.size_bytes))
-        except (NotFound, ArrowException, OSError) as error:
+        except (ObjectNotFoundError, ArrowException, OSError) as error:
             log.warning("rollup_left_out", key=rollup.key, problem=str(error))
             return None
         except StorageError as error:
-            raise Unavailable(f"The bucket cannot be read: {error}") from error
+            raise UnavailableError(f"The bucket cannot be read: {error}") from error
 
 
 def whole_hours(first_ms: int, last_ms: int) -> Span:

@@ -17,7 +17,7 @@ import promql_parser as ast
 from ingest.promql.evaluate import DEFAULTS, Evaluator, Range, Value
 from ingest.promql.series import Vector
 from ingest.promql.syntax import reach_ms, reads_profiles, selectors
-from ring.core.byte_bounded import ByteBounded
+from ring.core.byte_bounded import SizeBoundedCache
 
 #: For all results of a process, and for one: a single large one must not push out those of all dashboards.
 KEPT_BYTES: Final = 32 << 20
@@ -31,7 +31,7 @@ _LABEL_BYTES, _RESULT_BYTES = 120, 2000
 Stored = tuple[Hashable, int, int]
 
 
-class State(NamedTuple):
+class DataVersion(NamedTuple):
     """What a tenant's metrics in some range are at one moment, as far as is needed to see that they changed."""
 
     ring: Hashable  #: changes when an ingester comes, goes or starts again
@@ -40,25 +40,25 @@ class State(NamedTuple):
     written_ms: int | None  #: no sample written since the mark that was asked about is earlier; None if none was
 
 
-class States(Protocol):
+class DataVersions(Protocol):
     """Source of states."""
 
-    def __call__(self, tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
-        """Return the state of a range; None if changes in it would not be seen. Raises Unavailable."""
+    def __call__(self, tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
+        """Return the state of a range; None if changes in it would not be seen. Raises UnavailableError."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Kept:
+class _CacheEntry:
     """The result of one query."""
 
     when: Range
     reach_ms: int  #: how far before a step it read
     vector: Vector
     infos: tuple[str, ...]
-    state: State
+    state: DataVersion
     since_seconds: float  #: when its oldest step was evaluated
 
-    def valid(self, when: Range, state: State) -> Vector | None:
+    def valid(self, when: Range, state: DataVersion) -> Vector | None:
         """Return its values at the first steps of a range, as many as still hold."""
         if state.ring != self.state.ring or when.start_ms < self.when.start_ms:
             return None
@@ -76,13 +76,13 @@ class _Kept:
         return Vector(self.vector.labels, self.vector.values[:, steps], self.vector.present[:, steps])
 
 
-class KeptSteps:
+class ResultsCache:
     """The results of one process. Thread-safe."""
 
-    def __init__(self, states: States, clock_seconds: Callable[[], float], max_bytes: int = KEPT_BYTES) -> None:
+    def __init__(self, states: DataVersions, clock_seconds: Callable[[], float], max_bytes: int = KEPT_BYTES) -> None:
         self._states = states
         self._clock_seconds = clock_seconds
-        self._kept = ByteBounded[Hashable, _Kept](max_bytes)
+        self._kept = SizeBoundedCache[Hashable, _CacheEntry](max_bytes)
 
     def evaluate(
         self, tenant: str, query: str, parse: Callable[[str], ast.Expr], evaluator: Evaluator
@@ -111,7 +111,7 @@ class KeptSteps:
             own = value.selected(np.flatnonzero(value.present.any(axis=1)))
             if (size_bytes := len(query) + _size_bytes(own)) <= _MAX_RESULT_BYTES:
                 infos = tuple(evaluator.notes.infos)
-                self._kept.put(key, _Kept(when, back_ms, own, infos, state, now_seconds), size_bytes)
+                self._kept.put(key, _CacheEntry(when, back_ms, own, infos, state, now_seconds), size_bytes)
         return value, steps
 
 

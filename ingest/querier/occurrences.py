@@ -16,9 +16,9 @@ from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.history import HOUR_MS, History, Span, join_spans, whole_hours
-from ingest.querier.types import QueryRefused
+from ingest.querier.types import QueryRejectedError
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.occurrences import LABEL, Sought, added, read_occurrences
+from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, read_occurrences
 
 #: Most lines of an answer, by profile type; beyond, the name says too little.
 MOST: Final = 10_000
@@ -58,10 +58,10 @@ class Occurrences:
 
 
 def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
-    """Search the roll-ups for functions. Raises QueryRefused and Unavailable."""
+    """Search the roll-ups for functions. Raises QueryRejectedError and UnavailableError."""
     history.check_labels([matcher.name for matcher in query.matchers])
     asked = whole_hours(query.start_ms, query.end_ms)
-    sought = Sought(query.function, query.is_prefix, asked.from_ns, asked.until_ns)
+    sought = FunctionSearch(query.function, query.is_prefix, asked.from_ns, asked.until_ns)
     kept = sorted(history.labels - {LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME})
 
     def read(file: io.IOBase) -> list[Any]:
@@ -76,7 +76,7 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
             tables = [added(tables)]
             if tables[0].num_rows > MOST:
                 message = f"More than {MOST} functions, services and releases match. Write more of the name."
-                raise QueryRefused(Rejection(Reason.BAD_REQUEST, message))
+                raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
     rows = added(tables).to_pylist() if tables else []
     matching = _joined([row for row in rows if _matches(query, row)])
     return Occurrences(tuple(matching), asked, join_spans(missing, asked))

@@ -6,7 +6,7 @@ from typing import Final
 
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import QueryRefused, Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.reading.messages import ReadOp, ReadRequest
 
 _NS_PER_MS: Final = 1_000_000
@@ -17,20 +17,22 @@ _MOST_STEPS: Final = 100_000
 
 
 def check_step(step_ms: int) -> None:
-    """Raise QueryRefused for a step that is too short for any range."""
+    """Raise QueryRejectedError for a step that is too short for any range."""
     if step_ms < 1:
-        raise QueryRefused(Rejection(Reason.BAD_REQUEST, "The step must be at least one millisecond."))
+        raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, "The step must be at least one millisecond."))
 
 
 def over_time(
     sel: Selection, op: ReadOp, bounds: tuple[int, int], step_ms: int, group_by: tuple[str, ...]
 ) -> ReadRequest:
-    """Return the request for the rows that belong to the points of a range. Raises QueryRefused for too many points."""
+    """Return the request for the rows that belong to the points of a range. Raises QueryRejectedError for too many
+    points.
+    """
     start_ms, end_ms = bounds
     is_gauge = sel.is_gauge and op is ReadOp.POINTS
     if is_gauge and end_ms - start_ms > _MOST_STEPS * step_ms:
         message = f"The range has more than {_MOST_STEPS} steps. Choose longer ones."
-        raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
+        raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
     return ReadRequest(
         op,
         "",

@@ -12,7 +12,7 @@ from typing import Any, Final
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import Answer, Selection, TimeSeries
+from ingest.querier.types import QueryResult, Selection, TimeSeries
 
 _NS_PER_MS: Final = 1_000_000
 #: Time with profiles before a range, as a part of that in it, from which a service is compared with what it was.
@@ -74,15 +74,15 @@ class ServiceUsage:
 
 def overview(
     querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
-) -> Answer[tuple[ServiceUsage, ...]]:
+) -> QueryResult[tuple[ServiceUsage, ...]]:
     """Return all services with CPU time or memory in a range, those with the most cores first.
 
-    Raises QueryRefused and Unavailable.
+    Raises QueryRejectedError and UnavailableError.
     """
     types = querier.profile_types(tenants, start_ms, end_ms)
     step_ms = max(1, (end_ms - start_ms) // _STEPS)
     services: dict[str, ServiceUsage] = {}
-    answers: list[Answer[Any]] = []
+    answers: list[QueryResult[Any]] = []
     for one in types.value:
         if one.is_gauge and one.sample_unit == "bytes":
             steps = Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms)
@@ -121,10 +121,10 @@ def overview(
     used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
     used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
     sources = together([types.sources, *(one.sources for one in answers)])
-    return Answer(tuple(used), sources, sum(one.profiles for one in answers))
+    return QueryResult(tuple(used), sources, sum(one.profiles for one in answers))
 
 
-def _memory(querier: Querier, sel: Selection, answers: list[Answer[Any]]) -> Mapping[str, Amount]:
+def _memory(querier: Querier, sel: Selection, answers: list[QueryResult[Any]]) -> Mapping[str, Amount]:
     """Return the memory in use of services, now and in as much time before; answers are added to ``answers``."""
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
     found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]

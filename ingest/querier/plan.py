@@ -80,7 +80,7 @@ class PartRead:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ReadPlan:
     """The decision after the digests: whole series to read, and what needs identities first."""
 
     whole: Mapping[tuple[str, str], U64]  #: (source, part id) -> fingerprints
@@ -97,7 +97,7 @@ def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
     return [best[part_id] for part_id in sorted(best)]
 
 
-def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> Plan:
+def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> ReadPlan:
     """Decide which series are read whole from where, and which are disputed.
 
     Among owners that agree those come first that have read ``ahead``; then ``rotation`` picks, so that repeated queries
@@ -107,10 +107,10 @@ def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collectio
     alone = _compacted_alone(parts)
     whole = {_key(part): part.fingerprint[mine] for part, mine in zip(parts, alone, strict=True) if mine.any()}
     rest = [part.only(~mine) for part, mine in zip(parts, alone, strict=True) if not mine.all()]
-    compared = _compare(rest, rotation, ahead) if rest else Plan({})
+    compared = _compare(rest, rotation, ahead) if rest else ReadPlan({})
     for key, fingerprint in compared.whole.items():
         whole[key] = np.concatenate([whole[key], fingerprint]) if key in whole else fingerprint
-    return Plan(whole, compared.disputed)
+    return ReadPlan(whole, compared.disputed)
 
 
 def _key(part: PartDigest) -> tuple[str, str]:
@@ -132,7 +132,7 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
     return [mine & (part.owner == COMPACTED) for part, mine in zip(parts, np.split(alone, ends), strict=True)]
 
 
-def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> Plan:
+def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> ReadPlan:
     """Compare what owners hold, series by series: read one of those that agree, dispute the others."""
     owners = sorted({part.owner for part in parts})
     owner_of_part = np.array([owners.index(part.owner) for part in parts], np.int64)
@@ -186,7 +186,7 @@ def _assemble(
     owner_of_part: I64,
     chosen: I64,
     agree: NDArray[np.bool_],
-) -> Plan:
+) -> ReadPlan:
     settled = agree[series_index]
     read = settled & (owner_of_part[part_index] == chosen[series_index])
     whole: dict[tuple[str, str], U64] = {}
@@ -197,10 +197,10 @@ def _assemble(
             selected = fingerprint[mine & keep]
             if len(selected):
                 target[(part.source, part.part_id)] = selected
-    return Plan(whole, disputed)
+    return ReadPlan(whole, disputed)
 
 
-def is_all_of(digests: Sequence[PartDigest], plan: Plan) -> bool:
+def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
     """Return whether the plan reads every row that a source sent these digests of, whatever the others hold."""
     empty = np.zeros(0, np.uint64)
     return all(
@@ -209,7 +209,7 @@ def is_all_of(digests: Sequence[PartDigest], plan: Plan) -> bool:
     )
 
 
-def settle(plan: Plan, identities: Sequence[PartIdentities]) -> list[PartRead]:
+def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRead]:
     """Give every disputed identity to exactly one part and merge that with the whole series of the plan.
 
     Parts that hold most rows come first, so that few sources have to pick out single rows. A part that did not answer

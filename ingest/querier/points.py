@@ -9,7 +9,7 @@ import numpy as np
 
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import Exemplar, GaugeAverage, Heatmap, HeatmapSeries, HeatmapSlot, TimeSeries
+from ingest.querier.types import GaugeAverage, Heatmap, HeatmapSeries, HeatmapSlot, ProfileExemplar, TimeSeries
 from ingest.reading.messages import (
     HEATMAP_BUCKETS,
     ExemplarsReply,
@@ -25,7 +25,7 @@ _NS_PER_MS = 1_000_000
 _DIGITS = 3
 
 _Cells = dict[int, tuple[int, int]]  # step (or step and bucket) -> total, count
-_Best = dict[int, Exemplar]
+_Best = dict[int, ProfileExemplar]
 
 
 def merge_points(
@@ -147,12 +147,12 @@ def _labels(pairs: Sequence[tuple[str, str]]) -> Labels:
     return tuple((name, value) for name, value in pairs)
 
 
-def _rank(exemplar: Exemplar) -> tuple[int, int, bytes, int]:
+def _rank(exemplar: ProfileExemplar) -> tuple[int, int, bytes, int]:
     """Order exemplars of one cell; the same one comes first whatever source it is from."""
     return -exemplar.value, exemplar.time_ms, exemplar.profile_id, exemplar.span
 
 
-def _exemplars(reply: ExemplarsReply | None) -> Iterator[tuple[int, Exemplar]]:
+def _exemplars(reply: ExemplarsReply | None) -> Iterator[tuple[int, ProfileExemplar]]:
     if reply is None:
         return
     labels = [tuple((name, value) for name, value in one) for one in reply.labels]
@@ -164,7 +164,7 @@ def _exemplars(reply: ExemplarsReply | None) -> Iterator[tuple[int, Exemplar]]:
     for cell, value, series, time_ns, *halves in zip(*signed, *unsigned, strict=True):
         id_hi, id_lo, span, trace_hi, trace_lo = halves
         profile_id, trace = _bytes16(id_hi, id_lo), _bytes16(trace_hi, trace_lo)
-        yield cell, Exemplar(time_ns // _NS_PER_MS, profile_id, span, trace, value, labels[series])
+        yield cell, ProfileExemplar(time_ns // _NS_PER_MS, profile_id, span, trace, value, labels[series])
 
 
 def _bytes16(high: int, low: int) -> bytes:

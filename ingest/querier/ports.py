@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from ingest.querier.asking import Asking, Group
+from ingest.querier.asking import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
 from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
@@ -48,7 +48,7 @@ class ReadSet:
         """Number of groups that can read at once without reading the copies of one another."""
         return self.needed if self.replication_factor == 1 else 1
 
-    def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[Group]:
+    def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[QuorumGroup]:
         """Return the groups to ask, zones or single instances, in the order in which to ask them.
 
         The own zone comes first; whom the others begin with changes from one ``rotation`` to the next. ``lost`` cannot
@@ -59,7 +59,7 @@ class ReadSet:
         for instance in sorted({*self.instances, *(one.name for one in self.missing)}):
             members.setdefault(self.zones.get(instance, instance), []).append(instance)
         groups = [
-            Group(name, tuple(one for one in names if one not in away), is_whole=away.isdisjoint(names))
+            QuorumGroup(name, tuple(one for one in names if one not in away), is_whole=away.isdisjoint(names))
             for name, names in sorted(members.items())
         ]
         turn = rotation % len(groups) if groups else 0
@@ -70,7 +70,7 @@ class Membership(Protocol):
     """The view of the ring a query is asked with."""
 
     def read_set(self, tenant: str) -> ReadSet:
-        """Return the ingesters with the tenant's data. Raises :class:`ingest.querier.types.Unavailable`
+        """Return the ingesters with the tenant's data. Raises :class:`ingest.querier.types.UnavailableError`
         without a ring.
         """
 
@@ -92,7 +92,7 @@ class QuorumSources(Protocol):
     """The way to as few sources as an answer needs."""
 
     def ask_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: Asking
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,
         or the reason why there is none. Must not raise for a source that is away.

@@ -65,7 +65,7 @@ class ProfileMetrics:
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         """Return the series that match all of any of the alternatives, with samples of ``start_ms < time <= end_ms``.
 
-        Raises QueryError, QueryRefused and Unavailable.
+        Raises QueryError, QueryRejectedError and UnavailableError.
         """
         found: dict[Labels, tuple[I64, F64]] = {}
         for matchers in alternatives:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from ingest.querier.asking import Asking
+from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, MinimizedReads, ReadSet
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.reading.messages import BlockRef
 
 
-class Reading:
+class ReadSources:
     """Sources that take part in one reading: fewer as sources fail, over all its attempts."""
 
     def __init__(self, read_set: ReadSet) -> None:
@@ -27,10 +27,10 @@ class Reading:
         """Ingesters that can still be asked."""
         return [instance for instance in self._read_set.instances if instance not in self._lost]
 
-    def asking(self, how: MinimizedReads, rotation: int) -> Asking:
+    def asking(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
         """Return a round of questions to as few of them as the answer needs."""
         groups = self._read_set.groups(self._lost.keys(), how.own_zone, rotation)
-        return Asking(groups, self._read_set.needed, how.hedge_seconds)
+        return QuorumReadTracker(groups, self._read_set.needed, how.hedge_seconds)
 
     @property
     def apart(self) -> int:

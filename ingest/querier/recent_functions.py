@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.promql.series import Labels, QueryError
 from ingest.querier.history import HistoryLine, HistoryPoint, HistoryQuery, Span
@@ -23,7 +23,7 @@ _MOST_QUERIES: Final = 300
 def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -> list[HistoryLine]:
     """Return the lines in which a function is, with a point for each step that ends in the range and in any span.
 
-    Raises QueryError, QueryRefused and Unavailable.
+    Raises QueryError, QueryRejectedError and UnavailableError.
     """
     first_ms = (query.start_ms // STEP_MS + 1) * STEP_MS
     within = list(spans)
@@ -64,7 +64,7 @@ def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, 
     """Return the sums of the function in ``after_ms < time <= end_ms``, for the line with these labels."""
     function, values = query.function or "", dict(labels)
     matchers = (*query.matchers, *(Matcher(name, "=", values.get(name, "")) for name in query.group_by))
-    choice = SampleChoice(function=function)
+    choice = SampleFilter(function=function)
     answer = querier.merge_by_location(
         Selection(query.tenants, matchers, query.profile_type, after_ms + 1, end_ms, choice, over_duration=True)
     )

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from typing import Any, Final, Protocol
 
 from ingest.profiles.chat_text import Escape
-from ingest.profiles.comparison.comparison import Comparison, Verdict
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
 from ingest.profiles.comparison.sentence import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
@@ -29,8 +29,8 @@ _MOST_FINDINGS: Final = 5
 Message = Mapping[str, Any]
 
 
-class Told(Protocol):
-    """Storage of the releases with a message. Its methods raise Unavailable."""
+class NotifiedReleases(Protocol):
+    """Storage of the releases with a message. Its methods raise UnavailableError."""
 
     def has(self, tenant: str, release: Release) -> bool:
         """Return whether a message about the release was sent."""
@@ -46,7 +46,7 @@ class ReleaseWatch:
         self,
         querier: Querier,
         releases: Releases,
-        told: Told,
+        told: NotifiedReleases,
         send: Callable[[Message], bool],
         escape: Escape,
         now_ms: Callable[[], int],
@@ -62,8 +62,8 @@ class ReleaseWatch:
         self._now_ms = now_ms
 
     def look(self, tenant: str, label: str) -> None:
-        """Send messages about the releases of a tenant, which are values of ``label``. Raises QueryRefused and
-        Unavailable.
+        """Send messages about the releases of a tenant, which are values of ``label``. Raises QueryRejectedError and
+        UnavailableError.
         """
         now_ms = self._now_ms()
         start_ms = now_ms - LOOK_BACK_MS
@@ -88,7 +88,7 @@ class ReleaseWatch:
             for value in (release.before, release.value)
         )
         found = self._querier.compare(before, after, SMALLEST_CHANGE).value
-        if found.verdict is Verdict.UNSURE:
+        if found.verdict is ComparisonVerdict.UNSURE:
             return
         if self._send(message_of(every.tenants[0], release, found, every.profile_type, self._escape)):
             self._told.add(every.tenants[0], release)

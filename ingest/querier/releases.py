@@ -13,7 +13,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.history import HOUR_MS, History, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
-from ingest.querier.types import Answer, QueryRefused, Selection, SourceReport
+from ingest.querier.types import QueryRejectedError, QueryResult, Selection, SourceReport
 
 #: Ranges longer than this are answered from sums by hour, as far as there are any.
 _BY_HOUR_MS: Final = 3 * 24 * HOUR_MS
@@ -93,16 +93,18 @@ class Releases:
         self._querier = querier
         self._history = history
 
-    def of(self, sel: Selection, label: str) -> Answer[tuple[Release, ...]]:
-        """Return the releases in a range, by the values of ``label``. Raises QueryRefused and Unavailable."""
+    def of(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]]:
+        """Return the releases in a range, by the values of ``label``. Raises QueryRejectedError and
+        UnavailableError.
+        """
         if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (found := self._from_sums(sel, label)) is not None:
             return found
         step_ms = max(_LEAST_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         answer = self._look(sel, label, step_ms, seen)
-        return Answer(releases_in(seen, _QUIET_STEPS * step_ms), answer.sources, answer.profiles)
+        return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), answer.sources, answer.profiles)
 
-    def _from_sums(self, sel: Selection, label: str) -> Answer[tuple[Release, ...]] | None:
+    def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
         """Answer from sums by hour, and from profiles where there are none yet; None if that would not be quicker."""
         names = [matcher.name for matcher in sel.matchers]
         if sel.profile_type is None or LABEL_SERVICE_NAME not in names or not self._history.labels >= {*names, label}:
@@ -118,17 +120,17 @@ class Releases:
             if value := label_value(line.labels, label):
                 times = (point.timestamp_ms for point in line.points)
                 seen[label_value(line.labels, LABEL_SERVICE_NAME), value].update(times)
-        answers = [Answer((), SourceReport(), 0)]
+        answers = [QueryResult((), SourceReport(), 0)]
         for span in sums.missing:
-            with suppress(QueryRefused):  # before what the tenant's limits let queries read
+            with suppress(QueryRejectedError):  # before what the tenant's limits let queries read
                 answers.append(self._look(_within(sel, span), label, HOUR_MS, seen))
         sources, profiles = together([one.sources for one in answers]), sum(one.profiles for one in answers)
         quiet_ms = max(HOUR_MS, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
-        return Answer(releases_in(seen, quiet_ms), sources, profiles)
+        return QueryResult(releases_in(seen, quiet_ms), sources, profiles)
 
     def _look(
         self, sel: Selection, label: str, step_ms: int, seen: dict[tuple[str, str], set[int]]
-    ) -> Answer[tuple[()]]:
+    ) -> QueryResult[tuple[()]]:
         """Add the steps in which profiles have a value."""
         answer = self._querier.select_series(
             replace(sel, adds_up=True), step_ms, (LABEL_SERVICE_NAME, label), None, False
@@ -138,7 +140,7 @@ class Releases:
                 # A point sums what precedes it; the first one is of the time before the range.
                 times = (time - step_ms for time in line.timestamps_ms if time > sel.start_ms)
                 seen[label_value(line.labels, LABEL_SERVICE_NAME), value].update(times)
-        return Answer((), answer.sources, answer.profiles)
+        return QueryResult((), answer.sources, answer.profiles)
 
 
 def _within(sel: Selection, span: Span) -> Selection:

@@ -16,7 +16,7 @@ import numpy as np
 import structlog
 from pyarrow import ArrowException
 
-from ingest.profiles.cost_choice import CostChoice
+from ingest.profiles.cost_choice import CostFilter
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_labels
@@ -29,15 +29,15 @@ from ingest.querier.ports import BUCKET
 from ingest.querier.rolled_up_costs import CostsFile, weekly_costs
 from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
 from ingest.querier.time_weights import ProcessLayout
-from ingest.querier.types import MissingSource, SourceReport, Unavailable
+from ingest.querier.types import MissingSource, SourceReport, UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
-from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.flamegraph_reader import Cell, FlameGraphFile
+from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.storage.rollups.schema import DAY_NS, GAUGE_VERSION, HOUR_NS
 
 log = structlog.get_logger(__name__)
@@ -68,7 +68,7 @@ class StoredFlameGraphs:
 
 
 class FlameGraphCatalogue(Protocol):
-    """List of the stored flame graphs. Raises Unavailable."""
+    """List of the stored flame graphs. Raises UnavailableError."""
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
         """Return the flame graphs with profiles of ``start_ns <= time < end_ns``, but none of blocks that others
@@ -77,7 +77,7 @@ class FlameGraphCatalogue(Protocol):
 
 
 @dataclass(slots=True)
-class RolledUp:
+class RollupResult:
     """Answer of the roll-ups."""
 
     blocks: set[str] = field(default_factory=set)  #: whose rows need not be read any more
@@ -99,7 +99,7 @@ class RolledUp:
 
 
 @dataclass(frozen=True, slots=True)
-class _Question:
+class _RollupQuery:
     """Query for every file."""
 
     request: ReadRequest
@@ -117,7 +117,7 @@ class _Sums:
     coverage: bytes = b""
 
 
-class Rollups:
+class RollupQuerier:
     """Answers from roll-ups what they can answer. Thread-safe."""
 
     def __init__(self, catalogue: FlameGraphCatalogue, bucket: Bucket, labels: Collection[str]) -> None:
@@ -125,7 +125,7 @@ class Rollups:
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = {*_SERVICE_LABELS, LABEL_PROFILE_TYPE, *labels}
-        self._kept = KeptAnswers(_KEPT_BYTES)
+        self._kept = BlockResultCache(_KEPT_BYTES)
 
     def answer(
         self,
@@ -134,13 +134,13 @@ class Rollups:
         blocks: Collection[str],
         layout: ProcessLayout | None,
         digests: Sequence[PartDigest],
-    ) -> RolledUp:
+    ) -> RollupResult:
         """Answer a MERGE request by name for deleted blocks, and for those of the visible ``blocks`` whose roll-up is
-        of as many ``rows`` as are to be read. Raises Unavailable.
+        of as many ``rows`` as are to be read. Raises UnavailableError.
 
         ``layout`` is that of the rows of a gauge. ``digests`` are those of all parts that the query counts.
         """
-        found = RolledUp()
+        found = RollupResult()
         matchers = matchers_from_json(request.matchers)
         if request.costs is not None:
             return self._costs(request, request.costs, rows, blocks, digests)
@@ -158,7 +158,7 @@ class Rollups:
         if wanted:
             covered: list[Coverage] = []
             interval_ns = 0 if layout is None else layout.usual_interval_ns
-            trees = self._trees(wanted, _Question(request, matchers, interval_ns), rows, found, covered)
+            trees = self._trees(wanted, _RollupQuery(request, matchers, interval_ns), rows, found, covered)
             merged, weight = _merged(chain(trees, ((empty_stack_profile(), 1.0),)), request.weighting is not None)
             if found.rows:
                 there = Coverage.union(covered).to_bytes()
@@ -169,13 +169,13 @@ class Rollups:
     def _costs(
         self,
         request: ReadRequest,
-        choice: CostChoice,
+        choice: CostFilter,
         rows: Mapping[str, int],
         blocks: Collection[str],
         digests: Sequence[PartDigest],
-    ) -> RolledUp:
+    ) -> RollupResult:
         """Answer a request for costs. Their files leave nothing out, so they are good for short ranges too."""
-        found = RolledUp()
+        found = RollupResult()
         matchers = matchers_from_json(request.matchers)
         if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
             return found
@@ -237,9 +237,9 @@ class Rollups:
     def _trees(
         self,
         wanted: Sequence[StoredFlameGraphs],
-        question: _Question,
+        question: _RollupQuery,
         rows: Mapping[str, int],
-        found: RolledUp,
+        found: RollupResult,
         covered: list[Coverage],
     ) -> Iterator[tuple[StackProfile, float]]:
         """Yield the trees of the files that can be used, each with the weight of its values if it is of a gauge.
@@ -275,7 +275,7 @@ class Rollups:
                     found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", answer))
 
     def _read(
-        self, one: StoredFlameGraphs, question: _Question, span: tuple[int, int], rows: int | None
+        self, one: StoredFlameGraphs, question: _RollupQuery, span: tuple[int, int], rows: int | None
     ) -> _Sums | str:
         """Return the number of matching rows in a file and their tree, or the reason why it cannot be used."""
         try:
@@ -291,12 +291,12 @@ class Rollups:
             known = [_with_times(cell, question.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighed(file.gauge_trees(known)), there.to_bytes())
-        except (NotFound, ArrowException, OSError, ValueError) as error:
+        except (ObjectNotFoundError, ArrowException, OSError, ValueError) as error:
             log.warning("rollup_left_out", key=one.key, problem=str(error))
             return str(error)
         except StorageError as error:
             if rows is None:
-                raise Unavailable(f"The bucket cannot be read: {error}") from error
+                raise UnavailableError(f"The bucket cannot be read: {error}") from error
             return str(error)
 
 
@@ -314,7 +314,7 @@ def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tupl
     return merge_weighed(trees) if is_gauge else (merge_profiles(tree for tree, _ in trees), 0.0)
 
 
-def _with_times(cell: Cell, interval_ns: int) -> Cell:
+def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
     """Return the cell of a gauge with its weight and coverage.
 
     The oldest roll-ups have neither. Their hours count as fully covered by profiles ``interval_ns`` apart, or by those
@@ -327,14 +327,14 @@ def _with_times(cell: Cell, interval_ns: int) -> Cell:
 
 
 def _chosen(
-    file: FlameGraphFile, question: _Question, span: tuple[int, int], deletions: Sequence[Deletion]
-) -> list[Cell]:
+    file: FlameGraphFile, question: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
+) -> list[RollupCell]:
     """Return the days that lie in a span, and of the other days the hours that touch it."""
     matchers = question.matchers
     equal = {matcher.name: matcher.value for matcher in matchers if matcher.op == "="}
     service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)
 
-    def matching(step_ns: int) -> list[Cell]:
+    def matching(step_ns: int) -> list[RollupCell]:
         cells = file.cells(step_ns, equal.get(LABEL_PROFILE_TYPE), service)
         return [cell for cell in cells if select_labels(matchers, _labels_of(cell))]
 
@@ -361,10 +361,10 @@ def _chosen(
     return days + hours
 
 
-def _labels_of(cell: Cell) -> Labels:
+def _labels_of(cell: RollupCell) -> Labels:
     service = ((name, cell.service) for name in _SERVICE_LABELS)
     return (*service, (LABEL_PROFILE_TYPE, cell.profile_type), *cell.labels)
 
 
-def _may_be_deleted(cell: Cell, deletions: Sequence[Deletion]) -> bool:
+def _may_be_deleted(cell: RollupCell, deletions: Sequence[Deletion]) -> bool:
     return any(one.may_affect(_labels_of(cell), cell.start_ns, cell.start_ns + cell.step_ns - 1) for one in deletions)

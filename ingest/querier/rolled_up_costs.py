@@ -15,14 +15,14 @@ import msgspec
 import structlog
 from pyarrow import ArrowException
 
-from ingest.profiles.cost_choice import CostChoice
+from ingest.profiles.cost_choice import CostFilter
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import CostsReply
-from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.costs import Costs, added, encode_costs
 from ingest.storage.rollups.costs import StoredCosts, read_costs
@@ -55,9 +55,9 @@ class WeekCosts(msgspec.Struct, array_like=True):
 
 
 def weekly_costs(
-    bucket: Bucket, kept: KeptAnswers, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostChoice
+    bucket: Bucket, kept: BlockResultCache, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostFilter
 ) -> Iterator[WeekCosts]:
-    """Yield the sums of files for matchers of one profile type and of services. Raises Unavailable."""
+    """Yield the sums of files for matchers of one profile type and of services. Raises UnavailableError."""
     weeks: dict[int, list[CostsFile]] = defaultdict(list)
     for one in files:
         weeks[one.first_ns // _WEEK_NS].append(one)
@@ -70,7 +70,7 @@ def weekly_costs(
         yield found
 
 
-def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostChoice) -> WeekCosts:
+def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostFilter) -> WeekCosts:
     [type_id] = {matcher.value for matcher in matchers if matcher.name == LABEL_PROFILE_TYPE}
     of_services = [matcher for matcher in matchers if matcher.name != LABEL_PROFILE_TYPE]
     found, counted = WeekCosts(), []
@@ -81,11 +81,11 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
     def read(one: CostsFile) -> StoredCosts | str:
         try:
             stored = read_costs(open_object(bucket, one.key, bucket.size(one.key)), type_id, is_wanted, choice)
-        except NotFound:
+        except ObjectNotFoundError:
             return "has no costs"
         except (ArrowException, OSError, ValueError, StorageError) as error:
             if isinstance(error, StorageError) and one.rows is None:
-                raise Unavailable(f"The bucket cannot be read: {error}") from error
+                raise UnavailableError(f"The bucket cannot be read: {error}") from error
             log.warning("rollup_left_out", key=one.key, problem=str(error))
             found.is_final = False
             return str(error)

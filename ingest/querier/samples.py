@@ -15,14 +15,14 @@ import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.pages import Alternatives, PagedSource
-from ingest.promql.series import Labels, Placed, Series, TooManySamples, with_label
+from ingest.promql.series import IndexedHistograms, Labels, Series, TooManySamplesError, with_label
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.reading.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
 from ingest.reading.samples import MAX_SAMPLES, decoded, in_runs
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
-from ingest.storage.metrics.order import ALL_SERIES, Stretch
+from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind
 
 #: Says whose a series is when several tenants are asked together, as in Mimir.
@@ -66,7 +66,7 @@ class StoredSamples(PagedSource):
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
         """Return the series that match all of any of the alternatives, with samples of ``start_ms < time <= end_ms``.
 
-        Raises QueryError, QueryRefused and Unavailable.
+        Raises QueryError, QueryRejectedError and UnavailableError.
         """
         return joined(
             [self._series(one, self._samples(one, alternatives, start_ms + 1, end_ms)) for one in self._tenants]
@@ -199,23 +199,23 @@ def _are_too_many(replies: Sequence[ReadReply]) -> bool:
 
 
 def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
-    """Return the floats of all replies, and their histograms if there are any. Raises TooManySamples."""
+    """Return the floats of all replies, and their histograms if there are any. Raises TooManySamplesError."""
     if _are_too_many(replies):
         asked = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
-        raise TooManySamples(f"{asked}; choose fewer series or a shorter range")
+        raise TooManySamplesError(f"{asked}; choose fewer series or a shorter range")
     return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
 
 
-def _stretches(replies: Sequence[ReadReply]) -> list[Stretch]:
+def _stretches(replies: Sequence[ReadReply]) -> list[SeriesRange]:
     """Return all series that there can be, cut into pages by what sources have said or sent."""
     weights = [one for reply in replies for one in reply.weights]
     for found in (decoded(one) for reply in replies for one in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
     lasts = [last for last, _ in in_runs(weights, PAGE_SAMPLES)]
-    return [Stretch(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
+    return [SeriesRange(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
 
 
-def _within(samples: Samples[Any], stretch: Stretch) -> Samples[Any]:
+def _within(samples: Samples[Any], stretch: SeriesRange) -> Samples[Any]:
     """Return the series of a stretch: sources of older versions send all."""
     rows = stretch.rows(samples.series)
     return samples if len(rows) == len(samples.series) else samples.of(rows)
@@ -259,5 +259,5 @@ def joined(parts: Sequence[Series]) -> Series:
         ),
         np.concatenate([part.times_ms for part in parts]),
         np.concatenate([part.values for part in parts]),
-        Placed.joined(parts),
+        IndexedHistograms.joined(parts),
     )

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from ingest.profiles.comparison.comparison import Comparison, Side, compare
-from ingest.profiles.cost_choice import CostChoice
+from ingest.profiles.cost_choice import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -25,9 +25,9 @@ from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_pro
 from ingest.profiles.stacks.frame_choice import EVERY_FRAME, chosen_frames
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.profiles.stacks.weighed import scaled
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.holdings import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
-from ingest.querier.naming import Naming, NativeNames
+from ingest.querier.naming import Symbolizer, SymbolLookup
 from ingest.querier.observing import observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.points import (
@@ -43,15 +43,15 @@ from ingest.querier.rolled_up import ROLLUPS
 from ingest.querier.tenants import read_each, together
 from ingest.querier.time_weights import covered_ns, time_weighted
 from ingest.querier.types import (
-    Answer,
     Extent,
     GaugeAverage,
     Heatmap,
     QueryCost,
-    QueryRefused,
+    QueryRejectedError,
+    QueryResult,
     Selection,
     TimeSeries,
-    Unavailable,
+    UnavailableError,
 )
 from ingest.reading.messages import (
     ALL_AT_ONCE,
@@ -73,11 +73,11 @@ _DEFAULT_RANGE_MS = 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
-class _Merged:
+class _MergedProfile:
     """Matching rows as one profile."""
 
     profile: StackProfile
-    found: Gathered
+    found: FanoutResult
     weight: float = 0.0  #: of a value of 1 if rows are weighted by time
     unit: float = 1.0  #: what a value of 1 is in the answer
 
@@ -87,10 +87,10 @@ class Querier:
 
     def __init__(
         self,
-        gatherer: Gatherer,
+        gatherer: QueryFanout,
         limits_of: Callable[[str], Limits],
         now_ms: Callable[[], int],
-        names: NativeNames | None = None,
+        names: SymbolLookup | None = None,
     ) -> None:
         """Without ``names`` native code that nobody named on arrival is drawn as places in its binary."""
         self._names = names
@@ -99,27 +99,29 @@ class Querier:
         self._now_ms = now_ms
         self._rotation = itertools.count()
 
-    def profile_types(self, tenants: tuple[str, ...], start_ms: int, end_ms: int) -> Answer[tuple[ProfileType, ...]]:
+    def profile_types(
+        self, tenants: tuple[str, ...], start_ms: int, end_ms: int
+    ) -> QueryResult[tuple[ProfileType, ...]]:
         """Return the profile types with data in the range, sorted by id."""
         found = self.label_values(Selection(tenants, (), None, start_ms, end_ms), LABEL_PROFILE_TYPE)
         parsed = (parse_profile_type(text) for text in found.value)
         types = tuple(one for one in parsed if isinstance(one, ProfileType))
-        return Answer(types, found.sources, found.profiles)
+        return QueryResult(types, found.sources, found.profiles)
 
-    def label_names(self, sel: Selection) -> Answer[tuple[str, ...]]:
+    def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         """Return the label names of the matching series, sorted, private ones included."""
         found = self._metadata(sel, ReadOp.LABEL_NAMES, [])
         return self._strings(found)
 
-    def label_values(self, sel: Selection, name: str) -> Answer[tuple[str, ...]]:
+    def label_values(self, sel: Selection, name: str) -> QueryResult[tuple[str, ...]]:
         """Return the values of one label over the matching series, sorted."""
         found = self._metadata(sel, ReadOp.LABEL_VALUES, [name])
         return self._strings(found)
 
-    def series(self, sel: Selection, label_names: tuple[str, ...]) -> Answer[tuple[Labels, ...]]:
+    def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
         """Return the distinct projections of the matching series on ``label_names`` (all labels when empty)."""
         found = self._metadata(sel, ReadOp.PROJECT, list(label_names))
-        return Answer(tuple(distinct_labels(found.replies)), found.sources, 0)
+        return QueryResult(tuple(distinct_labels(found.replies)), found.sources, 0)
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
         """Return a querier for the blocks of another catalogue, within the same limits."""
@@ -129,23 +131,23 @@ class Querier:
         """Return whether the limits of a tenant let a query read the whole range."""
         try:
             return self._bounds(sel, required=False) == (sel.start_ms, sel.end_ms)
-        except QueryRefused:
+        except QueryRejectedError:
             return False
 
     def samples(
         self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
-    ) -> Answer[tuple[ReadReply, ...]]:
+    ) -> QueryResult[tuple[ReadReply, ...]]:
         """Return the replies to a question about metrics, see :mod:`ingest.querier.samples`."""
         found = self._metadata(sel, op, list(label_names), takes_packed=True, page=page)
-        return Answer(found.replies, found.sources, 0)
+        return QueryResult(found.replies, found.sources, 0)
 
-    def extent(self, tenant: str) -> Answer[Extent | None]:
+    def extent(self, tenant: str) -> QueryResult[Extent | None]:
         """Return when the tenant's profiles are from, None when there are none."""
         request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * _NS_PER_MS, MAX_MS * _NS_PER_MS)
         found, stored = self._gatherer.held(request)
-        return Answer(extent_of(found, stored), found.sources, 0)
+        return QueryResult(extent_of(found, stored), found.sources, 0)
 
-    def cost(self, sel: Selection) -> Answer[QueryCost]:
+    def cost(self, sel: Selection) -> QueryResult[QueryCost]:
         """Return the amount of data that a query of this selection would read."""
         start_ms, end_ms = self._bounds(sel, required=False)
         start_ns, end_ns = start_ms * _NS_PER_MS, (end_ms + 1) * _NS_PER_MS
@@ -158,38 +160,38 @@ class Querier:
             len(series.value),
             has_replicas=any(len(owners_of(found)) > 1 or (stored.blocks > 1) for found, stored in each),
         )
-        return Answer(cost, together([series.sources, *(found.sources for found, _ in each)]), 0)
+        return QueryResult(cost, together([series.sources, *(found.sources for found, _ in each)]), 0)
 
-    def count(self, sel: Selection) -> Answer[int]:
+    def count(self, sel: Selection) -> QueryResult[int]:
         """Return the number of matching profiles, each as often as it has sample types with values."""
         start_ns, end_ns = sel.start_ms * _NS_PER_MS, (sel.end_ms + 1) * _NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
         found = self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns))
-        return Answer(found.rows, found.sources, found.rows)
+        return QueryResult(found.rows, found.sources, found.rows)
 
-    def merge_stacktraces(self, sel: Selection, max_nodes: int) -> Answer[FlameGraph]:
+    def merge_stacktraces(self, sel: Selection, max_nodes: int) -> QueryResult[FlameGraph]:
         """Return the flame graph of the matching rows; ``max_nodes`` 0 means the tenant's default."""
         nodes = checked_nodes(max_nodes, self._limits(sel))
         profile, found = self._merge(sel, by_name=True, nodes=nodes)
         graph = build_flamegraph(profile, nodes, keep_other=ROLLUPS in found.sources.asked)
-        return Answer(graph, found.sources, found.rows)
+        return QueryResult(graph, found.sources, found.rows)
 
-    def merge_tree(self, sel: Selection, max_nodes: int) -> Answer[bytes]:
+    def merge_tree(self, sel: Selection, max_nodes: int) -> QueryResult[bytes]:
         """Return the matching rows as an encoded tree by name; ``max_nodes`` 0 means the tenant's default."""
         nodes = checked_nodes(max_nodes, self._limits(sel))
         profile, found = self._merge(sel, by_name=True, nodes=nodes)
-        return Answer(encode_tree(profile, nodes), found.sources, found.rows)
+        return QueryResult(encode_tree(profile, nodes), found.sources, found.rows)
 
-    def diff(self, left: Selection, right: Selection, max_nodes: int) -> Answer[FlameGraphDiff]:
+    def diff(self, left: Selection, right: Selection, max_nodes: int) -> QueryResult[FlameGraphDiff]:
         """Return two selections of the same tenants on one flame graph; ``max_nodes`` 0 means their default."""
         nodes = checked_nodes(max_nodes, self._limits(left))
         merged = [self._merge(sel, by_name=True) for sel in (left, right)]
         graph = build_diff(merged[0][0], merged[1][0], nodes)
         found = [gathered for _, gathered in merged]
-        return Answer(graph, together([one.sources for one in found]), sum(one.rows for one in found))
+        return QueryResult(graph, together([one.sources for one in found]), sum(one.rows for one in found))
 
-    def compare(self, left: Selection, right: Selection, smallest_change: float) -> Answer[Comparison]:
+    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Return the functions that changed between two selections of the same tenants, and which of them are causes.
 
         Differences that chance explains are told apart; ``smallest_change`` is the share from which one is of interest.
@@ -199,21 +201,21 @@ class Querier:
         sides = [Side(one.profile, sums_of(one.found.replies, one.weight), one.found.rows, one.unit) for one in merged]
         found = [one.found for one in merged]
         compared = compare(sides[0], sides[1], smallest_change)
-        return Answer(compared, together([one.sources for one in found]), sum(one.rows for one in found))
+        return QueryResult(compared, together([one.sources for one in found]), sum(one.rows for one in found))
 
-    def merge_by_name(self, sel: Selection, max_nodes: int | None) -> Answer[StackProfile]:
+    def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         """Return the matching rows merged by function name; whole unless ``max_nodes`` bounds it."""
         if max_nodes is not None:
             max_nodes = checked_nodes(max_nodes, self._limits(sel))
         profile, gathered = self._merge(sel, by_name=True)
-        return Answer(truncate_nodes(profile, max_nodes or 0), gathered.sources, gathered.rows)
+        return QueryResult(truncate_nodes(profile, max_nodes or 0), gathered.sources, gathered.rows)
 
-    def merge_by_location(self, sel: Selection) -> Answer[StackProfile]:
+    def merge_by_location(self, sel: Selection) -> QueryResult[StackProfile]:
         """Return the matching rows merged by location, which keeps files and lines."""
         profile, gathered = self._merge(sel, by_name=False)
-        return Answer(profile, gathered.sources, gathered.rows)
+        return QueryResult(profile, gathered.sources, gathered.rows)
 
-    def merge_profile(self, sel: Selection, max_nodes: int | None) -> Answer[bytes]:
+    def merge_profile(self, sel: Selection, max_nodes: int | None) -> QueryResult[bytes]:
         """Return the matching rows merged into one uncompressed pprof message, empty when there are none.
 
         It is whole unless ``max_nodes`` bounds it.
@@ -222,7 +224,7 @@ class Querier:
             checked_nodes(max_nodes, self._limits(sel))
         profile, gathered = self._merge(sel, by_name=False)
         if sel.profile_type is None or not profile.node_self.any():
-            return Answer(b"", gathered.sources, gathered.rows)
+            return QueryResult(b"", gathered.sources, gathered.rows)
         data = encode_pprof(
             truncate_nodes(profile, max_nodes or 0),
             sel.profile_type,
@@ -230,9 +232,9 @@ class Querier:
             duration_ns=(sel.end_ms - sel.start_ms) * _NS_PER_MS,
             period=_default_period(sel.profile_type),
         )
-        return Answer(data, gathered.sources, gathered.rows)
+        return QueryResult(data, gathered.sources, gathered.rows)
 
-    def costs(self, sel: Selection, choice: CostChoice) -> Answer[tuple[CostsReply, ...]]:
+    def costs(self, sel: Selection, choice: CostFilter) -> QueryResult[tuple[CostsReply, ...]]:
         """Return the costs in the matching rows of one type of CPU time, see :mod:`ingest.querier.costs`."""
         start_ms, end_ms = self._bounds(sel, required=True)
         range_ns = start_ms * _NS_PER_MS, (end_ms + 1) * _NS_PER_MS
@@ -240,8 +242,8 @@ class Querier:
         found = self._rows(sel, request, from_rollups=True)
         costs = tuple(one for reply in found.replies for one in reply.costs)
         if sum(one.rows for one in costs) < found.rows:
-            raise Unavailable("An ingester or a worker runs an earlier version, which does not know libraries.")
-        return Answer(costs, found.sources, found.rows)
+            raise UnavailableError("An ingester or a worker runs an earlier version, which does not know libraries.")
+        return QueryResult(costs, found.sources, found.rows)
 
     def select_series(
         self,
@@ -251,7 +253,7 @@ class Querier:
         limit: int | None,
         average: bool,
         exemplars: ExemplarKind = ExemplarKind.NONE,
-    ) -> Answer[tuple[TimeSeries, ...]]:
+    ) -> QueryResult[tuple[TimeSeries, ...]]:
         """Return values over time: a point at t sums (or averages) the rows in (t - step, t].
 
         A gauge is averaged over time and added over processes, whatever ``average`` says.
@@ -268,24 +270,24 @@ class Querier:
             series = merge_integrals(_integrals(found), bounds[0], step_ms)
         else:
             series = merge_points(points, bounds[0], step_ms, limit, average, with_exemplars)
-        return Answer(series, found.sources, found.rows)
+        return QueryResult(series, found.sources, found.rows)
 
     def profile_counts(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
-    ) -> Answer[tuple[PointsReply, ...]]:
+    ) -> QueryResult[tuple[PointsReply, ...]]:
         """Return the number of profiles by label group and step, as the sources count them: a group may repeat."""
         bounds = self._bounds(sel, required=True)
         found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
-        return Answer(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
+        return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
 
-    def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> Answer[tuple[GaugeAverage, ...]]:
+    def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
         """Return the average of a gauge for each label group, as a flame graph of that group alone has it."""
         bounds = self._bounds(sel, required=True)
         request = over_time(sel, ReadOp.POINTS, (bounds[1], bounds[1]), bounds[1] - bounds[0] + 1, group_by)
         found = self._rows(sel, self._weighted(sel, request))
         with_profiles = {tuple(one.labels) for reply in found.replies for one in reply.points}
         averages = tuple(one for one in gauge_averages(_integrals(found)) if one.labels in with_profiles)
-        return Answer(averages, found.sources, found.rows)
+        return QueryResult(averages, found.sources, found.rows)
 
     def heatmap(
         self,
@@ -295,7 +297,7 @@ class Querier:
         limit: int | None,
         counted: ExemplarKind,
         exemplars: bool,
-    ) -> Answer[Heatmap]:
+    ) -> QueryResult[Heatmap]:
         """Return the number of profiles (or spans) by bucket of their value; a slot at t counts (t - step, t].
 
         The sources are asked twice: the buckets lie between the smallest and the largest value of all of them.
@@ -307,7 +309,7 @@ class Querier:
         spread = self._rows(sel, request)
         values = [reply.values for reply in spread.replies if reply.values is not None]
         if not values:
-            return Answer(Heatmap([], ()), spread.sources, 0)
+            return QueryResult(Heatmap([], ()), spread.sources, 0)
         floors = heatmap_floors(min(low for low, _ in values), max(high for _, high in values))
         request = msgspec.structs.replace(
             request, op=ReadOp.HEATMAP, floors=floors, exemplars=counted if exemplars else ExemplarKind.NONE
@@ -315,9 +317,9 @@ class Querier:
         found = self._rows(sel, request)
         points = [point for reply in found.replies for point in reply.points]
         heatmap = merge_heatmap(points, floors, bounds[0], step_ms, limit)
-        return Answer(heatmap, together([spread.sources, found.sources]), found.rows)
+        return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
-    def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, Gathered]:
+    def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
         """Return the matching rows merged, and where they are from. With ``nodes`` no more than these will be shown."""
         if sel.frames != EVERY_FRAME:
             plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
@@ -326,9 +328,9 @@ class Querier:
         merged = self._merged(sel, by_name, nodes=nodes)
         return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.found
 
-    def _merged(self, sel: Selection, by_name: bool, observe: bool = False, nodes: int = 0) -> _Merged:
+    def _merged(self, sel: Selection, by_name: bool, observe: bool = False, nodes: int = 0) -> _MergedProfile:
         bounds = self._bounds(sel, required=True)
-        naming = Naming.of(sel, self._names) if self._names is not None else None
+        naming = Symbolizer.of(sel, self._names) if self._names is not None else None
         request = ReadRequest(
             ReadOp.MERGE,
             "",
@@ -343,12 +345,14 @@ class Querier:
         are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and naming is not None
         found = self._rows(sel, observing(request) if observe else request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
-            raise Unavailable("A process of an older version cannot select by value. Try again after the upgrade.")
+            raise UnavailableError("A process of an older version cannot select by value. Try again after the upgrade.")
         profile, weight = merged_profiles(found.replies)
         if profile is None or not (found.rows or sel.over_duration):
-            return _Merged(empty_stack_profile(), found)
+            return _MergedProfile(empty_stack_profile(), found)
         profile = profile if naming is None else naming.put_in(profile, by_name)
-        return _Merged(profile, found, weight, weight / covered_ns(found.replies) if sel.is_gauge else weight or 1.0)
+        return _MergedProfile(
+            profile, found, weight, weight / covered_ns(found.replies) if sel.is_gauge else weight or 1.0
+        )
 
     def _weighted(self, sel: Selection, request: ReadRequest) -> ReadRequest:
         """Return the request with the time weighting that the selection needs, if any."""
@@ -358,7 +362,7 @@ class Querier:
 
     def _metadata(
         self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE
-    ) -> Gathered:
+    ) -> FanoutResult:
         bounds = self._bounds(sel, required=False)
         request = ReadRequest(
             op,
@@ -373,19 +377,21 @@ class Querier:
         )
         return read_each(sel.tenants, request, self._gatherer.metadata)
 
-    def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> Gathered:
+    def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> FanoutResult:
         found = read_each(
             sel.tenants, request, lambda one: self._gatherer.rows(one, next(self._rotation), from_rollups)
         )
         if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
-            raise Unavailable("A process of an older version cannot apply frame_filter. Try again after the upgrade.")
+            raise UnavailableError(
+                "A process of an older version cannot apply frame_filter. Try again after the upgrade."
+            )
         return found
 
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])
 
-    def _strings(self, found: Gathered) -> Answer[tuple[str, ...]]:
-        return Answer(tuple(sorted({text for reply in found.replies for text in reply.strings})), found.sources, 0)
+    def _strings(self, found: FanoutResult) -> QueryResult[tuple[str, ...]]:
+        return QueryResult(tuple(sorted({text for reply in found.replies for text in reply.strings})), found.sources, 0)
 
     def _bounds(self, sel: Selection, required: bool) -> tuple[int, int]:
         """Return the range to read, both ends inclusive.
@@ -398,11 +404,13 @@ class Querier:
         start_ms, end_ms = sel.start_ms, sel.end_ms
         if start_ms == 0 or end_ms == 0:
             if required:
-                raise QueryRefused(Rejection(Reason.MISSING_TIME_RANGE, "Set the start and the end of the time range."))
+                raise QueryRejectedError(
+                    Rejection(Reason.MISSING_TIME_RANGE, "Set the start and the end of the time range.")
+                )
             start_ms, end_ms = start_ms or now_ms - _DEFAULT_RANGE_MS, end_ms or now_ms + 1
         if start_ms > end_ms:
             message = f"The range starts at {start_ms} ms, after its end at {end_ms} ms."
-            raise QueryRefused(Rejection(Reason.INVALID_TIME_RANGE, message))
+            raise QueryRejectedError(Rejection(Reason.INVALID_TIME_RANGE, message))
         start_ms, end_ms = min(start_ms, MAX_MS), min(end_ms, MAX_MS)
         oldest_ms = now_ms - limits.max_query_lookback_ns // _NS_PER_MS if limits.max_query_lookback_ns else -MAX_MS
         if end_ms < oldest_ms:
@@ -410,26 +418,26 @@ class Querier:
                 f"Nothing of the range can be read: it ends at {_utc(end_ms)}, and the limit max_query_lookback lets "
                 f"queries look back to {_utc(oldest_ms)}."
             )
-            raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
+            raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         start_ms = max(start_ms, oldest_ms)
         longest_ms = limits.max_query_length_ns // _NS_PER_MS
         if longest_ms and end_ms - start_ms > longest_ms:
             message = f"The range is {end_ms - start_ms} ms long; the limit max_query_length is {longest_ms} ms."
-            raise QueryRefused(Rejection(Reason.QUERY_LIMIT, message))
+            raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         return start_ms, end_ms
 
 
-def _integrals(found: Gathered) -> list[IntegralReply]:
+def _integrals(found: FanoutResult) -> list[IntegralReply]:
     return [one for reply in found.replies for one in reply.integrals]
 
 
 def checked_nodes(max_nodes: int, limits: Limits) -> int:
-    """Return the number of nodes for a flame graph, the default for 0. Raises QueryRefused above the limit."""
+    """Return the number of nodes for a flame graph, the default for 0. Raises QueryRejectedError above the limit."""
     if max_nodes < 0:
-        raise QueryRefused(Rejection(Reason.BAD_REQUEST, "max_nodes must not be negative."))
+        raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, "max_nodes must not be negative."))
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
         message = f"max_nodes is {max_nodes}; the limit max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
-        raise QueryRefused(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
+        raise QueryRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
     return max_nodes or limits.max_flamegraph_nodes_default
 
 

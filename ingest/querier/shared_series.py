@@ -33,7 +33,7 @@ _MORE_REGULAR: Final = 5
 def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> Mapping[str, frozenset[str]]:
     """Return the services with such a series in a range, each with the label names of that series.
 
-    Raises QueryRefused and Unavailable.
+    Raises QueryRejectedError and UnavailableError.
     """
     anonymous = (Matcher(LABEL_SESSION_ID, "=", ""), Matcher(LABEL_SAMPLE_LABELS, "=", ""))
     types = whole(querier.profile_types((tenant,), start_ms, end_ms))

@@ -11,18 +11,20 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from ingest.querier.gather import Gathered
+from ingest.querier.gather import FanoutResult
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.reading.messages import ReadRequest
 
 
-def read_each(tenants: Sequence[str], request: ReadRequest, read: Callable[[ReadRequest], Gathered]) -> Gathered:
+def read_each(
+    tenants: Sequence[str], request: ReadRequest, read: Callable[[ReadRequest], FanoutResult]
+) -> FanoutResult:
     """Return the results of ``read`` for each tenant, together; the tenant in ``request`` is replaced."""
     found = [read(msgspec.structs.replace(request, tenant=tenant)) for tenant in tenants]
     if len(found) == 1:
         return found[0]
     replies = tuple(reply for one in found for reply in one.replies)
-    return Gathered(replies, together([one.sources for one in found]), sum(one.rows for one in found))
+    return FanoutResult(replies, together([one.sources for one in found]), sum(one.rows for one in found))
 
 
 def together(reports: Sequence[SourceReport]) -> SourceReport:

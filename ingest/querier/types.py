@@ -16,9 +16,9 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels
-from ingest.profiles.stacks.frame_choice import EVERY_FRAME, FrameChoice
+from ingest.profiles.stacks.frame_choice import EVERY_FRAME, FrameOptions
 
 T = TypeVar("T")
 
@@ -32,9 +32,9 @@ class Selection:
     profile_type: ProfileType | None
     start_ms: int
     end_ms: int
-    choice: SampleChoice = EVERY_SAMPLE
+    choice: SampleFilter = EVERY_SAMPLE
     adds_up: bool = False  #: sum all profiles, also where each says how much there is
-    frames: FrameChoice = EVERY_FRAME  #: applied to merged stacks, which are then by name
+    frames: FrameOptions = EVERY_FRAME  #: applied to merged stacks, which are then by name
     #: Profiles count for the part of their duration (of a gauge: their hold) that is in the range or step, even if
     #: none has its timestamp there. Otherwise a sum counts at its timestamp, and a range without timestamps is empty.
     over_duration: bool = False
@@ -72,7 +72,7 @@ class SourceReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer(Generic[T]):
+class QueryResult(Generic[T]):
     """A value with the story of where it came from."""
 
     value: T
@@ -81,7 +81,7 @@ class Answer(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Exemplar:
+class ProfileExemplar:
     """A profile, or a span of one, that stands for many: the one with the largest value."""
 
     time_ms: int
@@ -99,7 +99,7 @@ class TimeSeries:
     labels: Labels
     timestamps_ms: list[int]
     values: list[float]
-    exemplars: list[Exemplar | None] | None = None  #: None when nobody asked
+    exemplars: list[ProfileExemplar | None] | None = None  #: None when nobody asked
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class HeatmapSlot:
 
     timestamp_ms: int  #: right edge, inclusive
     counts: list[int]
-    exemplars: list[Exemplar]  #: at most one a bucket, by bucket
+    exemplars: list[ProfileExemplar]  #: at most one a bucket, by bucket
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +145,7 @@ class Extent:
 
 
 @dataclass(frozen=True, slots=True)
-class Holding:
+class DataStats:
     """Amount of data that some sources hold for a query. Data in several places counts in each."""
 
     sources: int = 0
@@ -160,13 +160,13 @@ class Holding:
 class QueryCost:
     """Amount of data that a query would read."""
 
-    ingesters: Holding
-    bucket: Holding
+    ingesters: DataStats
+    bucket: DataStats
     series: int  #: different ones that match
     has_replicas: bool  #: the same profiles may be in several places
 
 
-class QueryRefused(Exception):
+class QueryRejectedError(Exception):
     """The query breaks a rule or a limit; asking again changes nothing."""
 
     def __init__(self, rejection: Rejection) -> None:
@@ -174,7 +174,7 @@ class QueryRefused(Exception):
         self.rejection = rejection
 
 
-class Unavailable(Exception):
+class UnavailableError(Exception):
     """There is nobody to ask now: no ring, or the store behind it is away. Asking again may help."""
 
 
@@ -192,11 +192,11 @@ def accepting_gaps() -> Iterator[list[SourceReport]]:
         _gaps.reset(token)
 
 
-def whole(answer: Answer[T]) -> T:
-    """Return the value of an answer from which nothing is missing. Raises Unavailable for others."""
+def whole(answer: QueryResult[T]) -> T:
+    """Return the value of an answer from which nothing is missing. Raises UnavailableError for others."""
     if not answer.sources.complete:
         if (gaps := _gaps.get()) is None:
             missing = ", ".join(one.name for one in answer.sources.missing)
-            raise Unavailable(f"These did not respond: {missing}.")
+            raise UnavailableError(f"These did not respond: {missing}.")
         gaps.append(answer.sources)
     return answer.value

@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.comparison.observations import FunctionSums
-from ingest.profiles.cost_choice import CostChoice
+from ingest.profiles.cost_choice import CostFilter
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.gauges import sample_label_names
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint
@@ -47,7 +47,7 @@ from ingest.reading.time_weights import IntegralTimeline, TimedRows, timed_rows,
 from ingest.reading.timeline import Timeline, add_points, add_to_heatmap, values_of
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
-from ingest.storage.parts.deletions import Visible
+from ingest.storage.parts.deletions import VisibleRows
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.interruption import check_wanted
 from ingest.storage.parts.part import Part, Rows, SeriesDigest, empty_rows, series_digests
@@ -95,7 +95,7 @@ class _Reader:
         self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
         self._start_ns, self._end_ns = request.scan_range
         self._sample_labels: set[str] = set()
-        self._visible = Visible(request.deleted)
+        self._visible = VisibleRows(request.deleted)
 
     def answer(self) -> ReadReply:
         match self._request.op:
@@ -250,7 +250,7 @@ class _Reader:
         gone = sorted(self._gone)
         return ReadReply(rows=counted, damaged=self._damaged, gone=gone, profile=profile, functions=functions)
 
-    def _costs(self, choice: CostChoice) -> ReadReply:
+    def _costs(self, choice: CostFilter) -> ReadReply:
         def read(part: Part) -> list[CostsReply]:
             rows = self._rows_to_read(part)
             if not len(rows):

@@ -17,10 +17,10 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.cost_choice import CostChoice
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
+from ingest.profiles.cost_choice import CostFilter
+from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import I64, U64, Labels
-from ingest.storage.metrics.order import ALL_SERIES, Stretch
+from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.parts.deletions import Deletion
 
 T = TypeVar("T")
@@ -91,7 +91,7 @@ class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
 class Page(msgspec.Struct, array_like=True, frozen=True):
     """Which of the matching samples of metrics are needed now."""
 
-    stretch: Stretch = ALL_SERIES
+    stretch: SeriesRange = ALL_SERIES
     #: Only those in windows of this length, which end whole steps from a time; all unless the steps are longer.
     length_ms: int = 0
     step_ms: int = 0
@@ -116,7 +116,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     step_ns: int = 0
     origin_ns: int = 0  #: time of point 0
     labels: list[str] = []  #: group-by labels, projection, or the one label whose values are asked
-    choice: SampleChoice = EVERY_SAMPLE
+    choice: SampleFilter = EVERY_SAMPLE
     exemplars: ExemplarKind = ExemplarKind.NONE
     counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: what has the values of a VALUES or HEATMAP request
     floors: list[int] = []  #: HEATMAP: the least value of each bucket, ascending
@@ -127,7 +127,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     #: MERGE, POINTS of a gauge: the range as a coverage. Earlier versions send and read it in place of ``weighting``.
     legacy_coverage: bytes | None = None
     takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
-    costs: CostChoice | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
+    costs: CostFilter | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
     page: Page = ALL_AT_ONCE  #: SAMPLES; older versions answer with all samples
     weighting: TimeWeighting | None = None  #: MERGE, POINTS
     #: IDENTITIES: timestamps in place of identities. Not an operation of its own, which earlier versions would reject.

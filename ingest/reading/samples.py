@@ -26,7 +26,7 @@ from ingest.reading.messages import (
     i64_column,
 )
 from ingest.storage.files.errors import StorageError
-from ingest.storage.metrics.order import Stretch, place_of
+from ingest.storage.metrics.order import SeriesRange, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.interruption import check_wanted
 
@@ -42,7 +42,7 @@ _MS_NS: Final = 1_000_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 
-class AskerTooOld(Exception):
+class CallerTooOldError(Exception):
     """The answer has native histograms, which whoever asks would leave out or misread."""
 
 
@@ -65,7 +65,7 @@ class SamplePart(Protocol):
         """Yield the labels of the series that satisfy all matchers."""
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ...
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ...
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
@@ -76,7 +76,7 @@ class SamplePart(Protocol):
 def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
     """Answer one request over ``parts``. ``damaged`` is what could not be opened; it may grow meanwhile.
 
-    Raises AskerTooOld.
+    Raises CallerTooOldError.
     """
     wanted = (part for part in parts if part.min_time_ns < request.end_ns and part.max_time_ns >= request.start_ns)
     return (_samples if request.op is ReadOp.SAMPLES else _series)(request, wanted, damaged)
@@ -106,7 +106,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
             damaged.append(f"{part.part_id} {error}")
     kinds = merged_by_kind(found)
     if kinds[-1].are_histograms and not request.takes_histograms:
-        raise AskerTooOld("the query selects native histograms, which only an upgraded process can evaluate")
+        raise CallerTooOldError("the query selects native histograms, which only an upgraded process can evaluate")
     is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
     samples = [_encoded(kind, request.takes_packed) for kind in kinds] if is_small else []
     whole = [part.part_id for part in read]

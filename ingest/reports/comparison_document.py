@@ -6,14 +6,14 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.attention.findings import difference, explore
-from ingest.profiles.comparison.comparison import Change, Finding
+from ingest.profiles.comparison.comparison import ChangeKind, FunctionChange
 from ingest.profiles.comparison.sentence import sentence
 from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.units import quantity
 from ingest.querier.release_watch import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
-from ingest.reports.pictures import Flames, flames
+from ingest.reports.pictures import FlameGraphPicture, flames
 from ingest.reports.wording import Style, moment, number, span
 
 SHARES: Final = (
@@ -91,8 +91,8 @@ def place(line: Line, style: Style) -> str:
 
 
 def _functions(one: Explanation, style: Style, cores: float | None) -> Table | None:
-    def row(found: Finding) -> list[Content]:
-        side = one.left if found.change is Change.GONE else one.right
+    def row(found: FunctionChange) -> list[Content]:
+        side = one.left if found.change is ChangeKind.GONE else one.right
         added = cores * one.added_share(found) if cores is not None and found.is_cause else None
         lines = one.lines.get(found.function, ())
         return [
@@ -111,7 +111,7 @@ def _functions(one: Explanation, style: Style, cores: float | None) -> Table | N
     return table(_COLUMNS, [row(found) for found in one.functions])
 
 
-def _pictures(one: Explanation, captions: tuple[str, str], style: Style) -> list[Flames]:
+def _pictures(one: Explanation, captions: tuple[str, str], style: Style) -> list[FlameGraphPicture]:
     marks = {found.function: "grew" if found.points > 0 else "shrank" for found in one.functions if found.is_certain}
     sides = () if one.graphs is None else zip(one.graphs, captions, strict=True)
     return [flames(graph, caption, marks, style.escape) for graph, caption in sides if graph.total > 0]

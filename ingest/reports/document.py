@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ingest.reports.pictures import Chart, Flames
+from ingest.reports.pictures import Chart, FlameGraphPicture
 
 
 class Text(NamedTuple):
@@ -79,7 +79,7 @@ class Section:
     sentences: Sequence[str] = ()
     table: Table | None = None
     chart: Chart | None = None
-    flames: Sequence[Flames] = ()
+    flames: Sequence[FlameGraphPicture] = ()
     link: Text | None = None
 
 

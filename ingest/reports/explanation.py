@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from ingest.profiles.comparison.comparison import Change, Comparison, Finding
+from ingest.profiles.comparison.comparison import ChangeKind, Comparison, FunctionChange
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
@@ -47,11 +47,11 @@ class Explanation:
     graphs: tuple[FlameGraph, FlameGraph] | None = None
 
     @property
-    def functions(self) -> list[Finding]:
+    def functions(self) -> list[FunctionChange]:
         """The largest causes; without any, the largest changes."""
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
-    def added_share(self, one: Finding) -> float:
+    def added_share(self, one: FunctionChange) -> float:
         """Return the share of the right side that a function takes more than it would have taken at the same load.
 
         Shares alone say too little: what grows from 10 to 55 % has added half, and not 45 %. The code that did not
@@ -67,7 +67,7 @@ class Explanation:
 
 @dataclass(frozen=True, slots=True)
 class Explainer:
-    """Asks the profiles. Methods raise QueryRefused and Unavailable."""
+    """Asks the profiles. Methods raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
     repositories: Sequence[RepositoryRule]
@@ -78,8 +78,8 @@ class Explainer:
 
     def with_lines(self, one: Explanation) -> Explanation:
         """Add the lines of its functions: of the left side for those that are gone."""
-        gone = [found.function for found in one.functions if found.change is Change.GONE]
-        there = [found.function for found in one.functions if found.change is not Change.GONE]
+        gone = [found.function for found in one.functions if found.change is ChangeKind.GONE]
+        there = [found.function for found in one.functions if found.change is not ChangeKind.GONE]
         return replace(one, lines=self._lines(one.left, gone) | self._lines(one.right, there))
 
     def with_graphs(self, one: Explanation) -> Explanation:

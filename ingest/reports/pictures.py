@@ -37,7 +37,7 @@ class Box(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Flames:
+class FlameGraphPicture:
     """A flame graph with the root on top."""
 
     caption: str
@@ -51,7 +51,7 @@ class Flames:
         return max((box.y for box in self.boxes), default=0) + ROW_PIXELS
 
 
-def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> Flames:
+def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
     """Return the picture of a graph. Of a deep one it has the rows around the widest frame that is marked."""
     drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _LEAST_DRAWN * graph.total]
     rows = max((one.depth + 1 for one in drawn), default=0)
@@ -74,7 +74,7 @@ def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Cal
         for one in drawn
         if first <= one.depth < first + _MOST_ROWS
     ]
-    return Flames(caption, boxes, first, max(0, rows - first - _MOST_ROWS))
+    return FlameGraphPicture(caption, boxes, first, max(0, rows - first - _MOST_ROWS))
 
 
 class Tick(NamedTuple):

@@ -18,7 +18,7 @@ from ingest.profiles.repositories import RepositoryRule
 from ingest.querier.history import HOUR_MS
 from ingest.querier.releases import Release
 from ingest.querier.service import Querier
-from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
 
@@ -101,7 +101,9 @@ class Reporter:
     has_time: Callable[[], bool]  #: whether another comparison may begin
 
     def report(self, service: str, asked: Period) -> Report:
-        """Return a report. Raises QueryRefused and Unavailable if there are no figures; other failures are in it."""
+        """Return a report. Raises QueryRejectedError and UnavailableError if there are no figures; other failures are
+        in it.
+        """
         reader = UsageReader(self.querier, self.tenant, _of_service(service) if service else (), self.release_label)
         period, services, before = reader.read(asked)
         without_cpu = sorted(set(reader.names(asked)) - {one.name for one in services})
@@ -177,5 +179,5 @@ def _noting(failures: list[str]) -> Iterator[None]:
     """Go on without a part of the report that cannot be had, and note why."""
     try:
         yield
-    except (QueryRefused, Unavailable) as error:
+    except (QueryRejectedError, UnavailableError) as error:
         failures.append(str(error))

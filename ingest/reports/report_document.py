@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.attention.findings import difference, explore
-from ingest.profiles.comparison.comparison import Change, Verdict
+from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
@@ -82,7 +82,9 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
     for one in caused[:_MOST_TOLD]:
         cause = one.explanation.functions[0]
         lines = one.explanation.lines.get(cause.function)
-        where = f" {'It was at' if cause.change is Change.GONE else 'See'} {place(lines[0], style)}." if lines else ""
+        where = (
+            f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {place(lines[0], style)}." if lines else ""
+        )
         yield f"{_title(one, style)}: {said(one.explanation, style)} {_cost(one, style)}{where}"
     if len(caused) > _MOST_TOLD:
         yield f"{counted(len(caused) - _MOST_TOLD, 'more change')} with a cause."
@@ -90,7 +92,7 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
     for one in rose[: max(0, _MOST_TOLD - len(caused))]:
         yield f"{_title(one, style)}. {said(one.explanation, style)}"
     releases = [one for one in report.events if one.added_cores is None and one.of.release is not None]
-    if unsure := sum(one.explanation.found.verdict is Verdict.UNSURE for one in releases):
+    if unsure := sum(one.explanation.found.verdict is ComparisonVerdict.UNSURE for one in releases):
         yield f"{counted(unsure, 'release')} had too few profiles to compare."
     if same := len(releases) - unsure:
         yield f"{counted(same, 'other release' if caused else 'release')} made no function slower or faster by itself."

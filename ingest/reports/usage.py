@@ -17,7 +17,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.querier.history import HOUR_MS
 from ingest.querier.releases import Release, releases_in
 from ingest.querier.service import Querier
-from ingest.querier.types import QueryRefused, Selection, whole
+from ingest.querier.types import QueryRejectedError, Selection, whole
 
 WEEK_MS: Final = 168 * HOUR_MS
 _MINUTE_MS: Final = 60_000
@@ -144,7 +144,7 @@ def average(line: Steps) -> float:
     return float(np.nansum(line)) / len(line)
 
 
-class Reading(NamedTuple):
+class CoreUsage(NamedTuple):
     """The cores of all services."""
 
     period: Period  #: what the figures are of
@@ -154,14 +154,14 @@ class Reading(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class UsageReader:
-    """Reads what the matching profiles of a tenant add up to. Methods raise QueryRefused and Unavailable."""
+    """Reads what the matching profiles of a tenant add up to. Methods raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
     tenant: str
     matchers: tuple[Matcher, ...]
     release_label: str
 
-    def read(self, asked: Period) -> Reading:
+    def read(self, asked: Period) -> CoreUsage:
         """Return the cores of the services.
 
         Without profiles before the period, they are of the part of it with profiles: an average over days in which
@@ -175,7 +175,7 @@ class UsageReader:
                 period, now = self._with_profiles(finer, self._cores(finer))
         earlier, services = _by_service(before, {}), _by_service(now, before)
         total = added([one.line for one in services]) if services else np.zeros(0)
-        return Reading(period, services, _to_compare([one.line for one in earlier], total))
+        return CoreUsage(period, services, _to_compare([one.line for one in earlier], total))
 
     def names(self, period: Period) -> tuple[str, ...]:
         """Return the services with profiles of any type."""
@@ -202,7 +202,7 @@ class UsageReader:
     def _cores_before(self, period: Period) -> _Cores:
         try:
             return self._cores(period.before) if period.before.from_ms > 0 else {}
-        except QueryRefused:  # before what the tenant's limits let queries read
+        except QueryRejectedError:  # before what the tenant's limits let queries read
             return {}
 
     def _cores(self, period: Period) -> _Cores:

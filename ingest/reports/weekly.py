@@ -27,7 +27,7 @@ def last_monday_ms(now_ms: int) -> int:
 
 
 class Ledger(Protocol):
-    """Storage of the last week that was told, which all workers share. Its methods raise Unavailable."""
+    """Storage of the last week that was told, which all workers share. Its methods raise UnavailableError."""
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
         """Reserve a week until a time; returns False if it was told, or is another worker's now."""

@@ -53,7 +53,7 @@ class BlockState(StrEnum):
     PENDING = "pending"
 
 
-class Action(StrEnum):
+class RetentionAction(StrEnum):
     """Moves of a block from one state to the next."""
 
     MARK = "mark"
@@ -66,18 +66,18 @@ class Action(StrEnum):
 
 
 #: (state, action) -> the state afterwards; None is no row any more. Every other pair is a defect.
-ALLOWED: Mapping[tuple[BlockState, Action], BlockState | None] = {
-    (BlockState.KEPT, Action.MARK): BlockState.MARKED,
-    (BlockState.MARKED, Action.UNMARK): BlockState.KEPT,
-    (BlockState.MARKED, Action.DELETE): BlockState.DELETING,
-    (BlockState.DELETING, Action.DELETE): BlockState.DELETING,
-    (BlockState.DELETING, Action.FINISH): BlockState.GONE,
-    (BlockState.GONE, Action.FINISH): BlockState.GONE,  # objects that came back were deleted again
-    (BlockState.GONE, Action.FORGET): None,
-    (BlockState.KEPT, Action.REPLACE): BlockState.SUPERSEDED,
-    (BlockState.SUPERSEDED, Action.DELETE): BlockState.DELETING,
-    (BlockState.PENDING, Action.PUBLISH): BlockState.KEPT,
-    (BlockState.PENDING, Action.DELETE): BlockState.DELETING,
+ALLOWED: Mapping[tuple[BlockState, RetentionAction], BlockState | None] = {
+    (BlockState.KEPT, RetentionAction.MARK): BlockState.MARKED,
+    (BlockState.MARKED, RetentionAction.UNMARK): BlockState.KEPT,
+    (BlockState.MARKED, RetentionAction.DELETE): BlockState.DELETING,
+    (BlockState.DELETING, RetentionAction.DELETE): BlockState.DELETING,
+    (BlockState.DELETING, RetentionAction.FINISH): BlockState.GONE,
+    (BlockState.GONE, RetentionAction.FINISH): BlockState.GONE,  # objects that came back were deleted again
+    (BlockState.GONE, RetentionAction.FORGET): None,
+    (BlockState.KEPT, RetentionAction.REPLACE): BlockState.SUPERSEDED,
+    (BlockState.SUPERSEDED, RetentionAction.DELETE): BlockState.DELETING,
+    (BlockState.PENDING, RetentionAction.PUBLISH): BlockState.KEPT,
+    (BlockState.PENDING, RetentionAction.DELETE): BlockState.DELETING,
 }
 
 #: Longer than compaction takes to upload what one job made. Shorter than the usual delay of deletions, so that the
@@ -86,7 +86,7 @@ UPLOAD_NS = 6 * 3600 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
-class HeldBlock:
+class CatalogueBlock:
     """Row of one block in the catalogue. Times are Unix nanoseconds."""
 
     ulid: str
@@ -103,7 +103,7 @@ class HeldBlock:
 
 
 @dataclass(frozen=True, slots=True)
-class Waits:
+class StateDelays:
     """Times that blocks stay in a state before the next step."""
 
     delay_ns: int  #: from a mark to the deletion: the time in which a wrong period can be taken back
@@ -126,14 +126,14 @@ class Waits:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class RetentionStep:
     """One move of one block."""
 
-    action: Action
-    block: HeldBlock
+    action: RetentionAction
+    block: CatalogueBlock
 
 
-def step(state: BlockState, action: Action) -> BlockState | None:
+def step(state: BlockState, action: RetentionAction) -> BlockState | None:
     """Return the state after ``action``. Raises ValueError for a move that is not allowed."""
     if (state, action) not in ALLOWED:
         raise ValueError(f"{action.value} is not allowed for a block that is {state.value}")
@@ -145,27 +145,29 @@ def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
     return now_ns - period_ns if period_ns > 0 else None
 
 
-def plan_retention(blocks: Iterable[HeldBlock], periods: Periods, now_ns: int, waits: Waits) -> list[Step]:
+def plan_retention(
+    blocks: Iterable[CatalogueBlock], periods: Periods, now_ns: int, waits: StateDelays
+) -> list[RetentionStep]:
     """Return the steps that are due, in the order of ``blocks``: at most one a block.
 
     A clock that went back delays what is due, it never hastens it.
     """
     planned = ((_due(block, periods, now_ns, waits), block) for block in blocks)
-    return [Step(action, block) for action, block in planned if action is not None]
+    return [RetentionStep(action, block) for action, block in planned if action is not None]
 
 
-def _due(block: HeldBlock, periods: Periods, now_ns: int, waits: Waits) -> Action | None:
+def _due(block: CatalogueBlock, periods: Periods, now_ns: int, waits: StateDelays) -> RetentionAction | None:
     cutoff = cutoff_ns(periods.of(block.level, block.retention_rule), now_ns)
     is_old = cutoff is not None and block.max_time_ns < cutoff
     has_waited = now_ns - block.since_ns >= waits.of(block.state)
     match block.state:
         case BlockState.KEPT:
-            return Action.MARK if is_old else None
+            return RetentionAction.MARK if is_old else None
         case BlockState.MARKED if not is_old:
-            return Action.UNMARK
+            return RetentionAction.UNMARK
         case BlockState.MARKED | BlockState.SUPERSEDED | BlockState.PENDING:
-            return Action.DELETE if has_waited else None
+            return RetentionAction.DELETE if has_waited else None
         case BlockState.DELETING:
-            return Action.DELETE
+            return RetentionAction.DELETE
         case BlockState.GONE:
-            return Action.FORGET if has_waited else None
+            return RetentionAction.FORGET if has_waited else None

@@ -15,12 +15,20 @@ import structlog
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
-from ingest.retention.plan import Action, BlockState, HeldBlock, Step, Waits, plan_retention, step
-from ingest.storage.block.errors import BlockDamaged
+from ingest.retention.plan import (
+    BlockState,
+    CatalogueBlock,
+    RetentionAction,
+    RetentionStep,
+    StateDelays,
+    plan_retention,
+    step,
+)
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound, StorageError
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.fs import escape_component
 
 log = structlog.get_logger(__name__)
@@ -31,16 +39,18 @@ MAX_BLOCKS = 1000
 MAX_CLOCK_DIFFERENCE_NS = 300 * 10**9
 
 
-class ClocksDiffer(Exception):
+class ClockSkewError(Exception):
     """The clock of this process and that of the database are too far apart to judge an age by."""
 
 
-class NotAsItsRowSays(Exception):
+class CatalogueMismatchError(Exception):
     """A block is another than its row in the catalogue says, in a sentence. It stays as it is."""
 
 
-class Records(Protocol):
-    """The catalogue of blocks and tenants' settings, read now, not from a memory. Everything may raise Unreadable."""
+class RetentionCatalogue(Protocol):
+    """The catalogue of blocks and tenants' settings, read now, not from a memory. Everything may raise
+    RetentionDatabaseError.
+    """
 
     def now_ns(self) -> int:
         """Return the time of the clock that writes ``since``."""
@@ -60,28 +70,28 @@ class Records(Protocol):
 
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
-    ) -> Sequence[HeldBlock]:
+    ) -> Sequence[CatalogueBlock]:
         """Return the blocks for which a step may be due: so many of each kind at most, those due longest first.
 
         ``waited_since_ns``: what is in a state since then or longer has waited.
         """
 
-    def move(self, blocks: Sequence[HeldBlock], to: BlockState, since_ns: int) -> int:
+    def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
         """Write the state of those blocks that are still in the state they were read in; return how many that were."""
 
-    def forget(self, block: HeldBlock) -> bool:
+    def forget(self, block: CatalogueBlock) -> bool:
         """Remove the row of a block that is still as it was read; return whether it was."""
 
-    def tell(self, tenant: str, deleted: Sequence[HeldBlock]) -> None:
+    def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
         """Write into the audit log what was deleted."""
 
 
-class Unreadable(Exception):
+class RetentionDatabaseError(Exception):
     """The database cannot be used now."""
 
 
 @dataclass(slots=True)
-class Round:
+class RetentionResult:
     """Result of one round."""
 
     marked: int = 0
@@ -99,7 +109,7 @@ class Retention:
 
     def __init__(
         self,
-        records: Records,
+        records: RetentionCatalogue,
         bucket: Bucket,
         held_ns: int,
         delay_ns: int,
@@ -107,7 +117,7 @@ class Retention:
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
     ) -> None:
-        """``held_ns``: how long a profile may be on ingesters; for the others see :class:`Waits`.
+        """``held_ns``: how long a profile may be on ingesters; for the others see :class:`StateDelays`.
 
         ``folder_of``: where in the bucket a tenant has what is deleted.
         """
@@ -115,21 +125,21 @@ class Retention:
         self._records = records
         self._bucket = bucket
         self._held_ns = held_ns
-        self._waits = Waits(delay_ns, grace_ns, held_ns)
+        self._waits = StateDelays(delay_ns, grace_ns, held_ns)
         self._wall_ns = wall_ns
 
-    def round(self, budget_ns: int) -> Round:
+    def round(self, budget_ns: int) -> RetentionResult:
         """Give each tenant for whom something is due its turn until the time is over.
 
-        Raises Unreadable and ClocksDiffer: then the rest stays.
+        Raises RetentionDatabaseError and ClockSkewError: then the rest stays.
         """
         began_ns = self._wall_ns()
         now_ns = self._records.now_ns()
         if abs(began_ns - now_ns) > MAX_CLOCK_DIFFERENCE_NS:
-            raise ClocksDiffer(
+            raise ClockSkewError(
                 f"The clock of the database and that of this worker are {abs(began_ns - now_ns) / 1e9:.0f} s apart."
             )
-        done = Round()
+        done = RetentionResult()
         tenants = self._records.due(self._followed, now_ns, self._waited_since_ns(now_ns))
         # Who is first changes from round to round, so that nobody's turn is always the one that is left out.
         first = began_ns // max(1, budget_ns) % max(1, len(tenants))
@@ -139,7 +149,7 @@ class Retention:
                 break
         return done
 
-    def _turn(self, tenant: str, done: Round, is_over: Callable[[], bool]) -> None:
+    def _turn(self, tenant: str, done: RetentionResult, is_over: Callable[[], bool]) -> None:
         """Do the steps that are due for one tenant. Problems of its blocks are noted and end nobody else's turn."""
         now_ns = self._records.now_ns()
         periods = self._periods(tenant)
@@ -148,12 +158,12 @@ class Retention:
             periods = Periods(0)
         blocks = self._records.candidates(tenant, periods, now_ns, self._waited_since_ns(now_ns), MAX_BLOCKS)
         steps = plan_retention(blocks, periods, now_ns, self._waits)
-        done.unmarked += self._move(steps, Action.UNMARK, now_ns)
-        done.marked += self._move(steps, Action.MARK, now_ns)
-        deleted: list[HeldBlock] = []
+        done.unmarked += self._move(steps, RetentionAction.UNMARK, now_ns)
+        done.marked += self._move(steps, RetentionAction.MARK, now_ns)
+        deleted: list[CatalogueBlock] = []
         try:
             for one in steps:
-                if one.action in (Action.DELETE, Action.FORGET):
+                if one.action in (RetentionAction.DELETE, RetentionAction.FORGET):
                     if is_over():
                         done.is_cut_short = True
                         break
@@ -175,20 +185,22 @@ class Retention:
     def _waited_since_ns(self, now_ns: int) -> dict[BlockState, int]:
         return {state: now_ns - self._waits.of(state) for state in BlockState}
 
-    def _move(self, steps: Sequence[Step], action: Action, now_ns: int) -> int:
+    def _move(self, steps: Sequence[RetentionStep], action: RetentionAction, now_ns: int) -> int:
         blocks = [one.block for one in steps if one.action is action]
         return self._moved(blocks, action, now_ns) if blocks else 0
 
-    def _moved(self, blocks: Sequence[HeldBlock], action: Action, now_ns: int) -> int:
+    def _moved(self, blocks: Sequence[CatalogueBlock], action: RetentionAction, now_ns: int) -> int:
         to = step(blocks[0].state, action)
         assert to is not None, "a row is removed by forget alone"
         return self._records.move(blocks, to, now_ns)
 
-    def _take_away(self, one: Step, periods: Periods, now_ns: int, deleted: list[HeldBlock], done: Round) -> bool:
+    def _take_away(
+        self, one: RetentionStep, periods: Periods, now_ns: int, deleted: list[CatalogueBlock], done: RetentionResult
+    ) -> bool:
         """Delete or forget one block; returns whether the tenant's turn may go on."""
         block = one.block
         try:
-            if one.action is Action.FORGET:
+            if one.action is RetentionAction.FORGET:
                 self._forget(block)
                 return True
             if block.state is BlockState.MARKED:
@@ -196,43 +208,43 @@ class Retention:
                     return False  # changed while this turn went on: the next round plans anew
                 self._check(block, now_ns - periods.of(block.level, block.retention_rule))
             began_ns = self._records.now_ns()
-            if not self._moved([block], Action.DELETE, began_ns):
+            if not self._moved([block], RetentionAction.DELETE, began_ns):
                 return True  # another round has moved it
             doomed = replace(block, state=BlockState.DELETING, since_ns=began_ns)
             self._delete_objects(doomed)
-            if self._moved([doomed], Action.FINISH, self._records.now_ns()):
+            if self._moved([doomed], RetentionAction.FINISH, self._records.now_ns()):
                 if block.is_superseded:
                     done.replaced += 1
                 else:
                     deleted.append(block)
-        except NotAsItsRowSays as error:
+        except CatalogueMismatchError as error:
             _fail(done, block.tenant, str(error))
         except StorageError as error:
             _fail(done, block.tenant, f"Block {block.ulid}: {error}.")
             return False  # a bucket in trouble is left alone until the next round
         return True
 
-    def _check(self, block: HeldBlock, cutoff: int) -> None:
+    def _check(self, block: CatalogueBlock, cutoff: int) -> None:
         """Make sure, by what lies in the bucket, that this is a block of its tenant and as old as its row says.
 
-        Raises NotAsItsRowSays. Without a meta it is no block any more, and what is left of it may go.
+        Raises CatalogueMismatchError. Without a meta it is no block any more, and what is left of it may go.
         """
         try:
             meta = BlockMeta.from_json(self._bucket.get(self._folder_of(block) + META_FILE), block.ulid)
-        except NotFound:
+        except ObjectNotFoundError:
             return
-        except BlockDamaged as error:
-            raise NotAsItsRowSays(
+        except BlockDamagedError as error:
+            raise CatalogueMismatchError(
                 f"Block {block.ulid} was skipped because its meta.json cannot be read: {error}."
             ) from error
         written = (meta.tenant, meta.level, meta.retention_rule)
         if written != (block.tenant, block.level, block.retention_rule) or meta.max_time_ns >= cutoff:
-            raise NotAsItsRowSays(
+            raise CatalogueMismatchError(
                 f"Block {block.ulid} was skipped because its meta.json and the catalogue differ in tenant, "
                 "time or rule: run catalogue rebuild."
             )
 
-    def _delete_objects(self, block: HeldBlock) -> bool:
+    def _delete_objects(self, block: CatalogueBlock) -> bool:
         """Delete what lies in the folder of a block, the meta first: without it no reader takes the rest for a block.
 
         Returns whether anything was there.
@@ -243,24 +255,26 @@ class Retention:
             self._bucket.delete(key)
         return bool(keys)
 
-    def _forget(self, block: HeldBlock) -> None:
+    def _forget(self, block: CatalogueBlock) -> None:
         """Let go of the row if nothing has come back; what has is deleted, and waited for once more."""
         if self._delete_objects(block):
-            self._moved([block], Action.FINISH, self._records.now_ns())
+            self._moved([block], RetentionAction.FINISH, self._records.now_ns())
         else:
             self._records.forget(block)
 
-    def _folder_of(self, block: HeldBlock) -> str:
-        """Return the beginning of a block's keys. Raises NotAsItsRowSays for one outside of its tenant's folder."""
+    def _folder_of(self, block: CatalogueBlock) -> str:
+        """Return the beginning of a block's keys. Raises CatalogueMismatchError for one outside of its
+        tenant's folder.
+        """
         if block.prefix != self._folder_of_tenant(block.tenant):
-            raise NotAsItsRowSays(
+            raise CatalogueMismatchError(
                 f"Block {block.ulid} was skipped because its catalogue row names the folder "
                 f"{block.prefix!r}, which belongs to another tenant."
             )
         return block_key(block.prefix, block.ulid, META_FILE).removesuffix(META_FILE)
 
 
-def _fail(done: Round, tenant: str, sentence: str) -> None:
+def _fail(done: RetentionResult, tenant: str, sentence: str) -> None:
     done.failed += 1
     done.problems.append(f"{tenant}: {sentence}")
     log.error("retention_left_something", tenant=tenant, problem=sentence)

@@ -23,7 +23,7 @@ class AlertState(StrEnum):
     RESOLVED = "resolved"
 
 
-class Told(msgspec.Struct, frozen=True):
+class LastNotification(msgspec.Struct, frozen=True):
     """Last message to a receiver about an alert."""
 
     state: AlertState
@@ -42,7 +42,7 @@ class Alert(msgspec.Struct, frozen=True, omit_defaults=True):
     fired_ms: int = 0
     absent_ms: int = 0  #: since when it fires without a result, as ``keep_firing_for`` says
     resolved_ms: int = 0
-    told: dict[str, Told] = {}  #: by receiver
+    told: dict[str, LastNotification] = {}  #: by receiver
     summary: tuple[Piece, ...] = ()  #: the annotation that people are told, in pieces
 
 
@@ -98,5 +98,5 @@ def is_due(alert: Alert, receiver: str, now_ms: int, again_ms: int | None) -> bo
 
 def with_told(alert: Alert, receiver: str, now_ms: int) -> Alert:
     """Return an alert of which a receiver has heard."""
-    told = Told(alert.state, alert.fired_ms, now_ms)
+    told = LastNotification(alert.state, alert.fired_ms, now_ms)
     return msgspec.structs.replace(alert, told={**alert.told, receiver: told})

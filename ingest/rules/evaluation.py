@@ -29,13 +29,13 @@ MAX_SERIES: Final = 10_000
 _WRITTEN_AT_ONCE: Final = 20_000
 _NO_SAMPLES: Final = Series([], np.zeros(1, np.int64), np.zeros(0, np.int64), np.zeros(0))
 
-#: Returns the result of an expression. Raises QueryError and NotNow.
+#: Returns the result of an expression. Raises QueryError and RetryLaterError.
 Ask = Callable[[str, Range], Value]
-#: Stores the samples of several rules. Raises QueryError for what is refused for good, and NotNow.
+#: Stores the samples of several rules. Raises QueryError for what is refused for good, and RetryLaterError.
 Write = Callable[[Sequence[Series]], None]
 
 
-class NotNow(Exception):
+class RetryLaterError(Exception):
     """A needed service is away: the evaluation stays due."""
 
 
@@ -92,7 +92,7 @@ def evaluate(
             waiting += [_Result(key, rule, before, samples)] if len(samples.times_ms) else []
         except QueryError as error:
             state = msgspec.structs.replace(before, until_ms=last_ms, error=str(error))
-        except NotNow as error:
+        except RetryLaterError as error:
             state = msgspec.structs.replace(before, error=str(error))
             is_away = True
         after[key] = msgspec.structs.replace(state, took_seconds=seconds() - started)
@@ -127,7 +127,7 @@ def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleStat
     try:
         if results:
             write([one.samples for one in results])
-    except (NotNow, QueryError) as error:
+    except (RetryLaterError, QueryError) as error:
         is_refused = isinstance(error, QueryError)
         if is_refused and len(results) > 1:  # whose samples these are is not said
             each = [_written([one], write, after) for one in results]

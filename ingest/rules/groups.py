@@ -12,11 +12,11 @@ import msgspec
 import yaml
 
 from ingest.profiles.bounded_yaml import MAX_NODES
-from ingest.profiles.plain_yaml import NotPlain, compose
+from ingest.profiles.plain_yaml import InvalidYamlError, compose
 from ingest.profiles.units import no_count, no_duration, parse_count, parse_duration
 from ingest.promql.series import QueryError, QuerySyntaxError
 from ingest.promql.syntax import parse, reads_profiles
-from ingest.rules.template_syntax import TemplateFault
+from ingest.rules.template_syntax import TemplateSyntaxError
 from ingest.rules.templates import compiled
 
 #: Names with their texts, sorted.
@@ -50,7 +50,7 @@ _METRIC: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _UNITS_MS: Final = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms"))
 
 
-class BadRules(ValueError):
+class InvalidRulesError(ValueError):
     """The text holds no valid rules; says why."""
 
 
@@ -112,7 +112,7 @@ def _reads_profiles(expr: str) -> bool:
 
 
 def parse_file(text: str) -> tuple[Group, ...]:
-    """Return the groups of a rule file. Raises BadRules."""
+    """Return the groups of a rule file. Raises InvalidRulesError."""
     node = _composed(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
     if node is None:
         return ()
@@ -120,25 +120,25 @@ def parse_file(text: str) -> tuple[Group, ...]:
     groups = [_group(one) for one in _items(fields.get("groups"), "groups")]
     for name, count in Counter(group.name for group in groups).items():
         if count > 1:
-            raise BadRules(f"The group {name!r} occurs {count} times.")
+            raise InvalidRulesError(f"The group {name!r} occurs {count} times.")
     return tuple(groups)
 
 
 def parse_group(text: str) -> Group:
-    """Return the group that a text is. Raises BadRules."""
+    """Return the group that a text is. Raises InvalidRulesError."""
     node = _composed(text)
     if node is None:
-        raise BadRules("There is no group of rules.")
+        raise InvalidRulesError("There is no group of rules.")
     return _group(node)
 
 
 def _composed(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
     if len(text) > MAX_CHARS:
-        raise BadRules(f"The rules have {len(text)} characters, at most {MAX_CHARS} are allowed.")
+        raise InvalidRulesError(f"The rules have {len(text)} characters, at most {MAX_CHARS} are allowed.")
     try:
         return compose(text, max_nodes)
-    except NotPlain as error:
-        raise BadRules(str(error)) from error
+    except InvalidYamlError as error:
+        raise InvalidRulesError(str(error)) from error
 
 
 def _group(node: yaml.Node) -> Group:
@@ -200,8 +200,8 @@ def _rule(node: yaml.Node) -> Rule:
     )
 
 
-def _fault(node: yaml.Node, what: str) -> BadRules:
-    return BadRules(f"Line {node.start_mark.line + 1}, column {node.start_mark.column + 1}: {what}.")
+def _fault(node: yaml.Node, what: str) -> InvalidRulesError:
+    return InvalidRulesError(f"Line {node.start_mark.line + 1}, column {node.start_mark.column + 1}: {what}.")
 
 
 def _fields(node: yaml.Node, known: Iterable[str], what: str) -> dict[str, yaml.Node]:
@@ -287,7 +287,7 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
         if with_templates:
             try:
                 compiled(found[name])
-            except TemplateFault as error:
+            except TemplateSyntaxError as error:
                 raise _fault(value, f"{name}: {error}") from error
     return tuple(sorted(found.items()))
 

@@ -13,7 +13,7 @@ from ingest.profiles.chat_text import Escape
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.groups import Texts, duration_text
-from ingest.rules.telling import About
+from ingest.rules.telling import AlertOrigin
 from ingest.rules.templates import Piece
 
 #: Alerts of one message; a webhook is told how many more there are.
@@ -42,7 +42,7 @@ def explore_path(alert: Alert, tenant: str) -> str:
     return f"/explore?{urlencode(parameters)}"
 
 
-def for_alertmanager(about: About, alerts: Sequence[Alert], now_ms: int) -> list[Any]:
+def for_alertmanager(about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> list[Any]:
     """Return the body of ``POST /api/v2/alerts``."""
     return [
         {
@@ -56,7 +56,7 @@ def for_alertmanager(about: About, alerts: Sequence[Alert], now_ms: int) -> list
     ]
 
 
-def for_webhook(about: About, alerts: Sequence[Alert], escape: Escape) -> dict[str, Any]:
+def for_webhook(about: AlertOrigin, alerts: Sequence[Alert], escape: Escape) -> dict[str, Any]:
     """Return the message about alerts of one rule. Chats show its ``text``, where ``escape`` makes text of values."""
     name = dict(alerts[0].labels)["alertname"]
     firing = [alert for alert in alerts if alert.state is AlertState.FIRING]
@@ -76,7 +76,7 @@ def for_webhook(about: About, alerts: Sequence[Alert], escape: Escape) -> dict[s
     }
 
 
-def _for_webhook(about: About, alert: Alert) -> dict[str, Any]:
+def _for_webhook(about: AlertOrigin, alert: Alert) -> dict[str, Any]:
     texts = "\xff".join(text for pair in alert.labels for text in pair)
     return {
         "status": alert.state.value,
@@ -109,7 +109,7 @@ def _common(texts: Sequence[Texts]) -> dict[str, str]:
     return dict(sorted(set(texts[0]).intersection(*texts[1:]))) if texts else {}
 
 
-def _address(about: About, alert: Alert) -> str:
+def _address(about: AlertOrigin, alert: Alert) -> str:
     return f"{about.site}{explore_path(alert, about.tenant) or '/alerts'}" if about.site else ""
 
 

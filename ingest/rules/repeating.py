@@ -12,9 +12,9 @@ from typing import Final, Protocol
 import structlog
 from msgspec.structs import replace
 
-from ingest.rules.evaluation import NotNow, States
-from ingest.rules.telling import About, Messenger, News
-from ingest.rules.worker import Kept
+from ingest.rules.evaluation import RetryLaterError, States
+from ingest.rules.telling import AlertOrigin, Notifier, PendingNotifications
+from ingest.rules.worker import StoredRuleGroup
 
 log = structlog.get_logger(__name__)
 
@@ -25,17 +25,20 @@ START_PAUSES: Final = (2.0, 3.0, 5.0, 10.0)
 
 
 class FiringRecords(Protocol):
-    """Storage of groups. Everything raises NotNow while it is away."""
+    """Storage of groups. Everything raises RetryLaterError while it is away."""
 
-    def firing(self) -> Sequence[Kept]:
+    def firing(self) -> Sequence[StoredRuleGroup]:
         """Return the groups with alerts that fire, with the time."""
 
-    def is_unchanged(self, kept: Kept) -> bool:
+    def is_unchanged(self, kept: StoredRuleGroup) -> bool:
         """Return whether the states of a group's rules are as they were."""
 
 
 def repeat(
-    records: FiringRecords, messengers: Sequence[Messenger], about: Callable[[str, int], About], is_start: bool = False
+    records: FiringRecords,
+    messengers: Sequence[Notifier],
+    about: Callable[[str, int], AlertOrigin],
+    is_start: bool = False,
 ) -> None:
     """Have those receivers that forget alerts told of what fires and of which they have not heard lately.
 
@@ -47,11 +50,13 @@ def repeat(
     try:
         for kept in records.firing():
             states = _untold(kept.states()) if is_start else kept.states()
-            news = News(about(kept.tenant, kept.group.every_ms), states, kept.now_ms, _Again(records, kept))
+            news = PendingNotifications(
+                about(kept.tenant, kept.group.every_ms), states, kept.now_ms, _DiscardingStore(records, kept)
+            )
             for messenger in wanting:
                 # A number of its own: what an evaluation says is not replaced by what was said before.
                 messenger.take(-kept.id, news)
-    except NotNow as error:
+    except RetryLaterError as error:
         log.warning("alerts_not_repeated", problem=str(error))
 
 
@@ -63,16 +68,16 @@ def _untold(states: States) -> States:
 
 
 @dataclass(frozen=True, slots=True)
-class _Again:
+class _DiscardingStore:
     """Keeps nothing: the next evaluation tells of the same alerts anew, which does no harm."""
 
     records: FiringRecords
-    kept: Kept
+    kept: StoredRuleGroup
 
     def is_latest(self) -> bool:
         try:
             return self.records.is_unchanged(self.kept)
-        except NotNow:
+        except RetryLaterError:
             return True
 
     def keep(self, states: States) -> None:

@@ -20,7 +20,7 @@ import numpy as np
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, select_labels
 from ingest.promql.pages import Alternatives, PagedSource, pages_of
-from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamples
+from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamplesError
 from ingest.storage.metrics.samples import in_order
 
 #: What a round keeps, 16 bytes a sample; a series counts as so many samples.
@@ -95,7 +95,7 @@ class SharedReads:
 
     def of(self, tenant: str) -> SeriesSource:
         """Return the source for the rules of a tenant."""
-        return _OfTenant(self, tenant)
+        return _TenantSource(self, tenant)
 
     def wrote(self, tenant: str, samples: Series, is_stored: bool) -> None:
         """Have what rules wrote be a part of all reads from now on. Unless all of it ``is_stored``, they read anew."""
@@ -137,7 +137,7 @@ class SharedReads:
     ) -> Iterator[Series]:
         """Yield the same in one page, or in those of the tenant's source if it is much."""
         if end_ms - start_ms <= _LONGEST_MS:
-            with suppress(TooManySamples):
+            with suppress(TooManySamplesError):
                 return iter([self.select(tenant, alternatives, start_ms, end_ms)])
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
 
@@ -259,7 +259,7 @@ def _with_written(
 
 
 @dataclass(frozen=True, slots=True)
-class _OfTenant(PagedSource):
+class _TenantSource(PagedSource):
     reads: SharedReads
     tenant: str
 

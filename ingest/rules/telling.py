@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class AlertOrigin:
     """Origin of alerts."""
 
     site: str  #: address of the pages; empty = no links
@@ -28,7 +28,7 @@ class About:
     every_ms: int  #: time between two moments of their group
 
 
-class ReceiverAway(Exception):
+class ReceiverUnavailableError(Exception):
     """A receiver takes no messages at all for now."""
 
 
@@ -38,11 +38,11 @@ class Receiver:
 
     name: str
     again_ms: int | None  #: how often it is told of the same; None = once
-    #: Given alerts of one rule and the time; returns whether they were taken. Raises ReceiverAway.
-    send: Callable[[About, Sequence[Alert], int], bool]
+    #: Given alerts of one rule and the time; returns whether they were taken. Raises ReceiverUnavailableError.
+    send: Callable[[AlertOrigin, Sequence[Alert], int], bool]
 
 
-class Keeper(Protocol):
+class StateStore(Protocol):
     """Storage of the states of a group."""
 
     def is_latest(self) -> bool:
@@ -55,10 +55,10 @@ class Keeper(Protocol):
         """Have the group looked at soon, for a receiver did not hear of it."""
 
 
-class News:
+class PendingNotifications:
     """New states of the rules of a group, and the messages that receivers already got."""
 
-    def __init__(self, about: About, states: States, now_ms: int, keeper: Keeper) -> None:
+    def __init__(self, about: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
         self.keeper = keeper
         self._about = about
         self._states = dict(states)
@@ -70,7 +70,9 @@ class News:
         return any(any(self._due(state, receiver)) for state in self._states.values())
 
     def tell(self, receiver: Receiver) -> None:
-        """Send the new messages to a receiver. One that it refuses does not stop the rest. Raises ReceiverAway."""
+        """Send the new messages to a receiver. One that it refuses does not stop the rest. Raises
+        ReceiverUnavailableError.
+        """
         if not self.keeper.is_latest():
             return
         heard: dict[str, Sequence[bool]] = {}
@@ -94,18 +96,18 @@ class News:
         return [is_due(alert, receiver.name, self._now_ms, receiver.again_ms) for alert in state.alerts]
 
 
-class Messenger:
+class Notifier:
     """Sends messages to one receiver. While it is away, waiting messages are left to the next evaluation of their
     group.
     """
 
     def __init__(self, receiver: Receiver) -> None:
         self.receiver = receiver
-        self._waiting: dict[int, News] = {}
+        self._waiting: dict[int, PendingNotifications] = {}
         self._changed = threading.Condition()
         threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
 
-    def take(self, group: int, news: News) -> None:
+    def take(self, group: int, news: PendingNotifications) -> None:
         """Send these messages when it is their turn; of a group only the newest are sent."""
         if not news.is_for(self.receiver):
             return
@@ -120,12 +122,12 @@ class Messenger:
                 news = self._waiting.pop(next(iter(self._waiting)))
             try:
                 news.tell(self.receiver)
-            except ReceiverAway:
+            except ReceiverUnavailableError:
                 self._leave(news)
             except Exception:  # the next group may fare better, and nobody else would tell this receiver
                 log.exception("alerts_not_told", receiver=self.receiver.name)
 
-    def _leave(self, news: News) -> None:
+    def _leave(self, news: PendingNotifications) -> None:
         with self._changed:
             left = [news, *self._waiting.values()]
             self._waiting.clear()

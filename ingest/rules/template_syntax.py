@@ -24,7 +24,7 @@ _CONSTANTS: Final = {"true": True, "false": False, "nil": None}
 _MAX_DEPTH: Final = 50
 
 
-class TemplateFault(ValueError):
+class TemplateSyntaxError(ValueError):
     """The text is no template that is understood; says why, without a point."""
 
 
@@ -108,7 +108,7 @@ class _Token(NamedTuple):
 def parse_template(text: str, variables: Sequence[str], check_call: Callable[[str, int], None]) -> Template:
     """Return the tree of a text. ``check_call`` is given each function with its number of arguments.
 
-    Raises TemplateFault, as ``check_call`` does.
+    Raises TemplateSyntaxError, as ``check_call`` does.
     """
     parser = _Parser(list(_tokens(text)), list(variables), check_call)
     nodes = parser.nodes()
@@ -124,11 +124,11 @@ def _tokens(text: str) -> Iterator[_Token]:
         yield _Token("written", text[at:start].rstrip() if is_trimmed else text[at:start])
         at, kind = start + 2 + is_trimmed, ""
         if "}}" not in text[at:]:
-            raise TemplateFault("a {{ has no }}")
+            raise TemplateSyntaxError("a {{ has no }}")
         while kind != "end":
             found = _TOKEN.match(text, at)
             if found is None:
-                raise TemplateFault(f"{text[at : at + 40].strip()!r} is not understood")
+                raise TemplateSyntaxError(f"{text[at : at + 40].strip()!r} is not understood")
             at, kind = found.end(), str(found.lastgroup)
             yield _Token(kind, found[kind].strip())
     yield _Token("written", text[at:])
@@ -149,9 +149,9 @@ class _Parser:
         """The next token; of no kind at the end."""
         return self._tokens[-1]
 
-    def out_of_place(self) -> TemplateFault:
+    def out_of_place(self) -> TemplateSyntaxError:
         """Return the fault that the next token is."""
-        return TemplateFault(f"{self.next.text!r} is out of place")
+        return TemplateSyntaxError(f"{self.next.text!r} is out of place")
 
     def nodes(self) -> Sequence[Node]:
         """Take nodes up to ``else``, ``end`` or the end of the text."""
@@ -174,13 +174,13 @@ class _Parser:
 
     def _end(self, word: str) -> None:
         if not self._takes("word", "end"):
-            raise TemplateFault(f"{word!r} has no end")
+            raise TemplateSyntaxError(f"{word!r} has no end")
         self._close()
 
     def _descend(self) -> None:
         self._depth += 1
         if self._depth > _MAX_DEPTH:
-            raise TemplateFault("the template is nested too deeply")
+            raise TemplateSyntaxError("the template is nested too deeply")
 
     def _action(self) -> Node:
         if word := self._takes("word", "if", "with", "range"):
@@ -219,7 +219,7 @@ class _Parser:
     def _named(self, word: str) -> Node:
         name = self._takes("text")
         if not name:
-            raise TemplateFault(f"{word!r} needs a name in quotes")
+            raise TemplateSyntaxError(f"{word!r} needs a name in quotes")
         use = Use(_unquoted(name), Pipeline(Constant(None)) if self.next.kind == "end" else self._pipeline())
         self._close()
         if word != "template":
@@ -238,7 +238,7 @@ class _Parser:
             variables.append(self._takes("path"))
             sign = self._takes("sign")
         if variables and (sign == "," or len(variables) > most_variables):
-            raise TemplateFault("there are more variables than values")
+            raise TemplateSyntaxError("there are more variables than values")
         expression, depth = self._command(()), self._depth
         while self._takes("sign", "|"):
             self._descend()
@@ -259,7 +259,7 @@ class _Parser:
         if isinstance(first, Fields) and first.names:
             return Fields(first.of, first.names, [*self._operands(), *piped])
         if piped:
-            raise TemplateFault(f"{word!r} is not a function")
+            raise TemplateSyntaxError(f"{word!r} is not a function")
         return first
 
     def _operands(self) -> Iterator[Expression]:
@@ -281,24 +281,26 @@ class _Parser:
             self._check_call(function, 0)
             return Fields(Pipeline(Call(function, ())), names)
         if not self._takes("sign", "("):
-            raise TemplateFault("a value is missing")
+            raise TemplateSyntaxError("a value is missing")
         self._descend()
         inner = self._pipeline()
         self._depth -= 1
         if not self._takes("sign", ")"):
-            raise TemplateFault("a bracket is not closed")
+            raise TemplateSyntaxError("a bracket is not closed")
         return Fields(inner, self._takes("chained").split(".")[1:])
 
     def _known(self, variable: str) -> str:
         if variable not in self._variables:
-            raise TemplateFault(f"{variable!r} is not known; there are {', '.join(dict.fromkeys(self._variables))}")
+            raise TemplateSyntaxError(
+                f"{variable!r} is not known; there are {', '.join(dict.fromkeys(self._variables))}"
+            )
         return variable
 
 
 def _unquoted(text: str) -> str:
     def unescaped(found: re.Match[str]) -> str:
         if found[1]:
-            raise TemplateFault(f"{text} is not a valid string: write \\\\ for a backslash")
+            raise TemplateSyntaxError(f"{text} is not a valid string: write \\\\ for a backslash")
         return codecs.decode(found[0].encode(), "unicode_escape")
 
     return text[1:-1] if text.startswith("`") else _ESCAPE.sub(unescaped, text[1:-1])

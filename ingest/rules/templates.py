@@ -24,7 +24,7 @@ from ingest.rules.template_syntax import (
     Node,
     Pipeline,
     Template,
-    TemplateFault,
+    TemplateSyntaxError,
     Use,
     parse_template,
 )
@@ -92,16 +92,18 @@ def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
 
 @lru_cache(maxsize=10_000)
 def compiled(text: str) -> Template:
-    """Return the tree of a template. Raises TemplateFault."""
+    """Return the tree of a template. Raises TemplateSyntaxError."""
     return parse_template(text, list(_VARIABLES), _check_call)
 
 
 def _check_call(name: str, count: int) -> None:
     if name not in FUNCTIONS and name not in _ARGUMENTS:
-        raise TemplateFault(f"{name!r} is not a function; choose from {', '.join(sorted([*FUNCTIONS, *_ARGUMENTS]))}")
+        raise TemplateSyntaxError(
+            f"{name!r} is not a function; choose from {', '.join(sorted([*FUNCTIONS, *_ARGUMENTS]))}"
+        )
     least, most = _ARGUMENTS.get(name) or _arguments_of(FUNCTIONS[name])
     if not least <= count <= most:
-        raise TemplateFault(f"{name} takes {least} value{'' if least == 1 else 's'}")
+        raise TemplateSyntaxError(f"{name} takes {least} value{'' if least == 1 else 's'}")
 
 
 def _arguments_of(function: Callable[..., object]) -> tuple[int, int]:

@@ -17,9 +17,9 @@ import structlog
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
 from ingest.rules.alerts import AlertState
-from ingest.rules.evaluation import NotNow, RuleState, States, evaluate, lag_ms, last_moment_ms
+from ingest.rules.evaluation import RetryLaterError, RuleState, States, evaluate, lag_ms, last_moment_ms
 from ingest.rules.groups import METRICS_OFFSET_MS, Group
-from ingest.rules.telling import About, Messenger, News, is_known
+from ingest.rules.telling import AlertOrigin, Notifier, PendingNotifications, is_known
 
 log = structlog.get_logger(__name__)
 
@@ -40,7 +40,7 @@ _states = msgspec.msgpack.Decoder(dict[str, RuleState])
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class StoredRuleGroup:
     """A group as it is kept."""
 
     id: int
@@ -57,10 +57,10 @@ class Kept:
         return _states.decode(self.state) if self.state else {}
 
 
-class Records(Protocol):
-    """Storage of groups, and of which worker has which. Everything raises NotNow while it is away."""
+class RuleGroupStore(Protocol):
+    """Storage of groups, and of which worker has which. Everything raises RetryLaterError while it is away."""
 
-    def take(self, busy: Collection[str]) -> Kept | None:
+    def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
         """Return the group whose turn it is, for this worker alone; None if none is due. Those of ``busy`` tenants come
         last.
         """
@@ -68,22 +68,22 @@ class Records(Protocol):
     def until_due_ms(self) -> int | None:
         """Return how long it is until the next group is due; None without any group."""
 
-    def hold(self, kept: Kept, after_ms: int) -> bool:
+    def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
         """Renew the worker's claim, so long after it took the group; returns whether it still has it."""
 
-    def keep(self, kept: Kept, state: bytes, due_ms: int) -> bool:
+    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         """Store the state of a group; returns whether this worker still had it."""
 
-    def is_latest(self, kept: Kept) -> bool:
+    def is_latest(self, kept: StoredRuleGroup) -> bool:
         """Return whether no other worker has taken the group since."""
 
-    def keep_told(self, kept: Kept, state: bytes) -> None:
+    def keep_told(self, kept: StoredRuleGroup, state: bytes) -> None:
         """Store the messages that receivers got, unless another worker has the group by now."""
 
-    def hasten(self, kept: Kept, due_ms: int) -> None:
+    def hasten(self, kept: StoredRuleGroup, due_ms: int) -> None:
         """Have the group taken at a time unless it is sooner, or another worker has it by now."""
 
-    def forget(self, kept: Kept) -> None:
+    def forget(self, kept: StoredRuleGroup) -> None:
         """Remove a deleted group, unless it was made anew meanwhile."""
 
 
@@ -91,11 +91,11 @@ class Claims:
     """The groups that one process is evaluating. Thread-safe."""
 
     def __init__(self) -> None:
-        self._taken: list[Kept] = []
+        self._taken: list[StoredRuleGroup] = []
         self._is_ending = False
         self._lock = threading.Lock()
 
-    def take(self, records: Records) -> Kept | None:
+    def take(self, records: RuleGroupStore) -> StoredRuleGroup | None:
         """Return the group whose turn it is; None if none is due, or the process is ending."""
         with self._lock:  # or two threads would take groups of one tenant while others wait
             kept = None if self._is_ending else records.take([one.tenant for one in self._taken])
@@ -103,19 +103,19 @@ class Claims:
                 self._taken.append(kept)
             return kept
 
-    def done(self, kept: Kept) -> None:
+    def done(self, kept: StoredRuleGroup) -> None:
         """Note that the evaluation of a group has ended."""
         with self._lock:
             self._taken.remove(kept)
 
-    def give_up(self, records: Records) -> None:
+    def give_up(self, records: RuleGroupStore) -> None:
         """Take no more groups, and let others have those under way at once, not when the claims on them expire."""
         with self._lock:
             self._is_ending = True
             try:
                 for kept in self._taken:
                     records.hasten(kept, kept.now_ms)
-            except NotNow as error:
+            except RetryLaterError as error:
                 log.warning("rules_not_handed_over", problem=str(error))
 
 
@@ -125,11 +125,11 @@ class RuleWorker:
     :func:`evaluate`.
     """
 
-    records: Records
+    records: RuleGroupStore
     ask: Callable[[str, str, Range], Value]
     write: Callable[[str, Sequence[Series]], None]
-    messengers: Sequence[Messenger]
-    about: Callable[[str, int], About]  #: given the tenant and the time between two moments
+    messengers: Sequence[Notifier]
+    about: Callable[[str, int], AlertOrigin]  #: given the tenant and the time between two moments
     lanes: Executor  #: threads for groups beside the first one
     show_delay: Callable[[float], None]  #: given how many seconds after its moment a group was done
     seconds: Callable[[], float] = time.monotonic
@@ -146,18 +146,18 @@ class RuleWorker:
                 for one in others:
                     one.result()
             until_ms = self.records.until_due_ms()
-        except NotNow as error:
+        except RetryLaterError as error:
             log.warning("rules_not_evaluated", problem=str(error))
             return None
         return None if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
-    def _evaluate_all(self, first: Kept | None) -> None:
+    def _evaluate_all(self, first: StoredRuleGroup | None) -> None:
         """Evaluate a group that was taken, and then all that are due."""
         kept = first or self.claims.take(self.records)
         while kept is not None:
             try:
                 self._evaluate(kept)
-            except NotNow:
+            except RetryLaterError:
                 raise
             except Exception:  # one group must not keep the others from being evaluated
                 log.exception("rules_failed", tenant=kept.tenant, namespace=kept.namespace, group=kept.group.name)
@@ -165,7 +165,7 @@ class RuleWorker:
                 self.claims.done(kept)
             kept = self.claims.take(self.records)
 
-    def _evaluate(self, kept: Kept) -> None:
+    def _evaluate(self, kept: StoredRuleGroup) -> None:
         group, now_ms = kept.group, kept.now_ms
         started, before = self.seconds(), kept.states()
         early_ms = _backlog_ms(group, before, now_ms) - 1000 * (started - self.started_seconds)
@@ -176,7 +176,7 @@ class RuleWorker:
         def ask(expr: str, when: Range) -> Value:
             after_ms = round(1000 * (self.seconds() - started))
             if after_ms > _LONG_MS and not self.records.hold(kept, after_ms):
-                raise NotNow("Another worker has taken the group.")
+                raise RetryLaterError("Another worker has taken the group.")
             return self.ask(kept.tenant, expr, when)
 
         about = self.about(kept.tenant, group.every_ms)
@@ -189,11 +189,11 @@ class RuleWorker:
             return
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.forget_if_known(kept, states)
-        news = News(about, states, now_ms, _Keeper(self, kept))
+        news = PendingNotifications(about, states, now_ms, _GroupStateStore(self, kept))
         for messenger in self.messengers:
             messenger.take(kept.id, news)
 
-    def forget_if_known(self, kept: Kept, states: States) -> None:
+    def forget_if_known(self, kept: StoredRuleGroup, states: States) -> None:
         """Remove a deleted group once all receivers know how its alerts ended."""
         if kept.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
             self.records.forget(kept)
@@ -214,27 +214,27 @@ def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _Keeper:
+class _GroupStateStore:
     """Keeps what receivers have heard of a group. While the records are away they may hear of it twice."""
 
     worker: RuleWorker
-    kept: Kept
+    kept: StoredRuleGroup
 
     def is_latest(self) -> bool:
         try:
             return self.worker.records.is_latest(self.kept)
-        except NotNow:
+        except RetryLaterError:
             return True
 
     def keep(self, states: States) -> None:
         try:
             self.worker.records.keep_told(self.kept, msgspec.msgpack.encode(states))
             self.worker.forget_if_known(self.kept, states)
-        except NotNow as error:
+        except RetryLaterError as error:
             log.warning("told_alerts_not_kept", problem=str(error))
 
     def try_again(self) -> None:
         try:
             self.worker.records.hasten(self.kept, self.kept.now_ms + _AGAIN_MS)
-        except NotNow as error:
+        except RetryLaterError as error:
             log.warning("alerts_told_late", problem=str(error))

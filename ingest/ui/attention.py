@@ -15,10 +15,10 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.refusals import handle, refusal
-from ingest.attention.findings import Chart, Finding, Kind
+from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import counted, quantity
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.ui import sparklines
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
@@ -26,13 +26,13 @@ from ingest.wiring.attention import get_attention, put_aside, take_back
 
 #: What a sentence is about, in a word.
 _NAMES: Final = {
-    Kind.SERVER: "server",
-    Kind.ALERT: "alert",
-    Kind.RELEASE: "slower",
-    Kind.MEMORY: "memory",
-    Kind.LOAD: "load",
-    Kind.REFUSED: "refused",
-    Kind.SILENT: "silent",
+    FindingKind.SERVER: "server",
+    FindingKind.ALERT: "alert",
+    FindingKind.RELEASE: "slower",
+    FindingKind.MEMORY: "memory",
+    FindingKind.LOAD: "load",
+    FindingKind.REFUSED: "refused",
+    FindingKind.SILENT: "silent",
 }
 _MINUTE_MS: Final = 60_000
 _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
@@ -76,7 +76,7 @@ def aside(request: HttpRequest) -> HttpResponse:
             put_aside(tenant, "" if is_for_all else person.name, finding)
         else:
             take_back(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
-    except Unavailable as error:
+    except UnavailableError as error:
         return handle(error, request)
     return redirect(with_tenant(reverse("home"), tenant))
 
@@ -110,7 +110,7 @@ def _age(age_ms: int) -> str:
     return counted(minutes // size, noun)
 
 
-def _drawn(chart: Chart) -> dict[str, Any]:
+def _drawn(chart: Sparkline) -> dict[str, Any]:
     most = max((one for one in (*chart.values, *chart.usual) if one is not None), default=0.0)
     lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
     top = f"{most:.0%}" if chart.unit == "share" else quantity(round(most), chart.unit) if chart.unit else f"{most:.3g}"

@@ -16,14 +16,14 @@ from rest_framework.serializers import Serializer
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.compression import compress
-from ingest.api.http.refusals import Refused, sentences
+from ingest.api.http.refusals import RequestRejectedError, sentences
 from ingest.api.sources import check_complete
 from ingest.profiles.limits import strictest
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import parse_time_ns
 from ingest.querier.rolled_up import ROLLUPS
-from ingest.querier.types import Answer, QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, QueryResult, UnavailableError
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring import processes
 
@@ -42,14 +42,14 @@ class FleetPage:
     notices: list[str]
 
     def read(self, shape: type[Serializer], **instead: Any) -> dict[str, Any]:
-        """Return the parameters as the API would read them. Raises Refused."""
+        """Return the parameters as the API would read them. Raises RequestRejectedError."""
         query = shape(data={**self.given, **instead})
         if not query.is_valid():
-            raise Refused(Rejection(Reason.BAD_REQUEST, sentences(query.errors)))
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, sentences(query.errors)))
         return dict(query.validated_data)
 
-    def value(self, answer: Answer[T]) -> T:
-        """Return the value of an answer and note what it lacks. Raises Unavailable if nobody answered."""
+    def value(self, answer: QueryResult[T]) -> T:
+        """Return the value of an answer and note what it lacks. Raises UnavailableError if nobody answered."""
         check_complete(answer.sources, accepts_partial=bool(answer.profiles))
         missing = [one.name for one in answer.sources.missing]
         if not answer.sources.complete:
@@ -87,13 +87,13 @@ def fleet_page(
     tenants = tenants_of_page(request, Scope.QUERY)
     try:
         if isinstance(tenants, Rejection):
-            raise Refused(tenants)
+            raise RequestRejectedError(tenants)
         offered = _within_limits(ranges, tenants)
         page = FleetPage(tenants, given, [])
         context |= {**fill(page), "notices": page.notices}
-    except (Refused, QueryRefused) as error:
+    except (RequestRejectedError, QueryRejectedError) as error:
         context["refusal"] = error.rejection.message
-    except Unavailable as error:
+    except UnavailableError as error:
         context["refusal"] = f"This cannot be shown now. {error}"
     context["ranges"] = {**offered, given["from"]: ranges.get(given["from"], f"From {given['from']}")}
     response = render(request, f"ingest/{name}.html", context)

@@ -46,7 +46,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     if page.given["from"] in _RANGES:
         query = replace(query, selection=_from_whole_blocks(query.selection))
     report = page.value(cost_report(processes.get_querier(), query))
-    shown = _Shown(page, query, report)
+    shown = _RowFormatter(page, query, report)
     language, name = language_and_name(query.choice.library)
     lists = {
         kind: {"rows": [shown.row(kind, row) for row in one.rows], "count": one.count}
@@ -86,7 +86,7 @@ def _money(cores: float) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Shown:
+class _RowFormatter:
     """Makes the rows of a report for the template."""
 
     page: FleetPage

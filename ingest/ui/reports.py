@@ -15,10 +15,10 @@ from django.views.decorators.http import require_safe
 from rest_framework.serializers import Serializer, ValidationError
 
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.refusals import Refused, handle
+from ingest.api.http.refusals import RequestRejectedError, handle
 from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.reports.comparison_document import comparison_document
 from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
@@ -31,7 +31,7 @@ from ingest.wiring.reports import get_explanation, get_report, get_style
 
 #: Weeks that the page offers.
 _WEEKS: Final = 8
-_FAILURES: Final = (Refused, QueryRefused, Unavailable, ValidationError)
+_FAILURES: Final = (RequestRejectedError, QueryRejectedError, UnavailableError, ValidationError)
 
 
 @require_safe
@@ -41,7 +41,7 @@ def report(request: HttpRequest) -> HttpResponse:
     try:
         tenant, query = only_one(_tenants(request)), _read(request, ReportQuery)
         if isinstance(tenant, Rejection):
-            raise Refused(tenant)
+            raise RequestRejectedError(tenant)
         period: Period = query["period"]
         found = get_report(tenant, query["service"], period)
         names = UsageReader(processes.get_querier(), tenant, (), "").names(period)
@@ -93,7 +93,9 @@ def _tenants(request: HttpRequest) -> tuple[str, ...]:
     tenants = tenants_of_page(request, Scope.QUERY)
     if isinstance(tenants, Rejection):
         is_missing = tenants.reason is Reason.MISSING_TENANT
-        raise Refused(Rejection(tenants.reason, "Select a tenant at the top of the page.") if is_missing else tenants)
+        raise RequestRejectedError(
+            Rejection(tenants.reason, "Select a tenant at the top of the page.") if is_missing else tenants
+        )
     return tenants
 
 

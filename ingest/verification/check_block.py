@@ -10,14 +10,16 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamaged, reading
+from ingest.storage.block.errors import BlockDamagedError, reading
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import footer_checksum
 from ingest.storage.metrics.block import SampleBlock
 
 
 def check_block(block: Block) -> None:
-    """Raise BlockDamaged unless all checksums are right and the rows are those that the meta and the series tell."""
+    """Raise BlockDamagedError unless all checksums are right and the rows are those that the meta and the
+    series tell.
+    """
     if block.meta.is_of_samples:
         SampleBlock(block).check()
         return
@@ -36,18 +38,18 @@ def check_block(block: Block) -> None:
                     _add_told(told, table)
     counted, totals = _counted(block)
     if not np.array_equal(told, counted):
-        raise BlockDamaged(block.part_id, schema.PROFILES, "its rows are not those that series.parquet tells")
+        raise BlockDamagedError(block.part_id, schema.PROFILES, "its rows are not those that series.parquet tells")
     _check_totals(block, totals)
 
 
 def _check_totals(block: Block, totals: I64) -> None:
-    """Raise BlockDamaged unless the sums of stacks are those of the samples. ``totals`` is int64[series]."""
+    """Raise BlockDamagedError unless the sums of stacks are those of the samples. ``totals`` is int64[series]."""
     kinds = block.series.kinds()
     for first, end in pairwise(kinds.tolist()):
         node_self = np.zeros(block.node_count, np.int64)
         rows = np.arange(*block.series.first_rows()[[first, end]])
         if len(rows) and not len(block.known_sums(rows, node_self)) and node_self.sum() != totals[first:end].sum():
-            raise BlockDamaged(block.part_id, schema.STACKS, "its totals are not those of profiles.parquet")
+            raise BlockDamagedError(block.part_id, schema.STACKS, "its totals are not those of profiles.parquet")
 
 
 def _add_told(told: U64, table: Any) -> None:
@@ -72,8 +74,8 @@ def _counted(block: Block) -> tuple[U64, I64]:
         if len(rows.time_ns) and not (
             meta.min_time_ns <= int(rows.time_ns.min()) and int(rows.time_ns.max()) <= meta.max_time_ns
         ):
-            raise BlockDamaged(block.part_id, schema.PROFILES, "it has rows of other times than meta.json says")
+            raise BlockDamagedError(block.part_id, schema.PROFILES, "it has rows of other times than meta.json says")
     if (rows_read, samples_read) != (meta.stats.rows, meta.stats.samples):
         counts = f"{rows_read} rows with {samples_read} samples"
-        raise BlockDamaged(block.part_id, schema.PROFILES, f"{counts}, meta.json says {meta.stats}")
+        raise BlockDamagedError(block.part_id, schema.PROFILES, f"{counts}, meta.json says {meta.stats}")
     return found, totals

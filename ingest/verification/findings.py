@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class Kind(StrEnum):
+class BlockProblemKind(StrEnum):
     """Problem of a block. Programs read these words."""
 
     LOST = "lost"
@@ -18,21 +18,21 @@ class Kind(StrEnum):
     OVERDUE = "overdue"
 
 
-ADVICE: Mapping[Kind, str] = {
-    Kind.LOST: "Put its folder back from a backup. Without one, run `catalogue set-aside` to forget it.",
-    Kind.DAMAGED: "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries.",
-    Kind.DIFFERENT: "Run `catalogue rebuild`: the bucket is right.",
-    Kind.UNLISTED: "No query sees it yet. A worker adds it within an hour, `catalogue rebuild` at once.",
-    Kind.UNFINISHED: "Delete its folder if the ingester that began the upload is gone; else it goes on by itself.",
-    Kind.OVERDUE: "See that beat and a general worker run, and look for `retention_left_something` in their logs.",
+ADVICE: Mapping[BlockProblemKind, str] = {
+    BlockProblemKind.LOST: "Put its folder back from a backup. Without one, run `catalogue set-aside` to forget it.",
+    BlockProblemKind.DAMAGED: "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries.",
+    BlockProblemKind.DIFFERENT: "Run `catalogue rebuild`: the bucket is right.",
+    BlockProblemKind.UNLISTED: "No query sees it yet. A worker adds it within an hour, `catalogue rebuild` at once.",
+    BlockProblemKind.UNFINISHED: "Delete its folder if the ingester that began the upload is gone; else it goes on by itself.",
+    BlockProblemKind.OVERDUE: "See that beat and a general worker run, and look for `retention_left_something` in their logs.",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class BlockProblem:
     """A problem of a stored block."""
 
-    kind: Kind
+    kind: BlockProblemKind
     folder: str  #: of the block in the bucket: folder of the tenant and ULID
     detail: str  #: a sentence without an end
 

@@ -16,14 +16,14 @@ from typing import Protocol
 
 from ulid import ULID
 
-from ingest.retention.plan import BlockState, Waits
-from ingest.storage.block.errors import BlockDamaged
+from ingest.retention.plan import BlockState, StateDelays
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import ASIDE_FILE, META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.verification.check_block import check_block
-from ingest.verification.findings import Finding, Kind
+from ingest.verification.findings import BlockProblem, BlockProblemKind
 
 #: Blocks that are looked up in one statement.
 _AT_ONCE = 200
@@ -34,7 +34,7 @@ PATIENCE_NS = 24 * 3600 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class CatalogueRow:
     """The row of a block in the catalogue."""
 
     folder: str
@@ -43,13 +43,13 @@ class Listed:
     described: Mapping[str, object]  #: columns that the meta has as well
 
 
-class Catalogue(Protocol):
-    """The rows of blocks. All raises Unreadable."""
+class VerificationCatalogue(Protocol):
+    """The rows of blocks. All raises CompactionDatabaseError."""
 
     def now_ns(self) -> int:
         """Return the time of the database's clock."""
 
-    def rows(self, ulids: Collection[str]) -> Mapping[str, Listed]:
+    def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
         """Return the rows of these blocks, as far as they have one."""
 
     def readable(self, after: str, most: int) -> Sequence[str]:
@@ -57,7 +57,7 @@ class Catalogue(Protocol):
 
 
 @dataclass(slots=True)
-class Looked:
+class VerificationStats:
     """Blocks and bytes that were checked."""
 
     blocks: int = 0
@@ -69,9 +69,9 @@ class Verifier:
 
     def __init__(
         self,
-        catalogue: Catalogue,
+        catalogue: VerificationCatalogue,
         bucket: Bucket,
-        waits: Waits,
+        waits: StateDelays,
         described: Callable[[BlockMeta], Mapping[str, object]],
         is_thorough: bool,
     ) -> None:
@@ -81,10 +81,10 @@ class Verifier:
         self._waits = waits
         self._described = described
         self._is_thorough = is_thorough
-        self.looked = Looked()
+        self.looked = VerificationStats()
 
-    def findings(self) -> Iterator[Finding]:
-        """Yield the problems. Raises BucketError and Unreadable: then nothing is known of the rest."""
+    def findings(self) -> Iterator[BlockProblem]:
+        """Yield the problems. Raises BucketError and CompactionDatabaseError: then nothing is known of the rest."""
         seen: set[str] = set()
         suspects: list[str] = []
         folders = self._folders("")
@@ -112,43 +112,49 @@ class Verifier:
         for folder, some in groupby(objects, key=lambda found: found["folder"]):
             yield folder, [found["name"] for found in some]
 
-    def _look(self, folder: str, names: Sequence[str], row: Listed | None) -> Finding | None:
+    def _look(self, folder: str, names: Sequence[str], row: CatalogueRow | None) -> BlockProblem | None:
         now_ns = self._catalogue.now_ns()
         if row is None:
             if META_FILE in names:
-                return Finding(Kind.UNLISTED, folder, "it is whole, but not in the catalogue")
+                return BlockProblem(BlockProblemKind.UNLISTED, folder, "it is whole, but not in the catalogue")
             if ASIDE_FILE in names:
                 return None
             is_old = now_ns - ULID.from_str(_ulid(folder)).milliseconds * 10**6 >= PATIENCE_NS
-            return Finding(Kind.UNFINISHED, folder, "its upload has not ended") if names and is_old else None
+            return (
+                BlockProblem(BlockProblemKind.UNFINISHED, folder, "its upload has not ended")
+                if names and is_old
+                else None
+            )
         if row.state not in (BlockState.KEPT, BlockState.MARKED):
             is_due = now_ns - row.since_ns >= self._waits.of(row.state) + PATIENCE_NS
             detail = f"it is {row.state} and should have been deleted"
-            return Finding(Kind.OVERDUE, folder, detail) if names and is_due else None
+            return BlockProblem(BlockProblemKind.OVERDUE, folder, detail) if names and is_due else None
         return self._check(folder, names, row)
 
-    def _check(self, folder: str, names: Sequence[str], row: Listed) -> Finding | None:
+    def _check(self, folder: str, names: Sequence[str], row: CatalogueRow) -> BlockProblem | None:
         """Look at a block that queries may read."""
         try:
             meta = BlockMeta.from_json(self._bucket.get(f"{folder}/{META_FILE}"), _ulid(folder))
             if lost := sorted({file.path for file in meta.files} - set(names)):
-                return Finding(Kind.LOST, folder, f"{', '.join(lost)} is not in the bucket")
+                return BlockProblem(BlockProblemKind.LOST, folder, f"{', '.join(lost)} is not in the bucket")
             told = self._described(meta)
             wrong = [name for name, value in told.items() if row.described[name] != value]
             if wrong or row.folder != folder or folder != f"{meta.folder}/{meta.ulid}":
-                return Finding(Kind.DIFFERENT, folder, f"the catalogue differs in {', '.join(wrong) or 'its folder'}")
+                return BlockProblem(
+                    BlockProblemKind.DIFFERENT, folder, f"the catalogue differs in {', '.join(wrong) or 'its folder'}"
+                )
             self._check_content(folder, meta)
-        except NotFound as error:
-            return Finding(Kind.LOST, folder, f"{error} is not in the bucket")
-        except BlockDamaged as error:
-            return Finding(Kind.DAMAGED, folder, str(error))
+        except ObjectNotFoundError as error:
+            return BlockProblem(BlockProblemKind.LOST, folder, f"{error} is not in the bucket")
+        except BlockDamagedError as error:
+            return BlockProblem(BlockProblemKind.DAMAGED, folder, str(error))
         return None
 
     def _check_content(self, folder: str, meta: BlockMeta) -> None:
         for file in meta.files:
             size_bytes = self._bucket.size(f"{folder}/{file.path}")
             if size_bytes != file.size_bytes:
-                raise BlockDamaged(meta.ulid, file.path, f"{size_bytes} bytes, meta.json says {file.size_bytes}")
+                raise BlockDamagedError(meta.ulid, file.path, f"{size_bytes} bytes, meta.json says {file.size_bytes}")
         if self._is_thorough:
             with tempfile.TemporaryDirectory(prefix="phlare-verify-") as scratch:
                 copy = Path(scratch) / meta.ulid

@@ -14,14 +14,14 @@ from ingest.adapters.ingester_process import IngesterProcess
 from ingest.adapters.keys import read_queue, write_queue
 from ingest.adapters.orm_audit import OrmAuditLog
 from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_orders import RedisIngesters, send_result, take_order
 from ingest.adapters.ring_entries import SettledQueues, StoredEntries
 from ingest.adapters.status_publisher import StatusPublisher
 from ingest.adapters.task_queue import TaskQueue
 from ingest.adapters.write_times import NOTES_WRITES
 from ingest.administration.actions import RingActions
-from ingest.administration.types import Actor, Result, Timeouts
+from ingest.administration.types import ActionResult, Actor, Timeouts
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.wiring.once import once
 from ingest.wiring.processes import (
@@ -34,7 +34,7 @@ from ingest.wiring.processes import (
 )
 from ingest.wiring.queues import purge_queue, reroute_queue
 from ring.config import RingConfig
-from ring.core.availability import Extent, read_extent
+from ring.core.availability import Coverage, read_extent
 from ring.core.desc import MAIN_REDIS
 from ring.lifecycler import Lifecycler
 from ring.redis_store import HistoryEntry, RedisRingStore
@@ -62,17 +62,17 @@ def _ring_actions(slow_seconds: float) -> RingActions:
 
 
 @dataclass(frozen=True, slots=True)
-class Flushed:
+class FlushResult:
     """What came of a flush of all ingesters."""
 
-    results: tuple[Result, ...]
+    results: tuple[ActionResult, ...]
     is_complete: bool  #: whether everything that was acknowledged before is uploaded, by one ingester or another
 
 
-def flush_all(actor: Actor, wait: bool) -> Flushed:
+def flush_all(actor: Actor, wait: bool) -> FlushResult:
     """Have every ingester of the ring upload what it has, side by side, however long that takes.
 
-    Raises NotReady when the ring cannot be read.
+    Raises NotReadyError when the ring cannot be read.
     """
     ring = get_ring()
     ring.wait_until_ready(ORDER_SECONDS)
@@ -82,7 +82,7 @@ def flush_all(actor: Actor, wait: bool) -> Flushed:
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
         results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
     failed = [instance for instance, result in zip(instances, results, strict=True) if not result.is_good]
-    return Flushed(results, wait and read_extent(snapshot, now_ms, failed) is Extent.ALL)
+    return FlushResult(results, wait and read_extent(snapshot, now_ms, failed) is Coverage.ALL)
 
 
 def ring_history(limit: int) -> list[HistoryEntry]:
@@ -122,10 +122,10 @@ def push_queues() -> list[PushQueue]:
     It is not ready while it cannot read its own, so that a wrong password stops a rolling restart at the first one.
     """
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
-    main = PushQueue(RedisLine(get_redis()), queue, ingester.write)
+    main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)
     if name == MAIN_REDIS:
         return [main]
-    own = PushQueue(RedisLine(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
+    own = PushQueue(PinnedConnection(named_redis(name, REDIS_TIMEOUT_SECONDS)), queue, ingester.write)
     own.probe()
     ingester.queue_problem = lambda: own.last_error and f"Its queue on Redis {name} cannot be read: {own.last_error}"
     return [main, own]
@@ -133,7 +133,7 @@ def push_queues() -> list[PushQueue]:
 
 def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:
     """Return the reader of this ingester's other messages, by the names of their tasks."""
-    return TaskQueue(RedisLine(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
+    return TaskQueue(PinnedConnection(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
 
 
 def follow_order(name: str, reply_to: str) -> None:

@@ -8,10 +8,10 @@ from typing import Final
 from django.conf import settings
 
 from ingest.adapters import alertmanager_program, alertmanager_records
-from ingest.adapters.alertmanager_program import Reply
+from ingest.adapters.alertmanager_program import AlertmanagerResponse
 from ingest.administration.types import Actor
-from ingest.alertmanager.config import Config
-from ingest.querier.types import Unavailable
+from ingest.alertmanager.config import AlertmanagerConfig
+from ingest.querier.types import UnavailableError
 
 #: How long a change of a configuration waits until Alertmanager has it, and the time between two looks.
 _TAKEN_SECONDS: Final = 20.0
@@ -23,26 +23,28 @@ config_of = alertmanager_records.config_of
 delete_config = alertmanager_records.delete_config
 
 
-def load_config(tenant: str, config: Config, actor: Actor) -> None:
-    """Check and store a configuration, and wait until it is in force. Raises BadConfig and Unavailable."""
+def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
+    """Check and store a configuration, and wait until it is in force. Raises InvalidConfigError and
+    UnavailableError.
+    """
     alertmanager_program.check(settings.INGEST.alertmanager_program, config)
     alertmanager_records.save_config(tenant, config, actor)
     until = time.monotonic() + _TAKEN_SECONDS
     while (state := alertmanager_records.state_of(tenant)) is not None and state.running != state.digest:
         if time.monotonic() > until:
-            raise Unavailable(f"The configuration is stored, but no Alertmanager runs with it yet. {_IS_IT_RUN}")
+            raise UnavailableError(f"The configuration is stored, but no Alertmanager runs with it yet. {_IS_IT_RUN}")
         time.sleep(_LOOK_SECONDS)
 
 
 def address_of(tenant: str) -> str | None:
-    """Return where a tenant's Alertmanager listens; None without a configuration. Raises Unavailable."""
+    """Return where a tenant's Alertmanager listens; None without a configuration. Raises UnavailableError."""
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:
-        raise Unavailable(f"The tenant's Alertmanager does not run. {_IS_IT_RUN}")
+        raise UnavailableError(f"The tenant's Alertmanager does not run. {_IS_IT_RUN}")
     return None if state is None else state.address
 
 
-def ask(tenant: str, method: str, path: str, body: bytes) -> Reply | None:
-    """Return the answer of a tenant's Alertmanager; None without a configuration. Raises Unavailable."""
+def ask(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
+    """Return the answer of a tenant's Alertmanager; None without a configuration. Raises UnavailableError."""
     address = address_of(tenant)
     return None if address is None else alertmanager_program.request(address, method, path, body or None)

@@ -14,14 +14,14 @@ from django.conf import settings
 
 from ingest.adapters import attention_records
 from ingest.attention.current import alert_subject, of_alerts, of_inbox, of_server
-from ingest.attention.findings import Chart, Finding, PutAside, Values, worst_first
-from ingest.attention.watch import AttentionWatch, State
+from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
+from ingest.attention.watch import AttentionState, AttentionWatch
 from ingest.inbox.types import HourCount, Row
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
-from ingest.querier.types import QueryRefused, Unavailable, whole
+from ingest.querier.types import QueryRejectedError, UnavailableError, whole
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.evaluation import NotNow
+from ingest.rules.evaluation import RetryLaterError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
@@ -55,7 +55,7 @@ def judge() -> None:
     try:
         # Inboxes know at once who pushes, but there may be none, or fewer than tenants.
         tenants = attention_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
-    except Unavailable as error:
+    except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
         return
     for tenant, last_push_ms in tenants.items():
@@ -63,22 +63,22 @@ def judge() -> None:
             state = attention_records.read_state(tenant)
             if state.is_due(last_push_ms, _now_ms(), pause_ms):
                 attention_records.write_state(tenant, _tried(tenant, state))
-        except Unavailable as error:
+        except UnavailableError as error:
             log.warning("attention_not_judged", tenant=tenant, problem=str(error))
 
 
-def _tried(tenant: str, state: State) -> State:
+def _tried(tenant: str, state: AttentionState) -> AttentionState:
     """Return what is known after a look, or what was known before and why there is nothing new."""
     now_ms = _now_ms()
     try:
         found = _judged(tenant, state, now_ms)
-    except (QueryRefused, Unavailable) as error:
+    except (QueryRejectedError, UnavailableError) as error:
         log.warning("attention_not_judged", tenant=tenant, problem=str(error))
         found = msgspec.structs.replace(state, problem=str(error))
     return msgspec.structs.replace(found, tried_ms=now_ms, took_ms=_now_ms() - now_ms)
 
 
-def _judged(tenant: str, state: State, now_ms: int) -> State:
+def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
     last_push_ms: dict[str, int] = {}
     for row in get_inbox().rows(tenant):
         service = row.document["service_name"]
@@ -90,7 +90,7 @@ def _judged(tenant: str, state: State, now_ms: int) -> State:
     return msgspec.structs.replace(found, charts=charts, judged_ms=now_ms, problem="")
 
 
-def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Chart]]:
+def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
     """Yield what the rule of an alert that fires asks for, by the subject of its finding."""
     for expr, alerts in list(_firing(tenant))[:_MOST_DRAWN]:
         vector = _series(tenant, expr)
@@ -98,14 +98,14 @@ def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Chart]]:
         for alert in alerts:
             for labels, row in rows.items():
                 if vector is not None and {pair for pair in labels if pair[0] != "__name__"} <= set(alert.labels):
-                    yield alert_subject(alert), Chart(f"value of its rule, {_CHART_TEXT}", _values(vector, row))
+                    yield alert_subject(alert), Sparkline(f"value of its rule, {_CHART_TEXT}", _values(vector, row))
 
 
-def _drawn(tenant: str, expr: str, label: str) -> Chart | None:
+def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:
     vector = _series(tenant, expr)
     if vector is None or not vector.labels:
         return None
-    return Chart(f"{label}, {_CHART_TEXT}", _values(vector, 0), "share")
+    return Sparkline(f"{label}, {_CHART_TEXT}", _values(vector, 0), "share")
 
 
 def _series(tenant: str, expr: str) -> Vector | None:
@@ -113,7 +113,7 @@ def _series(tenant: str, expr: str) -> Vector | None:
     until_ms = _now_ms() // _STEP_MS * _STEP_MS
     try:
         found = evaluated(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
-    except (QueryError, NotNow):
+    except (QueryError, RetryLaterError):
         return None
     return found if isinstance(found, Vector) else None
 
@@ -144,17 +144,17 @@ def get_attention(tenant: str, person: str) -> Attention:
     def known(ask: Callable[[], T], otherwise: T) -> T:
         try:
             return ask()
-        except (QueryRefused, Unavailable) as error:
+        except (QueryRejectedError, UnavailableError) as error:
             unknown.append(str(error))
             return otherwise
 
-    state = known(lambda: attention_records.read_state(tenant), State())
+    state = known(lambda: attention_records.read_state(tenant), AttentionState())
     alerts: list[Alert] = known(lambda: [alert for _, firing in _firing(tenant) for alert in firing], [])
     rows: list[Row] = known(lambda: get_inbox().rows(tenant), [])
     hours: list[HourCount] = known(lambda: get_inbox().hours(tenant, now_ms), [])
     if state.problem:
         unknown.append(f"The profiles cannot be analysed: {state.problem}")
-    seen: list[PutAside] = known(lambda: attention_records.aside(tenant, person), [])
+    seen: list[Dismissal] = known(lambda: attention_records.aside(tenant, person), [])
     found = worst_first(
         [
             *of_server(get_health_watch().verdict),
@@ -178,7 +178,7 @@ def get_attention(tenant: str, person: str) -> Attention:
 
 def put_aside(tenant: str, person: str, finding: str) -> None:
     """Hide a finding from a person, or from everybody with an empty name; one that is over needs none. Raises
-    Unavailable.
+    UnavailableError.
     """
     for one in get_attention(tenant, person).findings:
         if one.id == finding:
@@ -186,15 +186,15 @@ def put_aside(tenant: str, person: str, finding: str) -> None:
 
 
 def _has_profiles(tenant: str) -> bool:
-    """Ask where no inbox tells: the first ones are looked at once they are in a block. Raises QueryRefused and
-    Unavailable.
+    """Ask where no inbox tells: the first ones are looked at once they are in a block. Raises QueryRejectedError and
+    UnavailableError.
     """
     now_ms = _now_ms()
     return bool(whole(processes.get_querier().profile_types((tenant,), now_ms - _FIRST_MS, now_ms)))
 
 
 def _firing(tenant: str) -> Iterator[tuple[str, list[Alert]]]:
-    """Yield the expressions of rules whose alerts fire, with these. Raises Unavailable."""
+    """Yield the expressions of rules whose alerts fire, with these. Raises UnavailableError."""
     for kept in groups_of((tenant,)):
         states = kept.states()
         for key, rule in zip(kept.group.rule_keys(), kept.group.rules, strict=True):

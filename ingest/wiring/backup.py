@@ -28,7 +28,7 @@ from ingest.wiring import installation, processes
 from ingest.wiring.administration import flush_all
 from ring.core.hashring import Snapshot
 from ring.core.states import READ
-from ring.errors import NotReady
+from ring.errors import NotReadyError
 from ring.redis_store import RedisRingStore
 
 _ASSIGNMENT = re.compile(r"^(PHLARE_\w+)=", re.MULTILINE)
@@ -85,7 +85,7 @@ def flush_running(actor: Actor) -> None:
     """Have the ingesters upload everything. Raises BackupError unless enough of them did."""
     try:
         flushed = flush_all(actor, wait=True)
-    except NotReady as error:
+    except NotReadyError as error:
         raise BackupError(f"The ingesters cannot be reached to upload their data: {error}") from error
     if not flushed.is_complete:
         failed = [result.message for result in flushed.results if not result.is_good]

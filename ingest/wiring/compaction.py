@@ -19,11 +19,11 @@ from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.orm_rollups import OrmRollups
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import Bounds
-from ingest.compaction.planning import Planning
-from ingest.compaction.ports import Merger, Unreadable
-from ingest.compaction.rollups import Rollups
-from ingest.compaction.worker import Compactor, Done, Scratch
+from ingest.compaction.plan import PlanLimits
+from ingest.compaction.planning import Planner
+from ingest.compaction.ports import CompactionDatabaseError, Merger
+from ingest.compaction.rollups import RollupBuilder
+from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.storage.merge.bounds import bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
@@ -44,18 +44,18 @@ def get_merger() -> Merger:
     return once("merger", lambda: BlockMerger(_new_ulid, OrmRetention().limits, partial(compact, bounds=bounds)))
 
 
-def get_plannings() -> Sequence[Planning]:
+def get_plannings() -> Sequence[Planner]:
     """Return the planners of merges, for blocks of profiles and of metrics."""
     config = settings.INGEST
-    bounds = Bounds(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_A_ROUND)
-    return [Planning(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(), OrmMetricCompaction())]
+    bounds = PlanLimits(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_A_ROUND)
+    return [Planner(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(), OrmMetricCompaction())]
 
 
 def get_compactors() -> Sequence[Compactor]:
     """Return the workers of merges, one for each kind of block."""
     config = settings.INGEST
     scratch = Scratch(config.data_dir / "compaction", config.min_free_disk_bytes)
-    rollups = Rollups(OrmRollups(), blocks_bucket(), config.rollup_labels)
+    rollups = RollupBuilder(OrmRollups(), blocks_bucket(), config.rollup_labels)
     metrics = BlockMerger(_new_ulid, OrmMetricRetention().limits, compact_metrics)
     return (
         Compactor(OrmCompaction(), blocks_bucket(), get_merger(), scratch, LEASE_SECONDS / 5, rollups.make),
@@ -69,7 +69,7 @@ def _new_ulid() -> str:
     return str(ULID())
 
 
-def _run(job: int) -> Done | None:
+def _run(job: int) -> JobResult | None:
     """Carry out a job; None if it is not to be had."""
     return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
 
@@ -86,7 +86,7 @@ def plan() -> None:
     try:
         _send(_due())
         show_compaction(OrmCompaction().jobs())
-    except Unreadable as error:
+    except CompactionDatabaseError as error:
         log.warning("compaction_not_planned", problem=str(error))
 
 
@@ -96,7 +96,7 @@ def resume() -> None:
         return
     try:
         _send(get_plannings()[0].resume())
-    except Unreadable as error:
+    except CompactionDatabaseError as error:
         log.warning("compaction_not_resumed", problem=str(error))
 
 
@@ -106,12 +106,12 @@ def carry_out(job: int) -> None:
         _note(_run(job))
         if settings.INGEST.compaction_enabled:
             _send(get_plannings()[0].next())
-    except Unreadable as error:  # its lease will be over
+    except CompactionDatabaseError as error:  # its lease will be over
         log.warning("compaction_job_left", job=job, problem=str(error))
 
 
-def carry_out_all() -> Iterator[Done]:
-    """Plan and carry out in this process until nothing is due that no other one has. Raises Unreadable."""
+def carry_out_all() -> Iterator[JobResult]:
+    """Plan and carry out in this process until nothing is due that no other one has. Raises CompactionDatabaseError."""
     while jobs := _due():
         for job in jobs:
             done = _run(job)
@@ -120,7 +120,7 @@ def carry_out_all() -> Iterator[Done]:
                 yield done
 
 
-def _note(done: Done | None) -> None:
+def _note(done: JobResult | None) -> None:
     if done is None:
         return
     count_compaction(done)

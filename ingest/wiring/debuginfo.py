@@ -19,7 +19,7 @@ from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.symbol_reader import make_symbols
 from ingest.debuginfo.uploads import DebugUploads
 from ingest.profiles.reasons import Reason
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError
 from ingest.wiring import processes
 from ingest.wiring.native_names import get_symbol_readers
@@ -50,7 +50,7 @@ def read(tenant: str, build_id: str) -> None:
             get_uploads().read(
                 tenant, build_id, Path(folder), lambda path: get_symbol_readers().call(make_symbols, path)
             )
-    except (BucketError, OSError, RuntimeError, Unavailable) as error:
+    except (BucketError, OSError, RuntimeError, UnavailableError) as error:
         log.warning("debuginfo_not_read", tenant=tenant, build_id=build_id, problem=str(error))
 
 
@@ -61,7 +61,7 @@ def fetch_wanted() -> None:
     try:
         for tenant, build_id in OrmDebugFiles().claim(_now_ms(), _FETCHES_A_ROUND):
             _tell(FETCH_TASK, tenant, build_id)
-    except Unavailable as error:
+    except UnavailableError as error:
         log.warning("debuginfo_not_fetched", problem=str(error))
 
 
@@ -80,7 +80,7 @@ def fetch(tenant: str, build_id: str) -> None:
             uploads.postpone(tenant, build_id, problem.message)
         else:
             uploads.lack(tenant, build_id, problem.message)
-    except (OSError, Unavailable) as error:
+    except (OSError, UnavailableError) as error:
         log.warning("debuginfo_not_fetched", tenant=tenant, build_id=build_id, problem=str(error))
 
 
@@ -96,4 +96,4 @@ def _tell(task: str, tenant: str, build_id: str) -> None:
     try:
         processes.get_redis().lpush(GENERAL_QUEUE, task_message(task, [tenant, build_id], GENERAL_QUEUE))
     except redis.RedisError as error:
-        raise Unavailable(f"The file cannot be queued for a worker: {error}") from error
+        raise UnavailableError(f"The file cannot be queued for a worker: {error}") from error

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from django.conf import settings
 
-from ingest.adapters.body_room import BodyRoom
+from ingest.adapters.body_room import InflightUploadLimiter
 from ingest.adapters.reader_processes import ReaderLimits, ReaderProcesses
 from ingest.adapters.upload_times import RedisUploadTimes
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
@@ -60,7 +60,7 @@ def room_for(body_bytes: int) -> Iterator[Rejection | None]:
         yield None if has_room else Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
 
 
-def _get_room() -> BodyRoom:
+def _get_room() -> InflightUploadLimiter:
     # Others' pushes keep at least half of the threads.
     most = max(1, settings.WEB_SERVER.threads // 2)
-    return once("body_room", lambda: BodyRoom(_ROOM_BYTES, most, ReaderLimits().wait_seconds))
+    return once("body_room", lambda: InflightUploadLimiter(_ROOM_BYTES, most, ReaderLimits().wait_seconds))

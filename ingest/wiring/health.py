@@ -13,8 +13,8 @@ from ingest.adapters.database import give_back
 from ingest.adapters.ingester_words import word_of
 from ingest.adapters.ring_view import InstanceCard
 from ingest.adapters.storages_bucket import look_at_blocks
-from ingest.administration.health import Component, HealthChecks, Question
-from ingest.administration.ingester_health import KIND, Seen, judge_ingester
+from ingest.administration.health import Component, ComponentCheck, HealthChecks
+from ingest.administration.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
 from ingest.wiring import processes
 from ingest.wiring.once import once
@@ -29,23 +29,23 @@ def get_health_checks() -> HealthChecks:
     def build() -> HealthChecks:
         client = processes.get_redis()
         questions = (
-            Question("redis", "service", partial(service_checks.look_at_redis, client)),
+            ComponentCheck("redis", "service", partial(service_checks.look_at_redis, client)),
             *(
-                Question(f"redis {name}", "service", partial(service_checks.look_at_redis, other))
+                ComponentCheck(f"redis {name}", "service", partial(service_checks.look_at_redis, other))
                 for name, other in processes.queue_clients().items()
                 if name != MAIN_REDIS
             ),
-            Question("database", "service", _look_at_database),
-            Question("bucket", "service", _look_at_bucket),
-            Question("blocks", "service", partial(_look_at_blocks, client), is_timed=False),
-            Question(
+            ComponentCheck("database", "service", _look_at_database),
+            ComponentCheck("bucket", "service", _look_at_bucket),
+            ComponentCheck("blocks", "service", partial(_look_at_blocks, client), is_timed=False),
+            ComponentCheck(
                 "beat and worker",
                 "process",
                 partial(service_checks.look_at_rounds, client, TICK_KEEP_SECONDS, patience_seconds()),
                 is_timed=False,
             ),
-            Question("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),
-            Question("compaction", "process", service_checks.look_at_compaction, is_timed=False),
+            ComponentCheck("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),
+            ComponentCheck("compaction", "process", service_checks.look_at_compaction, is_timed=False),
         )
         return HealthChecks(questions, time.monotonic, is_young=lambda: uptime_seconds() < START_SECONDS)
 
@@ -92,13 +92,13 @@ def all_components() -> list[Component]:
     stale_seconds = view.stale_seconds()
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
     ask = get_source_probe()
-    asked = [Question(one.member.id, KIND, partial(ask, one.member.id)) for one in ingesters if one.can_be_asked]
+    asked = [ComponentCheck(one.member.id, KIND, partial(ask, one.member.id)) for one in ingesters if one.can_be_asked]
     found = get_health_checks().components(asked)
     answers = {one.name: one for one in found if one.kind == KIND}
     others = [one for one in found if one.kind != KIND]
     return others + [judge_ingester(one, answers.get(one.member.id)) for one in ingesters]
 
 
-def _seen(card: InstanceCard, stale_seconds: float) -> Seen:
+def _seen(card: InstanceCard, stale_seconds: float) -> IngesterObservation:
     why = str(card.status.get("why_not_ready") or "")
-    return Seen(card.member, word_of(card.status), why, stale_seconds, get_health_watch().facts.is_young)
+    return IngesterObservation(card.member, word_of(card.status), why, stale_seconds, get_health_watch().facts.is_young)

@@ -14,7 +14,7 @@ from ulid import ULID
 from ingest.adapters.identity_records import upload_bucket
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.retention_preview import limits_in_force, limits_of_metrics
-from ingest.importing.admission import Policy
+from ingest.importing.admission import ImportPolicy
 from ingest.importing.service import Importer
 from ingest.profiles.retention_rules import periods_of
 from ingest.promql.series import Labels
@@ -24,7 +24,7 @@ from ingest.promql.series import Labels
 def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
     """Yield the importer of a tenant. Several may run at once; one that is alone removes what killed ones left."""
     limits = limits_in_force(tenant)
-    policy = Policy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())
+    policy = ImportPolicy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())
     scratch = settings.INGEST.data_dir / "import"
     scratch.mkdir(parents=True, exist_ok=True)
     with (scratch / "lock").open("w") as lock:

@@ -13,7 +13,7 @@ from django.conf import settings
 
 from ingest.access.types import AccessAction
 from ingest.adapters import bucket_metadata
-from ingest.adapters.catalogue_rebuild import Rebuilt, discard_interrupted_compactions, rebuild_catalogue
+from ingest.adapters.catalogue_rebuild import RebuildResult, discard_interrupted_compactions, rebuild_catalogue
 from ingest.adapters.identity_records import advance_sequence, new_id, read_pairing, update_database_identity
 from ingest.adapters.orm_audit import record_access
 from ingest.adapters.orm_catalogue import OrmCatalogue
@@ -95,20 +95,20 @@ def recover_if_behind() -> Pairing:
     return read_pairing(bucket)
 
 
-def recover_database() -> Rebuilt:
+def recover_database() -> RebuildResult:
     """Rebuild a database whose compaction jobs are not running, because it is new or a copy."""
     discard_interrupted_compactions(blocks_bucket())
     return rebuild_from_bucket(blocks_bucket())
 
 
-def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter) -> Rebuilt:
+def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iterable[str]] = iter) -> RebuildResult:
     """Make the deletions and the catalogues of blocks and roll-ups match the bucket."""
     bucket_metadata.recover_deletions(bucket)  # first, so that queries never see deleted profiles
     rebuilt = rebuild_catalogue(bucket, OrmCatalogue(), progress)
     return replace(rebuilt, left_out=(*rebuilt.left_out, *rebuild_rollups(bucket)))
 
 
-def accept(actor: Actor) -> Rebuilt:
+def accept(actor: Actor) -> RebuildResult:
     """End an incident: pair this database with the configured bucket as both are now."""
     before = read_pairing(blocks_bucket())
     rebuilt = recover_database()

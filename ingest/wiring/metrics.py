@@ -11,7 +11,7 @@ from ingest.distributor.types import PushResult
 from ingest.profiles.formats.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
-from ingest.querier.kept_steps import KeptSteps, State, Stored
+from ingest.querier.kept_steps import DataVersion, ResultsCache, Stored
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
@@ -32,12 +32,12 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
 
 
-def get_kept_steps() -> KeptSteps:
+def get_kept_steps() -> ResultsCache:
     """Return the results of range queries that this process keeps."""
-    return once("kept_steps", lambda: KeptSteps(_state, time.monotonic))
+    return once("kept_steps", lambda: ResultsCache(_state, time.monotonic))
 
 
-def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
+def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
     if start_ms <= 0 or not _querier().reads_all_of(Selection((tenant,), (), None, start_ms, end_ms)):
         return None
     ring = processes.get_ring()
@@ -48,7 +48,7 @@ def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
     written = processes.get_write_times().since(
         tenant, mark, meanwhile=lambda: stored.update(OrmMetrics().stored(tenant, start_ms, end_ms))
     )
-    return State(revision, frozenset(stored), *written)
+    return DataVersion(revision, frozenset(stored), *written)
 
 
 def count_deletable(sel: Selection) -> tuple[int, bool]:

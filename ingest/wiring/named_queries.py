@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from uuid import UUID
 
-from ingest.adapters.given_up import GivenUpQueries
+from ingest.adapters.given_up import CancelledQueries
 from ingest.adapters.query_progress import QueryProgress
 from ingest.reading.progress import telling
 from ingest.wiring import processes
 from ingest.wiring.once import once
 
 
-def get_given_up_queries() -> GivenUpQueries:
+def get_given_up_queries() -> CancelledQueries:
     """Return the register of queries that pages gave up."""
-    return once("given_up_queries", lambda: GivenUpQueries(processes.get_redis()))
+    return once("given_up_queries", lambda: CancelledQueries(processes.get_redis()))
 
 
 def get_query_progress() -> QueryProgress:

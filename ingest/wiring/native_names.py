@@ -12,7 +12,7 @@ from ingest.adapters.orm_debuginfo import OrmDebugFiles
 from ingest.adapters.reader_processes import ReaderLimits, ReaderProcesses
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.symbol_reader import find_frames
-from ingest.debuginfo.names import NativeNames
+from ingest.debuginfo.names import SymbolCache
 from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
@@ -33,11 +33,11 @@ def get_symbol_readers() -> ReaderProcesses:
     return once("symbol_readers", lambda: ReaderProcesses(folder, _LIMITS, "ingest.adapters.symbol_reader"))
 
 
-def get_native_names() -> NativeNames:
+def get_native_names() -> SymbolCache:
     """Return the names of native functions."""
 
-    def build() -> NativeNames:
-        return NativeNames(
+    def build() -> SymbolCache:
+        return SymbolCache(
             OrmDebugFiles(),
             blocks_bucket(),
             lambda symbols, places: get_symbol_readers().call(find_frames, symbols, places),

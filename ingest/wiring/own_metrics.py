@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY, CollectorRegistry
 from prometheus_client.metrics_core import Metric
 from prometheus_client.multiprocess import MultiProcessCollector
 
-from ingest.adapters.gauges import WithoutUnset
+from ingest.adapters.gauges import SetGaugesCollector
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.series import Series
@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 def collected() -> list[Metric]:
     """Return the metrics of all processes when they share a folder, else those of this one."""
     if not os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
-        return list(WithoutUnset(REGISTRY).collect())
+        return list(SetGaugesCollector(REGISTRY).collect())
     registry = CollectorRegistry()
     MultiProcessCollector(registry)  # type: ignore[no-untyped-call]
     return list(registry.collect())

@@ -28,7 +28,7 @@ from ingest.adapters.keys import acks_key, new_name, read_queue_beside, write_qu
 from ingest.adapters.metrics import count_commit, count_read, count_shipped
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_rollups import OrmRollups
-from ingest.adapters.queue_redises import QueueRedises
+from ingest.adapters.queue_redises import RedisShardMonitor
 from ingest.adapters.redis_acks import AckReader
 from ingest.adapters.redis_connections import redis_client
 from ingest.adapters.redis_limits import RedisLimits
@@ -39,9 +39,9 @@ from ingest.adapters.redis_sources import RedisSources
 from ingest.adapters.redis_totals import RedisTotals
 from ingest.adapters.ring_membership import RingPlacement, RingReaders
 from ingest.adapters.ring_view import RingView
-from ingest.adapters.spread_publisher import Lane, SpreadPublisher
+from ingest.adapters.spread_publisher import RedisShard, ShardedPublisher
 from ingest.adapters.storages_bucket import BLOCKS_ALIAS, blocks_bucket
-from ingest.adapters.unuploaded import Unuploaded
+from ingest.adapters.unuploaded import PendingUploads
 from ingest.adapters.workers import BlockWorker, IngesterWorker
 from ingest.adapters.write_times import WriteTimes
 from ingest.distributor.batcher import Batcher
@@ -56,11 +56,11 @@ from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import Ack
 from ingest.profiles.warm_up import warm_up_core_once
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.releases import Releases
-from ingest.querier.rolled_up import Rollups
+from ingest.querier.rolled_up import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.storage.files.fs import escape_component
 from ingest.storage.parts.interruption import reading_while as _reading_while
@@ -197,12 +197,12 @@ def redis_refusal() -> Callable[[], Rejection | None]:
     return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
 
 
-def get_queue_redises() -> QueueRedises | None:
+def get_queue_redises() -> RedisShardMonitor | None:
     """Return the watch over all Redis with push queues; None where there is only the main one."""
 
-    def build() -> QueueRedises:
+    def build() -> RedisShardMonitor:
         ring = get_ring()
-        made = QueueRedises(queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.ring)
+        made = RedisShardMonitor(queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: ring.snapshot.ring)
         made.start()
         return made
 
@@ -234,8 +234,8 @@ def _build_batcher() -> Batcher:
         _read_acks(MAIN_REDIS, publisher, batcher.deliver)
         return batcher
     publishers = {name: _publisher(name, memory) for name, memory in several.memories.items()}
-    lanes = {name: Lane(name, publishers[name], memory) for name, memory in several.memories.items()}
-    batcher = _batcher(SpreadPublisher(lanes, several.name_for))
+    lanes = {name: RedisShard(name, publishers[name], memory) for name, memory in several.memories.items()}
+    batcher = _batcher(ShardedPublisher(lanes, several.name_for))
     for name, lane in lanes.items():
         lane.start(batcher)
         _read_acks(name, publishers[name], lane.deliver)
@@ -277,7 +277,7 @@ def _build_querier() -> Querier:
     minimized = None
     if config.query_hedge_seconds > 0:
         minimized = MinimizedReads(sources, config.query_hedge_seconds, config.zone)
-    gatherer = Gatherer(
+    gatherer = QueryFanout(
         get_readers(),
         sources,
         get_catalogue(),
@@ -285,7 +285,7 @@ def _build_querier() -> Querier:
         config.query_max_blocks,
         minimized,
         get_catalogue().deletions,
-        Rollups(OrmRollups(), blocks_bucket(), config.rollup_labels),
+        RollupQuerier(OrmRollups(), blocks_bucket(), config.rollup_labels),
     )
     return Querier(gatherer, get_limits, lambda: time.time_ns() // 1_000_000, get_native_names())
 
@@ -320,7 +320,7 @@ reading_while = _reading_while
 def get_readers() -> RingReaders:
     """Return the choice of ingesters for queries."""
     config = settings.INGEST
-    return RingReaders(get_ring(), get_tenant_settings(), Unuploaded(get_redis()), config.shard_lookback_seconds)
+    return RingReaders(get_ring(), get_tenant_settings(), PendingUploads(get_redis()), config.shard_lookback_seconds)
 
 
 def get_ring_view() -> RingView:

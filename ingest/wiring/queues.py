@@ -7,7 +7,7 @@ from functools import reduce
 
 from django.conf import settings
 
-from ingest.adapters.earlier_queues import EarlierQueues
+from ingest.adapters.earlier_queues import LegacyQueues
 from ingest.adapters.keys import TICK_KEY
 from ingest.adapters.orphans import Orphans
 from ingest.adapters.redis_queues import RedisQueues
@@ -41,12 +41,12 @@ def get_orphans() -> dict[str, Orphans]:
     return once("orphans", lambda: {name: build(name, queues) for name, queues in get_queues().items()})
 
 
-def earlier_queues(*queues: str) -> EarlierQueues | None:
+def earlier_queues(*queues: str) -> LegacyQueues | None:
     """Return the reader of older processes' messages, its thread those for ``queues``; None where their names
     are still in use.
     """
     prefix = settings.RING.key_prefix
-    return EarlierQueues(get_redis(), prefix, settings.INGEST.payload_keep_seconds, queues) if prefix else None
+    return LegacyQueues(get_redis(), prefix, settings.INGEST.payload_keep_seconds, queues) if prefix else None
 
 
 def reroute_queue(instance_id: str) -> QueueOutcome:

@@ -9,13 +9,13 @@ import structlog
 from django.conf import settings
 
 from ingest.adapters.attention_records import stored_since
-from ingest.adapters.receiver_records import Kind, Subject
-from ingest.adapters.receivers import Endpoint
+from ingest.adapters.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.receivers import ReceiverEndpoint
 from ingest.adapters.report_records import OrmLedger
 from ingest.profiles.chat_text import Escape
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
-from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.report import Report, Reporter
 from ingest.reports.usage import WEEK_MS, Period
@@ -31,7 +31,7 @@ _SUBJECT: Final = "the weekly report"
 
 
 def get_report(tenant: str, service: str, period: Period, seconds: float = _WAITING_SECONDS) -> Report:
-    """Return the report of a service, or of all for an empty name. Raises QueryRefused and Unavailable."""
+    """Return the report of a service, or of all for an empty name. Raises QueryRejectedError and UnavailableError."""
     until = time.monotonic() + seconds
     label = processes.get_limits(tenant).release_label
     reporter = Reporter(processes.get_querier(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until)
@@ -39,7 +39,7 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
 
 
 def get_explanation(left: Selection, right: Selection) -> Explanation:
-    """Return a comparison with lines and graphs. Raises QueryRefused and Unavailable."""
+    """Return a comparison with lines and graphs. Raises QueryRejectedError and UnavailableError."""
     explainer = Explainer(processes.get_querier(), [one for tenant in left.tenants for one in _repositories(tenant)])
     return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
 
@@ -57,14 +57,16 @@ def _repositories(tenant: str) -> tuple[RepositoryRule, ...]:
 
 def send_weekly(now_ms: int) -> None:
     """Send the last week of each tenant that has not been told. What is in the way is logged, and tried again."""
-    for endpoint in receivers.endpoints(Kind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
+    for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
         _tell(endpoint, now_ms)
 
 
-def _tell(endpoint: Endpoint, now_ms: int) -> None:
+def _tell(endpoint: ReceiverEndpoint, now_ms: int) -> None:
     def send(report: Report) -> bool:
         style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
-        answer = receivers.get_sender().deliver(endpoint, Subject(style.tenant, _SUBJECT), message_of(report, style))
+        answer = receivers.get_sender().deliver(
+            endpoint, NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
+        )
         if not answer.problem:
             log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
         return not answer.problem or answer.is_refusal
@@ -72,7 +74,7 @@ def _tell(endpoint: Endpoint, now_ms: int) -> None:
     weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
     try:
         tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - WEEK_MS)
-    except Unavailable as error:
+    except UnavailableError as error:
         log.warning("report_not_sent", problem=str(error))
         return
     began = time.monotonic()
@@ -80,5 +82,5 @@ def _tell(endpoint: Endpoint, now_ms: int) -> None:
         try:
             # A claim counts from when it is made, however long the tenants before took.
             weekly.look(tenant, now_ms + round(1000 * (time.monotonic() - began)))
-        except (QueryRefused, Unavailable) as error:
+        except (QueryRejectedError, UnavailableError) as error:
             log.warning("report_not_sent", tenant=tenant, problem=str(error))

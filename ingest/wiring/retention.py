@@ -17,7 +17,13 @@ from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.orm_rollups import OrmRollupRetention
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.compaction.rollups import rollups_folder
-from ingest.retention.service import ClocksDiffer, Records, Retention, Round, Unreadable
+from ingest.retention.service import (
+    ClockSkewError,
+    Retention,
+    RetentionCatalogue,
+    RetentionDatabaseError,
+    RetentionResult,
+)
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.files.fs import escape_component
 from ingest.wiring import processes
@@ -49,7 +55,7 @@ def get_metric_retention() -> Retention:
     return once("metric_retention", lambda: _retention(OrmMetricRetention(), metrics_folder))
 
 
-def _retention(records: Records, folder_of: Callable[[str], str]) -> Retention:
+def _retention(records: RetentionCatalogue, folder_of: Callable[[str], str]) -> Retention:
     config = settings.INGEST
     return Retention(
         records,
@@ -62,7 +68,7 @@ def _retention(records: Records, folder_of: Callable[[str], str]) -> Retention:
     )
 
 
-def retain() -> Round | None:
+def retain() -> RetentionResult | None:
     """Run a round unless another one is under way; returns what it did. What is in its way is logged."""
     lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
     try:
@@ -80,19 +86,19 @@ def retain() -> Round | None:
             log.warning("retention_lock_not_released")
 
 
-def _round() -> Round | None:
+def _round() -> RetentionResult | None:
     try:
         done = get_retention().round(round(ROUND_SECONDS * 1e9))
         rollups = get_rollup_retention().round(round(ROLLUP_SECONDS * 1e9))
         metrics = get_metric_retention().round(round(ROLLUP_SECONDS * 1e9))
-    except (Unreadable, ClocksDiffer) as error:
+    except (RetentionDatabaseError, ClockSkewError) as error:
         log.error("retention_not_run", problem=str(error))
         return None
     count_retention(done, time.time())
-    if done != Round():
+    if done != RetentionResult():
         log.info("retention_round", **asdict(done))
-    if rollups != Round():
+    if rollups != RetentionResult():
         log.info("rollup_retention_round", **asdict(rollups))
-    if metrics != Round():
+    if metrics != RetentionResult():
         log.info("metric_retention_round", **asdict(metrics))
     return done

@@ -7,7 +7,7 @@ import time
 from django.conf import settings
 
 from ingest.adapters.clocks import ClockWatch
-from ingest.administration.rounds import OwnThread, Rounds
+from ingest.administration.rounds import BackgroundRunner, PeriodicRunner
 from ingest.wiring import (
     attention,
     catalogue,
@@ -36,36 +36,36 @@ def watch_clock() -> None:
 
 def tick() -> None:
     """Have every ingester of the ring do its periodic work, and see to the queues of those that left it."""
-    once("ticks", lambda: Rounds(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
+    once("ticks", lambda: PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
 
 
 def check_storage() -> None:
     """Check the database against the bucket, on a thread of its own because the bucket may hang."""
-    once("storage_rounds", lambda: OwnThread("storage", _check_storage)).start_round()
+    once("storage_rounds", lambda: BackgroundRunner("storage", _check_storage)).start_round()
 
 
 def retain() -> None:
     """Mark and delete blocks that are older than their tenants' retention periods, unless there is an incident."""
-    once("retentions", lambda: Rounds(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
+    once("retentions", lambda: PeriodicRunner(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
 
 
 def mend() -> None:
     """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
     compare = catalogue.get_storage_maintenance().compare_with_catalogue
-    once("mendings", lambda: Rounds(MEND_SECONDS, time.monotonic)).run(compare)
+    once("mendings", lambda: PeriodicRunner(MEND_SECONDS, time.monotonic)).run(compare)
 
 
 def compact() -> None:
     """Plan compactions and send the jobs to workers, unless there is an incident."""
     if catalogue.get_storage_maintenance().is_consistent:
         interval_seconds = settings.INGEST.compaction_interval_seconds
-        once("compactions", lambda: Rounds(interval_seconds, time.monotonic)).run(compaction.plan)
+        once("compactions", lambda: PeriodicRunner(interval_seconds, time.monotonic)).run(compaction.plan)
 
 
 def watch_releases() -> None:
     """Send messages about new releases, and the report of each week, to the operator's webhook."""
-    once("report_rounds", lambda: OwnThread("reports", _send_reports)).start_round()
-    once("release_watches", lambda: Rounds(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
+    once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
+    once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
         release_watch.look
     )
 
@@ -73,12 +73,12 @@ def watch_releases() -> None:
 def evaluate_rules() -> None:
     """Evaluate the rules that are due, and tell of alerts."""
     rules.repeat_alerts()
-    once("rule_rounds", lambda: OwnThread("rules", rules.evaluate_due)).start_round()
+    once("rule_rounds", lambda: BackgroundRunner("rules", rules.evaluate_due)).start_round()
 
 
 def judge_attention() -> None:
     """Look for what needs attention in the profiles of tenants."""
-    once("attention_rounds", lambda: OwnThread("attention", attention.judge)).start_round()
+    once("attention_rounds", lambda: BackgroundRunner("attention", attention.judge)).start_round()
 
 
 def _send_reports() -> None:

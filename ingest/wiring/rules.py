@@ -13,26 +13,26 @@ from django.conf import settings
 
 from ingest.adapters import rule_records
 from ingest.adapters.metrics import show_rule_delay
-from ingest.adapters.receiver_records import Kind, Subject
-from ingest.adapters.receivers import Endpoint
-from ingest.adapters.webhook import Answer
+from ingest.adapters.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.receivers import ReceiverEndpoint
+from ingest.adapters.webhook import DeliveryResult
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.rules import notices
 from ingest.rules.alerts import Alert
-from ingest.rules.evaluation import NotNow
+from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.repeating import LOOK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
-from ingest.rules.telling import About, Messenger, Receiver, ReceiverAway
+from ingest.rules.telling import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError
 from ingest.rules.worker import LANES, Claims, RuleWorker
 from ingest.wiring import processes, receivers
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.once import once
-from ring.errors import NotReady
+from ring.errors import NotReadyError
 
 #: How long an expression may wait for the ring.
 _RING_SECONDS = 10
@@ -116,33 +116,35 @@ def repeat_alerts() -> None:
     once("repeated_alerts", start)
 
 
-def _about(tenant: str, every_ms: int) -> About:
-    return About(settings.INGEST.site_url, shown_tenant(tenant), every_ms)
+def _about(tenant: str, every_ms: int) -> AlertOrigin:
+    return AlertOrigin(settings.INGEST.site_url, shown_tenant(tenant), every_ms)
 
 
-def _messengers() -> Sequence[Messenger]:
-    def build() -> Sequence[Messenger]:
-        return [Messenger(_receiver(one)) for one in receivers.endpoints(Kind.ALERTMANAGER, Kind.WEBHOOK)]
+def _messengers() -> Sequence[Notifier]:
+    def build() -> Sequence[Notifier]:
+        return [
+            Notifier(_receiver(one)) for one in receivers.endpoints(ReceiverKind.ALERTMANAGER, ReceiverKind.WEBHOOK)
+        ]
 
     return once("messengers", build)
 
 
-def _receiver(endpoint: Endpoint) -> Receiver:
-    def send(about: About, alerts: Sequence[Alert], now_ms: int) -> bool:
+def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
+    def send(about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> bool:
         try:
             own = receivers.endpoint_for(endpoint, about.tenant)
-        except Unavailable as error:
-            away = Endpoint(receivers.named_for(endpoint.named, about.tenant), endpoint.address)
-            receivers.get_sender().note(away, Subject(about.tenant, ""), Answer(problem=str(error)))
+        except UnavailableError as error:
+            away = ReceiverEndpoint(receivers.named_for(endpoint.named, about.tenant), endpoint.address)
+            receivers.get_sender().note(away, NotificationSubject(about.tenant, ""), DeliveryResult(problem=str(error)))
             return False
         if own is None:
             return True
         answer = receivers.get_sender().tell_of_alerts(own, about, alerts, now_ms)
         if answer.problem and not answer.is_refusal and own is endpoint:  # those of other tenants may be there
-            raise ReceiverAway
+            raise ReceiverUnavailableError
         return not answer.problem
 
-    again_ms = notices.AGAIN_MS if endpoint.named.kind is Kind.ALERTMANAGER else None
+    again_ms = notices.AGAIN_MS if endpoint.named.kind is ReceiverKind.ALERTMANAGER else None
     return Receiver(endpoint.named.name, again_ms, send)
 
 
@@ -152,7 +154,7 @@ def shown_tenant(tenant: str) -> str:
 
 
 def evaluated(tenant: str, expr: str, when: Range) -> Value:
-    """Return the result of an expression. Raises QueryError and NotNow."""
+    """Return the result of an expression. Raises QueryError and RetryLaterError."""
     return _evaluated(get_metrics((tenant,)), parse(expr), when)
 
 
@@ -160,18 +162,18 @@ def _evaluated(source: SeriesSource, expression: ast.Expr, when: Range) -> Value
     try:
         processes.get_ring().wait_until_ready(_RING_SECONDS)
         return Evaluator(source, when).evaluate(expression)
-    except QueryRefused as error:
+    except QueryRejectedError as error:
         raise QueryError(error.rejection.message) from error
-    except (NotReady, Unavailable) as error:
-        raise NotNow(str(error)) from error
+    except (NotReadyError, UnavailableError) as error:
+        raise RetryLaterError(str(error)) from error
 
 
 def _write(tenant: str, samples: Series) -> None:
     """Store samples as a push of the tenant."""
     result = store_samples(tenant, samples)
     if result.request_rejection is not None:
-        raise NotNow(result.request_rejection.message)
+        raise RetryLaterError(result.request_rejection.message)
     for item in result.items:
         if item.reason is not None:
-            trouble = NotNow if result.failed else QueryError
+            trouble = RetryLaterError if result.failed else QueryError
             raise trouble(f"The samples of the rule were not stored: {item.message}")

@@ -12,7 +12,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.observing import INSTANCE_LABELS
 from ingest.querier.shared_series import shared_series
-from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 
@@ -21,12 +21,12 @@ MAX_WITHOUT_CPU = 10
 
 
 def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
-    """Return the senders with their notes, the last heard first. Raises Unavailable when Redis is away."""
+    """Return the senders with their notes, the last heard first. Raises UnavailableError when Redis is away."""
     senders = senders_of(get_inbox().rows(tenant))
     try:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
         shared = shared_series(processes.get_querier(), tenant, now_ms - RECENT_MS, now_ms)
-    except (QueryRefused, Unavailable):
+    except (QueryRejectedError, UnavailableError):
         work, shared = {}, {}  # the other notes need no profiles
     heard: set[str] = set()
     for sender in senders:

@@ -13,19 +13,19 @@ from django.conf import settings
 
 from ingest.adapters import tenant_records
 from ingest.adapters.ingester_words import PeriodicWork, listen
-from ingest.adapters.queue_redises import QueueRedises, with_queue_redises
+from ingest.adapters.queue_redises import RedisShardMonitor, with_queue_redises
 from ingest.adapters.redis_memory import RedisMemory
 from ingest.adapters.service_checks import look_at_database, look_at_storage
 from ingest.adapters.storages_bucket import look_at_blocks
 from ingest.adapters.tenant_records import SHARD_SIZE
 from ingest.adapters.tenant_settings import TenantSettings
-from ingest.adapters.watch_parts import FactFinder, HostVoice
-from ingest.administration.facts import Facts, Service, Shards, StorageFacts, Word
-from ingest.administration.health import Health, HealthChecks, Question
+from ingest.adapters.watch_parts import HealthLogLeader, HealthProbe
+from ingest.administration.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
+from ingest.administration.health import ComponentCheck, Health, HealthChecks
 from ingest.administration.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.administration.outages import Outages
 from ingest.administration.storage_monitor import StorageMonitor
-from ingest.administration.verdict import State, Verdict, judge, judge_without
+from ingest.administration.verdict import HealthState, HealthStatus, judge, judge_without
 from ingest.administration.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles import compiling
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -64,14 +64,14 @@ def get_health_watch() -> HealthWatch:
     """Return the judge of the installation's health, as this web process finds it."""
 
     def build() -> HealthWatch:
-        first = Facts(
+        first = HealthFacts(
             Snapshot(RingDesc(), settings.RING.rules),
             _now_ms(),
             settings.RING.silence_ms,
             unprepared=(_LOADING if compiling.progress() is None else _COMPILING,),
             is_young=True,
         )
-        voice = HostVoice(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
+        voice = HealthLogLeader(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
         made = HealthWatch(_look, first, voice, processes.warm_up)
         made.start()
         return made
@@ -82,21 +82,21 @@ def get_health_watch() -> HealthWatch:
 def has_started() -> bool:
     """Return whether this process takes pushes, or has stopped waiting for what they need."""
     verdict = get_health_watch().verdict
-    return verdict.is_ready or verdict.state is not State.STARTING
+    return verdict.is_ready or verdict.state is not HealthState.STARTING
 
 
-def forecast(ingester: str, leaves: bool) -> Verdict:
+def forecast(ingester: str, leaves: bool) -> HealthStatus:
     """Return the verdict as it would be with an ingester out of the ring, or else read-only."""
     ring = processes.get_ring()  # knows at once of an action just before
     facts = replace(get_health_watch().facts, ring=ring.snapshot, now_ms=ring.now_ms())
     return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
 
 
-def _look() -> Facts:
+def _look() -> HealthFacts:
     """Find the facts, on the thread of the watch."""
 
-    def build() -> FactFinder:
-        return FactFinder(
+    def build() -> HealthProbe:
+        return HealthProbe(
             processes.get_ring(),
             processes.get_redis(),
             Outages(_service_checks(), time.monotonic, _now_ms),
@@ -130,7 +130,7 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 # ----------------------------------------------------------------------------------------------------------- command
 
 
-def look_once() -> Verdict:
+def look_once() -> HealthStatus:
     """Return the verdict as a command finds it, which starts no thread that stays and asks everybody once."""
     storage = StorageMonitor(partial(look_at_storage, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
@@ -140,7 +140,7 @@ def look_once() -> Verdict:
         tenants.refresh()
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), _now_ms(), False
-    words: Mapping[str, Word] = {}
+    words: Mapping[str, IngesterReport] = {}
     several = None
     try:
         loaded = RedisRingStore(client, config.name).load().view
@@ -149,7 +149,7 @@ def look_once() -> Verdict:
         words = heard.words
         away |= PeriodicWork(TICK_KEEP_SECONDS, patience_seconds(), listens_anew=False).away(heard, _now_ms())
         if settings.QUEUE_REDIS_URLS:
-            several = QueueRedises(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
+            several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
             several.look()
         else:
             memory = RedisMemory(client, settings.REDIS_MAX_MEMORY_BYTES, tuple)
@@ -157,7 +157,9 @@ def look_once() -> Verdict:
             is_full = memory.refusal() is not None
     except redis.RedisError:
         away[Service.REDIS] = None
-    facts = Facts(ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants), storage=storage.facts())
+    facts = HealthFacts(
+        ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants), storage=storage.facts()
+    )
     return judge(with_queue_redises(facts, several, settings.INGEST.max_queue_messages))
 
 
@@ -166,7 +168,7 @@ def look_once() -> Verdict:
 
 def _service_checks() -> HealthChecks:
     questions = [(Service.DATABASE, look_at_database), (Service.BUCKET, look_at_blocks)]
-    return HealthChecks([Question(name.value, "service", ask) for name, ask in questions], time.monotonic)
+    return HealthChecks([ComponentCheck(name.value, "service", ask) for name, ask in questions], time.monotonic)
 
 
 def _shards(known: TenantSettings) -> Shards:

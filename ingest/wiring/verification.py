@@ -11,7 +11,7 @@ from django.conf import settings
 from ingest.adapters.orm_verification import OrmVerification, described
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.adapters.unreadable_blocks import note_unreadable
-from ingest.retention.plan import Waits
+from ingest.retention.plan import StateDelays
 from ingest.verification.service import Verifier
 from ingest.wiring import installation, processes
 
@@ -23,7 +23,7 @@ def get_verifier(is_thorough: bool) -> Verifier:
     """
     installation.require_own_bucket(blocks_bucket())
     config = settings.INGEST
-    waits = Waits(
+    waits = StateDelays(
         delay_ns=round(config.retention_delay_seconds * 1e9),
         grace_ns=round(max(config.compaction_grace_seconds, config.longest_query_seconds) * 1e9),
         held_ns=round(config.held_seconds * 1e9),

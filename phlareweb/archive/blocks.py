@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Any, Final
 
 from phlareweb.archive.errors import ArchiveError, library
-from phlareweb.archive.places import Place
+from phlareweb.archive.places import BucketLocation
 
 META: Final = "meta.json"
 #: Versions of the meta that this program reads.
@@ -43,14 +43,14 @@ class StoredBlock:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class BucketListing:
     """Blocks in a bucket."""
 
     blocks: tuple[StoredBlock, ...]
     left_out: tuple[str, ...]  #: a sentence for each block that cannot be read
 
 
-def find_blocks(place: Place) -> Found:
+def find_blocks(place: BucketLocation) -> BucketListing:
     """Read the meta of every block. Raises ArchiveError when the place cannot be read."""
     fs = library("pyarrow.fs")
     try:
@@ -62,12 +62,12 @@ def find_blocks(place: Place) -> Found:
             read = list(readers.map(lambda path: _read(place, path), paths))
     except OSError as error:
         raise ArchiveError(f"{place.folder} cannot be read: {error}") from error
-    return Found(
+    return BucketListing(
         tuple(one for one in read if isinstance(one, StoredBlock)), tuple(one for one in read if isinstance(one, str))
     )
 
 
-def _read(place: Place, path: str) -> StoredBlock | str | None:
+def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:
     """Return a block, why it cannot be read, or None for one that has just been deleted."""
     try:
         with place.files.open_input_stream(path) as stream:

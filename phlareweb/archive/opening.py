@@ -13,12 +13,12 @@ from typing import Any
 from phlareweb.archive import views
 from phlareweb.archive.blocks import StoredBlock, find_blocks, overlapping
 from phlareweb.archive.errors import ArchiveError, library, utf8
-from phlareweb.archive.places import Place, find_place
-from phlareweb.archive.tables import Part, dataset, stack_range
+from phlareweb.archive.places import BucketLocation, find_place
+from phlareweb.archive.tables import BlockSlice, dataset, stack_range
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ArchiveFilter:
     """Profiles that an archive shows. None is all; times are Unix nanoseconds, ``until_ns`` is exclusive."""
 
     tenant: str | None = None
@@ -33,7 +33,7 @@ class Archive:
     ``blocks`` and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Replicas are deduplicated.
     """
 
-    def __init__(self, place: Place, wanted: Wanted) -> None:
+    def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
         duckdb = library("duckdb")
         found = find_blocks(place)
         self.left_out = found.left_out  #: a sentence for each block that cannot be read
@@ -93,7 +93,7 @@ def open_archive(
     ``2026-12-20 08:00``, in UTC unless they say otherwise; ``until`` is exclusive. Only files that can match are read.
     Raises ArchiveError.
     """
-    wanted = Wanted(
+    wanted = ArchiveFilter(
         tenant,
         service,
         profile_type,
@@ -115,15 +115,15 @@ def _time_ns(moment: datetime | str) -> int:
     return ((since_1970.days * 86_400 + since_1970.seconds) * 10**6 + since_1970.microseconds) * 1000
 
 
-def _can_match(block: StoredBlock, wanted: Wanted) -> bool:
+def _can_match(block: StoredBlock, wanted: ArchiveFilter) -> bool:
     is_early = wanted.since_ns is not None and block.max_time_ns < wanted.since_ns
     is_late = wanted.until_ns is not None and block.min_time_ns >= wanted.until_ns
     return not is_early and not is_late and wanted.tenant in (None, block.tenant)
 
 
-def _create(connection: Any, place: Place, wanted: Wanted, blocks: Sequence[StoredBlock]) -> None:
+def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, blocks: Sequence[StoredBlock]) -> None:
     """Create the views over these blocks."""
-    parts = [Part(number, block) for number, block in enumerate(blocks)]
+    parts = [BlockSlice(number, block) for number, block in enumerate(blocks)]
     _create_blocks(connection, parts)
     _create_metrics(connection, place, wanted, [part for part in parts if part.block.is_of_metrics])
     parts = [part for part in parts if not part.block.is_of_metrics]
@@ -133,7 +133,7 @@ def _create(connection: Any, place: Place, wanted: Wanted, blocks: Sequence[Stor
     if wanted.service is not None or wanted.profile_type is not None:
         parts = _matching(connection, parts)
         stacks = [_stacks_of(place, part) for part in parts]
-    whole = [Part(part.number, part.block) for part in parts]
+    whole = [BlockSlice(part.number, part.block) for part in parts]
     connection.register("stack_nodes", dataset(place, "stacks", stacks))
     for name in ("locations", "functions", "mappings"):
         connection.register(name, dataset(place, name, whole))
@@ -145,7 +145,9 @@ def _create(connection: Any, place: Place, wanted: Wanted, blocks: Sequence[Stor
     connection.execute(views.STACKS)
 
 
-def _register(connection: Any, place: Place, table: str, parts: Sequence[Part], names: tuple[str, str]) -> bool:
+def _register(
+    connection: Any, place: BucketLocation, table: str, parts: Sequence[BlockSlice], names: tuple[str, str]
+) -> bool:
     """Make two tables of the files of blocks: of those that share no time with others, and of those that do. Returns
     whether there are any of these.
     """
@@ -156,7 +158,7 @@ def _register(connection: Any, place: Place, table: str, parts: Sequence[Part], 
     return bool(shared)
 
 
-def _create_metrics(connection: Any, place: Place, wanted: Wanted, parts: Sequence[Part]) -> None:
+def _create_metrics(connection: Any, place: BucketLocation, wanted: ArchiveFilter, parts: Sequence[BlockSlice]) -> None:
     """Create the views of metrics, of which service and profile type choose none."""
     inside = _in_range(wanted).replace("time_ns", "epoch_ns(time)")
     for view, table, select, some in (
@@ -169,7 +171,7 @@ def _create_metrics(connection: Any, place: Place, wanted: Wanted, parts: Sequen
         connection.execute(f"CREATE VIEW {view} AS {' UNION ALL '.join(selects)}")
 
 
-def _create_blocks(connection: Any, parts: Sequence[Part]) -> None:
+def _create_blocks(connection: Any, parts: Sequence[BlockSlice]) -> None:
     pa = library("pyarrow")
     columns = ("ulid", "tenant", "level", "min_time_ns", "max_time_ns", "profiles", "samples", "size_bytes")
     kinds = (pa.string(), pa.string(), *[pa.int64()] * 6)
@@ -183,13 +185,13 @@ def _create_blocks(connection: Any, parts: Sequence[Part]) -> None:
     connection.register("blocks", table)
 
 
-def _in_range(wanted: Wanted) -> str:
+def _in_range(wanted: ArchiveFilter) -> str:
     """Return the condition on rows."""
     since = "true" if wanted.since_ns is None else f"time_ns >= {wanted.since_ns}"
     return since if wanted.until_ns is None else f"{since} AND time_ns < {wanted.until_ns}"
 
 
-def _chosen(wanted: Wanted) -> str:
+def _chosen(wanted: ArchiveFilter) -> str:
     """Return the condition on series."""
     conditions = ["true"]
     if wanted.service is not None:
@@ -203,15 +205,17 @@ def _quoted(value: str) -> str:
     return "'" + utf8(value).replace("'", "''") + "'"
 
 
-def _matching(connection: Any, parts: Sequence[Part]) -> list[Part]:
+def _matching(connection: Any, parts: Sequence[BlockSlice]) -> list[BlockSlice]:
     """Return the blocks that have chosen series, narrowed to the row groups of these."""
     found = connection.execute("SELECT block, min(series_index), max(series_index) FROM series GROUP BY block")
     ranges = {number: (first, last) for number, first, last in found.fetchall()}
     return [
-        Part(part.number, part.block, "series_index", *ranges[part.number]) for part in parts if part.number in ranges
+        BlockSlice(part.number, part.block, "series_index", *ranges[part.number])
+        for part in parts
+        if part.number in ranges
     ]
 
 
-def _stacks_of(place: Place, part: Part) -> Part:
+def _stacks_of(place: BucketLocation, part: BlockSlice) -> BlockSlice:
     bounds = stack_range(place, part)
-    return Part(part.number, part.block, "stack_id", *bounds) if bounds else Part(part.number, part.block)
+    return BlockSlice(part.number, part.block, "stack_id", *bounds) if bounds else BlockSlice(part.number, part.block)

@@ -15,19 +15,19 @@ S3 = "s3://"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class BucketLocation:
     """A folder in a file system of Arrow, with a folder per tenant in it."""
 
     files: Any
     folder: str
 
 
-def find_place(address: str | os.PathLike[str], variables: Mapping[str, str]) -> Place:
+def find_place(address: str | os.PathLike[str], variables: Mapping[str, str]) -> BucketLocation:
     """Return the place of ``s3://bucket/prefix``, of a data directory or of a folder that is a bucket."""
     fs = library("pyarrow.fs")
     text = os.fspath(address)
     if text.startswith(S3):
-        return Place(fs.S3FileSystem(**_s3_options(variables)), text.removeprefix(S3).strip("/"))
+        return BucketLocation(fs.S3FileSystem(**_s3_options(variables)), text.removeprefix(S3).strip("/"))
     if "://" in text:
         raise ArchiveError(f"{text} cannot be opened: give a folder or s3://bucket/prefix.")
     folder = Path(text).expanduser().absolute()
@@ -36,7 +36,7 @@ def find_place(address: str | os.PathLike[str], variables: Mapping[str, str]) ->
     inside = folder / "bucket"
     # A tenant may be called so as well: its folder has blocks in it.
     is_data_dir = inside.is_dir() and next(inside.glob("*/meta.json"), None) is None
-    return Place(fs.LocalFileSystem(), str(inside if is_data_dir else folder))
+    return BucketLocation(fs.LocalFileSystem(), str(inside if is_data_dir else folder))
 
 
 def _s3_options(variables: Mapping[str, str]) -> dict[str, Any]:

@@ -10,14 +10,14 @@ from typing import Any, Final
 
 from phlareweb.archive.blocks import StoredBlock
 from phlareweb.archive.errors import library
-from phlareweb.archive.places import Place
+from phlareweb.archive.places import BucketLocation
 
 #: Files whose footers are read at once.
 _AT_ONCE: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class BlockSlice:
     """Rows of one block: those with ``column`` from ``first`` to ``last``."""
 
     number: int  #: stands for the block in all tables
@@ -71,12 +71,12 @@ def schemas() -> Mapping[str, Any]:
     return {name: pa.schema([("block", pa.uint32()), *fields]) for name, fields in columns.items()}
 
 
-def dataset(place: Place, table: str, parts: Sequence[Part]) -> Any:
+def dataset(place: BucketLocation, table: str, parts: Sequence[BlockSlice]) -> Any:
     """Return ``<table>.parquet`` of these blocks as one table, with the number of its block in each row."""
     ds = library("pyarrow.dataset")
     parquet = ds.ParquetFileFormat()
 
-    def fragment(part: Part) -> Any:
+    def fragment(part: BlockSlice) -> Any:
         in_block = ds.field("block") == library("pyarrow").scalar(part.number, "uint32")
         whole = parquet.make_fragment(f"{part.block.folder}/{table}.parquet", place.files, in_block)
         if not part.column:
@@ -88,7 +88,7 @@ def dataset(place: Place, table: str, parts: Sequence[Part]) -> Any:
     return ds.FileSystemDataset(fragments, schemas()[table], parquet, place.files)
 
 
-def stack_range(place: Place, part: Part) -> tuple[int, int] | None:
+def stack_range(place: BucketLocation, part: BlockSlice) -> tuple[int, int] | None:
     """Return the first and last row of the tree that the rows of ``part`` may need; None when the file does not tell.
 
     Stacks are numbered depth first. So what is above any of them lies behind the last beginning before the lowest.
@@ -109,6 +109,6 @@ def stack_range(place: Place, part: Part) -> tuple[int, int] | None:
         return 1, highest
     ds = library("pyarrow.dataset")
     is_before = (ds.field("parent_id") == 0) & (ds.field("stack_id") <= lowest)
-    tree = dataset(place, "stacks", [Part(part.number, part.block)])
+    tree = dataset(place, "stacks", [BlockSlice(part.number, part.block)])
     begins = tree.to_table(columns=["stack_id"], filter=is_before)["stack_id"].to_pylist()
     return max(begins), highest

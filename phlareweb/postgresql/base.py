@@ -15,12 +15,12 @@ from django.db.backends.postgresql import base
 from psycopg import Error, OperationalError
 from psycopg.pq import TransactionStatus
 
-from phlareweb.postgresql.places import NoPlace, Places
+from phlareweb.postgresql.places import ConnectionPool, PoolTimeoutError
 
 #: How long a thread waits for one of the others to give its connection back; they need milliseconds.
 WAIT_SECONDS = 10.0
 
-_places: dict[tuple[str, ...], Places] = {}
+_places: dict[tuple[str, ...], ConnectionPool] = {}
 # What a parent has open is no other process's to use.
 os.register_at_fork(after_in_child=_places.clear)
 
@@ -36,7 +36,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         make = super().get_new_connection
         try:
             return places.take(lambda: make(conn_params), _answers)
-        except NoPlace:
+        except PoolTimeoutError:
             most = self.settings_dict["MAX_CONNECTIONS"]
             raise OperationalError(
                 f"all {most} connections of this process were in use for {WAIT_SECONDS:.0f} s: raise "
@@ -51,13 +51,13 @@ class DatabaseWrapper(base.DatabaseWrapper):
             is_idle = not connection.closed and connection.info.transaction_status is TransactionStatus.IDLE
             places.give(connection, is_idle and connection.autocommit and not self.errors_occurred)
 
-    def _shared(self) -> Places | None:
+    def _shared(self) -> ConnectionPool | None:
         """Return the places that share this database's connections; None where each is somebody's own."""
         most = self.settings_dict.get("MAX_CONNECTIONS")
         if self.alias == NO_DB_ALIAS or not most:
             return None
         key = tuple(str(self.settings_dict[name]) for name in ("HOST", "PORT", "NAME", "USER"))
-        return _places.get(key) or _places.setdefault(key, Places(most, WAIT_SECONDS, time.monotonic))
+        return _places.get(key) or _places.setdefault(key, ConnectionPool(most, WAIT_SECONDS, time.monotonic))
 
 
 def _answers(connection: Any) -> bool:

@@ -24,11 +24,11 @@ class Connection(Protocol):
     def close(self) -> None: ...
 
 
-class NoPlace(Exception):
+class PoolTimeoutError(Exception):
     """All connections stayed in use for as long as somebody waited."""
 
 
-class Places:
+class ConnectionPool:
     """Lends connections, to who waits longest first; safe to share between threads."""
 
     def __init__(self, most: int, wait_seconds: float, clock_seconds: Callable[[], float]) -> None:
@@ -42,7 +42,9 @@ class Places:
         self._coming = 0  #: places of threads that are about to have a connection
 
     def take(self, make: Callable[[], Connection], is_usable: Callable[[Connection], bool]) -> Connection:
-        """Return a connection that was given back, or a new one. Raises NoPlace, and whatever ``make`` raises."""
+        """Return a connection that was given back, or a new one. Raises PoolTimeoutError, and whatever
+        ``make`` raises.
+        """
         found = self._reserve()
         try:
             if found is not None and not is_usable(found):
@@ -83,7 +85,7 @@ class Places:
                 while self._waiting[0] is not turn or not self._has_place():
                     left_seconds = deadline - self._clock_seconds()
                     if left_seconds <= 0:
-                        raise NoPlace
+                        raise PoolTimeoutError
                     turn.wait(min(left_seconds, _LOOK_SECONDS))
                 self._coming += 1
                 return self._idle.pop()[1] if self._idle else None

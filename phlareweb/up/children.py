@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from phlareweb.up.forks import Forked, Forks, bury_strangers, execute
+from phlareweb.up.forks import ForkedProcess, Forks, bury_strangers, execute
 
 #: Bytes taken from one process at a time, so that a talkative one does not starve the others.
 _READ_BYTES = 64 * 1024
@@ -28,7 +28,7 @@ class Children:
         self._work_dir = work_dir
         self._on_output = on_output
         self._forks = forks
-        self._running: dict[str, subprocess.Popen[bytes] | Forked] = {}
+        self._running: dict[str, subprocess.Popen[bytes] | ForkedProcess] = {}
         self._selector = selectors.DefaultSelector()
 
     def start(self, name: str, command: Sequence[str], environment: Mapping[str, str]) -> None:
@@ -100,7 +100,7 @@ class Children:
         self._on_output(name, b"")
 
 
-def _stdout(child: subprocess.Popen[bytes] | Forked) -> IO[bytes]:
+def _stdout(child: subprocess.Popen[bytes] | ForkedProcess) -> IO[bytes]:
     if child.stdout is None:
         raise AssertionError("every child is started with a pipe")
     return child.stdout

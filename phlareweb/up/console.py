@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from phlareweb.up.repeats import Repeats
+from phlareweb.up.repeats import LogDeduplicator
 
 #: A line that is longer is cut in pieces: bounds what a process without line ends can make us hold.
 MAX_LINE_BYTES = 64 * 1024
@@ -22,7 +22,7 @@ class Console:
     names: Iterable[str]
     use_colour: bool
     clock: Callable[[], float]  #: monotonic seconds
-    _repeats: Repeats = field(default_factory=Repeats)
+    _repeats: LogDeduplicator = field(default_factory=LogDeduplicator)
     _width: int = field(init=False)
     _prefixes: dict[str, bytes] = field(init=False)
     _rests: dict[str, bytes] = field(default_factory=dict)

@@ -26,7 +26,7 @@ from setproctitle import setproctitle
 from ingest.profiles import kernel_cache
 from ingest.profiles.warm_up import warm_up_compiled, warm_up_core_once
 from phlareweb.up.ending import run_and_end
-from phlareweb.up.forks import LOADED, MAX_REQUEST_BYTES, Request
+from phlareweb.up.forks import LOADED, MAX_REQUEST_BYTES, ForkRequest
 from phlareweb.up.launch import die_with_parent
 from phlareweb.up.loading import rarely_collect
 
@@ -60,7 +60,7 @@ PRELOADED = (
 )  # fmt: skip
 
 
-def serve(requests: socket.socket) -> Request | None:
+def serve(requests: socket.socket) -> ForkRequest | None:
     """Answer each request with the id of the process forked for it, until the supervisor ends: None.
 
     Returns in each forked process as well, with its request.
@@ -89,7 +89,7 @@ def serve(requests: socket.socket) -> Request | None:
         pid = _fork_orphan()
         if pid == 0:
             requests.close()
-            request = Request.decode(message)
+            request = ForkRequest.decode(message)
             _become_child(request, outputs[0])
             return request
         os.close(outputs[0])
@@ -117,7 +117,7 @@ def _fork_orphan() -> int:
         return int(answer.read())
 
 
-def _become_child(request: Request, output: int) -> None:
+def _become_child(request: ForkRequest, output: int) -> None:
     """Be what the supervisor's other children are: in a session of its own, heard, ended with it."""
     os.setsid()
     os.dup2(output, 1)

@@ -47,7 +47,7 @@ _ANSWER_BYTES = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class ForkRequest:
     """Description of a process to fork."""
 
     module: str
@@ -60,12 +60,12 @@ class Request:
         return json.dumps(asdict(self)).encode()
 
     @classmethod
-    def decode(cls, message: bytes) -> Request:
+    def decode(cls, message: bytes) -> ForkRequest:
         """Return the request of a message."""
         return cls(**json.loads(message))
 
 
-class Forked:
+class ForkedProcess:
     """A forked process: what the supervisor needs of ``subprocess.Popen``."""
 
     def __init__(self, pid: int, stdout: IO[bytes]) -> None:
@@ -111,7 +111,7 @@ def execute(
     )
 
 
-class _Ahead(NamedTuple):
+class _PrestartedServer(NamedTuple):
     """A fork server that nobody has asked for yet."""
 
     process: subprocess.Popen[bytes]
@@ -119,7 +119,7 @@ class _Ahead(NamedTuple):
     environment: Mapping[str, str]
 
 
-_ahead: list[_Ahead] = []
+_ahead: list[_PrestartedServer] = []
 
 
 def start_ahead() -> None:
@@ -128,7 +128,7 @@ def start_ahead() -> None:
         requests, theirs = _connection()
         environment = {**os.environ, **WHILE_LOADING}
         with theirs:
-            _ahead.append(_Ahead(execute(FORK_SERVER, environment, HOME, theirs), requests, environment))
+            _ahead.append(_PrestartedServer(execute(FORK_SERVER, environment, HOME, theirs), requests, environment))
 
 
 def end_ahead() -> None:
@@ -171,7 +171,9 @@ class Forks:
             self._is_loaded = bool(select.select([self._requests], [], [], 0)[0]) and self._receive() == LOADED
         return self._is_loaded
 
-    def start(self, command: Sequence[str], environment: Mapping[str, str]) -> Forked | subprocess.Popen[bytes] | None:
+    def start(
+        self, command: Sequence[str], environment: Mapping[str, str]
+    ) -> ForkedProcess | subprocess.Popen[bytes] | None:
         """Fork a process that runs ``python -m MODULE ...``; None for another command, or when no server can.
 
         The server itself may have been started ahead.
@@ -181,7 +183,7 @@ class Forks:
         python, option, *rest = command
         if (python, option) != (sys.executable, "-m") or self._requests is None or not self._is_loaded:
             return None
-        request = Request(rest[0], rest[1:], _beyond(environment, self._environment), os.getpid())
+        request = ForkRequest(rest[0], rest[1:], _beyond(environment, self._environment), os.getpid())
         reader, writer = os.pipe()
         try:
             socket.send_fds(self._requests, [request.encode()], [writer])
@@ -192,7 +194,7 @@ class Forks:
             return None
         finally:
             os.close(writer)
-        return Forked(pid, open(reader, "rb", buffering=0))
+        return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
     def _take_ahead(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
         """Return the server that was started ahead, unless it looks for compiled kernels elsewhere."""

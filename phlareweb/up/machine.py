@@ -30,7 +30,7 @@ from phlareweb.up.backoff import Backoff
 FIRST_START_ATTEMPTS = 5
 
 
-class State(StrEnum):
+class ProcessState(StrEnum):
     """State of a process."""
 
     WAITING = "waiting"
@@ -43,18 +43,29 @@ class State(StrEnum):
     STOPPED = "stopped"
 
 
-ALLOWED: dict[State, frozenset[State]] = {
-    State.WAITING: frozenset({State.STARTING, State.STOPPED}),
-    State.STARTING: frozenset({State.READY, State.BACKOFF, State.RELOADING, State.DONE, State.STOPPING, State.STOPPED}),
-    State.READY: frozenset({State.BACKOFF, State.RELOADING, State.DONE, State.STOPPING, State.STOPPED}),
-    State.RELOADING: frozenset({State.BACKOFF, State.STOPPING, State.STOPPED}),
-    State.BACKOFF: frozenset({State.STARTING, State.STOPPED}),
-    State.STOPPING: frozenset({State.STOPPED}),
-    State.DONE: frozenset(),
-    State.STOPPED: frozenset(),
+ALLOWED: dict[ProcessState, frozenset[ProcessState]] = {
+    ProcessState.WAITING: frozenset({ProcessState.STARTING, ProcessState.STOPPED}),
+    ProcessState.STARTING: frozenset(
+        {
+            ProcessState.READY,
+            ProcessState.BACKOFF,
+            ProcessState.RELOADING,
+            ProcessState.DONE,
+            ProcessState.STOPPING,
+            ProcessState.STOPPED,
+        }
+    ),
+    ProcessState.READY: frozenset(
+        {ProcessState.BACKOFF, ProcessState.RELOADING, ProcessState.DONE, ProcessState.STOPPING, ProcessState.STOPPED}
+    ),
+    ProcessState.RELOADING: frozenset({ProcessState.BACKOFF, ProcessState.STOPPING, ProcessState.STOPPED}),
+    ProcessState.BACKOFF: frozenset({ProcessState.STARTING, ProcessState.STOPPED}),
+    ProcessState.STOPPING: frozenset({ProcessState.STOPPED}),
+    ProcessState.DONE: frozenset(),
+    ProcessState.STOPPED: frozenset(),
 }
-_ALIVE = frozenset({State.STARTING, State.READY, State.RELOADING, State.STOPPING})
-_PASSED = frozenset({State.READY, State.DONE})
+_ALIVE = frozenset({ProcessState.STARTING, ProcessState.READY, ProcessState.RELOADING, ProcessState.STOPPING})
+_PASSED = frozenset({ProcessState.READY, ProcessState.DONE})
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +146,7 @@ class Kill:
 
 
 @dataclass(frozen=True, slots=True)
-class Say:
+class Print:
     """Print a text for the operator."""
 
     text: str
@@ -146,17 +157,17 @@ class Announce:
     """Everything is ready for the first time."""
 
 
-Instruction = Start | Terminate | Kill | Say | Announce
+Instruction = Start | Terminate | Kill | Print | Announce
 
 
-class InvalidTransition(Exception):
+class ProcessTransitionError(Exception):
     """A process was to change in a way that :data:`ALLOWED` does not know."""
 
 
 @dataclass(slots=True)
 class _Process:
     rules: Rules
-    state: State = State.WAITING
+    state: ProcessState = ProcessState.WAITING
     started_at: float = 0.0
     retry_at: float = 0.0
     stop_by: float = 0.0
@@ -164,9 +175,9 @@ class _Process:
     was_ready: bool = False
     kill_sent: bool = False
 
-    def move(self, state: State) -> None:
+    def move(self, state: ProcessState) -> None:
         if state not in ALLOWED[self.state]:
-            raise InvalidTransition(f"{self.rules.name}: {self.state} -> {state}")
+            raise ProcessTransitionError(f"{self.rules.name}: {self.state} -> {state}")
         self.state = state
 
 
@@ -192,8 +203,8 @@ class Supervision:
         match event:
             case Exited(name, code):
                 done.extend(self._exited(self._processes[name], code, now))
-            case BecameReady(name) if self._processes[name].state is State.STARTING:
-                self._processes[name].move(State.READY)
+            case BecameReady(name) if self._processes[name].state is ProcessState.STARTING:
+                self._processes[name].move(ProcessState.READY)
                 self._processes[name].was_ready = True
             case SourceChanged(what) if not self.is_stopping:
                 done.extend(self._reload(what, now))
@@ -212,27 +223,27 @@ class Supervision:
         """Return whether the supervisor has nothing left to wait for."""
         return self.is_stopping and not any(process.state in _ALIVE for process in self._processes.values())
 
-    def states(self) -> dict[str, State]:
+    def states(self) -> dict[str, ProcessState]:
         """Return the state of each process."""
         return {name: process.state for name, process in self._processes.items()}
 
-    def names_in(self, state: State) -> list[str]:
+    def names_in(self, state: ProcessState) -> list[str]:
         """Return the processes in ``state``."""
         return [name for name, process in self._processes.items() if process.state is state]
 
     def _exited(self, process: _Process, code: int, now: float) -> Iterator[Instruction]:
         rules = process.rules
         if self.is_stopping:
-            process.move(State.STOPPED)
-        elif process.state is State.RELOADING:
-            process.move(State.BACKOFF)
+            process.move(ProcessState.STOPPED)
+        elif process.state is ProcessState.RELOADING:
+            process.move(ProcessState.BACKOFF)
             process.failures, process.retry_at = 0, now
         elif rules.is_task and code == 0:
-            process.move(State.DONE)
+            process.move(ProcessState.DONE)
         elif rules.is_task:
-            process.move(State.STOPPED)
+            process.move(ProcessState.STOPPED)
             how = f"{rules.name} {describe_exit(code)}"
-            yield from self._give_up(how) if not process.was_ready else [Say(how)]
+            yield from self._give_up(how) if not process.was_ready else [Print(how)]
         else:
             yield from self._retry(process, code, now)
 
@@ -240,45 +251,45 @@ class Supervision:
         if now - process.started_at >= self.backoff.stable_after_seconds:
             process.failures = 0
         process.failures += 1
-        process.move(State.BACKOFF)
+        process.move(ProcessState.BACKOFF)
         name = process.rules.name
         if not process.was_ready and process.failures >= FIRST_START_ATTEMPTS:
             yield from self._give_up(f"{name} {describe_exit(code)} {process.failures} times and was never ready")
             return
         pause = self.backoff.delay_seconds(process.failures, self.draw())
         process.retry_at = now + pause
-        yield Say(f"{name} {describe_exit(code)}; starting it again in {pause:.1f} s")
+        yield Print(f"{name} {describe_exit(code)}; starting it again in {pause:.1f} s")
 
     def _reload(self, what: str, now: float) -> Iterator[Instruction]:
         """Stop and start the processes that run the project's code; one that has failed tries again at once."""
         ours = [process for process in self._processes.values() if process.rules.is_reloaded]
-        running = [process for process in ours if process.state in (State.STARTING, State.READY)]
-        yield Say(f"{what} changed; restarting {', '.join(process.rules.name for process in ours)}")
+        running = [process for process in ours if process.state in (ProcessState.STARTING, ProcessState.READY)]
+        yield Print(f"{what} changed; restarting {', '.join(process.rules.name for process in ours)}")
         for process in ours:
             process.retry_at = min(process.retry_at, now)
         for process in running:
-            process.move(State.RELOADING)
+            process.move(ProcessState.RELOADING)
             process.stop_by, process.kill_sent = now + process.rules.stop_timeout_seconds, False
             yield Terminate(process.rules.name)
 
     def _kill_late_reloads(self, now: float) -> Iterator[Instruction]:
         for process in self._processes.values():
-            if process.state is State.RELOADING and now >= process.stop_by and not process.kill_sent:
+            if process.state is ProcessState.RELOADING and now >= process.stop_by and not process.kill_sent:
                 process.kill_sent = True
                 yield self._too_slow(process)
                 yield Kill(process.rules.name)
 
     def _give_up(self, why: str) -> Iterator[Instruction]:
         self.exit_code = 1
-        yield Say(f"{why}; giving up")
+        yield Print(f"{why}; giving up")
         yield from self._begin_stop()
 
     def _begin_stop(self) -> Iterator[Instruction]:
         self.is_stopping = True
         for process in self._processes.values():
-            if process.state in (State.WAITING, State.BACKOFF):
-                process.move(State.STOPPED)
-        yield Say("stopping")
+            if process.state in (ProcessState.WAITING, ProcessState.BACKOFF):
+                process.move(ProcessState.STOPPED)
+        yield Print("stopping")
 
     def _continue_stop(self, now: float) -> Iterator[Instruction]:
         """Stop the earliest stop stage that still lives, and kill those that took too long."""
@@ -286,11 +297,11 @@ class Supervision:
         stage = min((process.rules.stop_stage for process in alive), default=0)
         for process in alive:
             name = process.rules.name
-            if process.state is State.RELOADING:
-                process.move(State.STOPPING)  # it was told to end already
-            elif process.state is not State.STOPPING:
+            if process.state is ProcessState.RELOADING:
+                process.move(ProcessState.STOPPING)  # it was told to end already
+            elif process.state is not ProcessState.STOPPING:
                 if process.rules.stop_stage == stage:
-                    process.move(State.STOPPING)
+                    process.move(ProcessState.STOPPING)
                     process.stop_by = now + process.rules.stop_timeout_seconds
                     yield Terminate(name)
             elif now >= process.stop_by and not process.kill_sent:
@@ -300,8 +311,8 @@ class Supervision:
                 yield Kill(name)
 
     @staticmethod
-    def _too_slow(process: _Process) -> Say:
-        return Say(f"{process.rules.name} did not end within {process.rules.stop_timeout_seconds:g} s; killing it")
+    def _too_slow(process: _Process) -> Print:
+        return Print(f"{process.rules.name} did not end within {process.rules.stop_timeout_seconds:g} s; killing it")
 
     def _kill_all(self) -> Iterator[Instruction]:
         if not self.is_stopping:
@@ -309,8 +320,8 @@ class Supervision:
         self.exit_code = 1
         for process in self._processes.values():
             if process.state in _ALIVE and not process.kill_sent:
-                if process.state is not State.STOPPING:
-                    process.move(State.STOPPING)
+                if process.state is not ProcessState.STOPPING:
+                    process.move(ProcessState.STOPPING)
                 process.kill_sent = True
                 yield Kill(process.rules.name)
 
@@ -320,9 +331,9 @@ class Supervision:
         awaited = [p.rules for p in processes if not p.was_ready and p.state not in _PASSED]
         stage = min((rules.start_stage + rules.overlaps_stages for rules in awaited), default=math.inf)
         for process in processes:
-            is_due = process.state is State.BACKOFF and now >= process.retry_at
-            if is_due or (process.state is State.WAITING and process.rules.start_stage <= stage):
-                process.move(State.STARTING)
+            is_due = process.state is ProcessState.BACKOFF and now >= process.retry_at
+            if is_due or (process.state is ProcessState.WAITING and process.rules.start_stage <= stage):
+                process.move(ProcessState.STARTING)
                 process.started_at, process.kill_sent = now, False
                 yield Start(process.rules.name)
         if not self.is_announced and all(p.state in _PASSED or (p.rules.is_task and p.was_ready) for p in processes):

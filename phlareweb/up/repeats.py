@@ -16,17 +16,17 @@ _NUMBERS = re.compile(rb"\d+")
 
 
 @dataclass(slots=True)
-class _Seen:
+class _Occurrences:
     text: str
     since: float
     more: int = 0
 
 
-class Repeats:
+class LogDeduplicator:
     """Finds lines that are the same but for their numbers; the clock is a parameter."""
 
     def __init__(self) -> None:
-        self._seen: dict[bytes, _Seen] = {}
+        self._seen: dict[bytes, _Occurrences] = {}
 
     def is_new(self, line: bytes, now: float) -> bool:
         """Return whether to show a line; a hidden one is counted."""
@@ -39,7 +39,7 @@ class Repeats:
             seen.more += 1
             return False
         if len(self._seen) < _MAX_SHAPES:
-            self._seen[shape] = _Seen(found[1].decode("utf-8", "replace")[:_MAX_SUMMARY_CHARS], now)
+            self._seen[shape] = _Occurrences(found[1].decode("utf-8", "replace")[:_MAX_SUMMARY_CHARS], now)
         return True
 
     def summaries(self, now: float) -> list[str]:

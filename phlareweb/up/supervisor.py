@@ -12,7 +12,7 @@ from pathlib import Path
 from phlareweb.up import machine
 from phlareweb.up.children import Children
 from phlareweb.up.console import Console
-from phlareweb.up.machine import State, Supervision
+from phlareweb.up.machine import ProcessState, Supervision
 from phlareweb.up.plan import Probe, Process
 from phlareweb.up.sources import SourceWatch, syntax_problem
 
@@ -75,7 +75,7 @@ class Supervisor:
                     self._children.terminate(name)
                 case machine.Kill(name):
                     self._children.kill(name)
-                case machine.Say(text):
+                case machine.Print(text):
                     self._console.say(text)
                 case machine.Announce():
                     self._console.say(f"{self._ready_text()} (after {time.monotonic() - self._started_at:.1f} s)")
@@ -95,7 +95,7 @@ class Supervisor:
 
     def _newly_ready(self) -> list[str]:
         """Return the starting processes that pass their probe now. That a task runs does not make it ready."""
-        starting = (self._plan[name] for name in self._supervision.names_in(State.STARTING))
+        starting = (self._plan[name] for name in self._supervision.names_in(ProcessState.STARTING))
         probed = (one for one in starting if not (one.rules.is_task and one.probe is Probe.RUNS))
         return [one.rules.name for one in probed if self._probes[one.probe]()]
 
@@ -103,7 +103,7 @@ class Supervisor:
         states = set(self._supervision.states().values())
         return (
             _BUSY_SECONDS
-            if states & {State.STARTING, State.RELOADING, State.STOPPING, State.BACKOFF}
+            if states & {ProcessState.STARTING, ProcessState.RELOADING, ProcessState.STOPPING, ProcessState.BACKOFF}
             else _QUIET_SECONDS
         )
 

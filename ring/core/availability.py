@@ -9,12 +9,12 @@ from enum import StrEnum
 import numpy as np
 
 from ring.core.hashring import Snapshot
-from ring.core.replication import Refusal, ReplicaSet, min_success, nothing_is_lost
+from ring.core.replication import ReplicaSet, RingRejection, min_success, nothing_is_lost
 from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tokens import RING_SIZE
 
 
-class Extent(StrEnum):
+class Coverage(StrEnum):
     """How much of the ring is available for an operation."""
 
     ALL = "all"
@@ -30,9 +30,9 @@ class WriteShares:
     whole: float  #: a push reaches the full replication factor
 
     @property
-    def extent(self) -> Extent:
+    def extent(self) -> Coverage:
         """How much of the ring is writable."""
-        return Extent.ALL if self.writable == 1.0 else Extent.SOME if self.writable else Extent.NONE
+        return Coverage.ALL if self.writable == 1.0 else Coverage.SOME if self.writable else Coverage.NONE
 
 
 def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> WriteShares:
@@ -56,8 +56,8 @@ def write_shares(shard: Snapshot, now_ms: int, refusing: Collection[str] = ()) -
     return WriteShares(int(keys[storing >= needed].sum()) / RING_SIZE, int(keys[whole].sum()) / RING_SIZE)
 
 
-def _storing(found: ReplicaSet | Refusal, refusing: Collection[str]) -> int:
-    return 0 if isinstance(found, Refusal) else sum(instance.id not in refusing for instance in found.instances)
+def _storing(found: ReplicaSet | RingRejection, refusing: Collection[str]) -> int:
+    return 0 if isinstance(found, RingRejection) else sum(instance.id not in refusing for instance in found.instances)
 
 
 def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] = ()) -> bool:
@@ -79,7 +79,7 @@ def may_lose_a_shard(snapshot: Snapshot, now_ms: int, refusing: Collection[str] 
     return failing > copies - min_success(rules.replication_factor, copies)
 
 
-def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -> Extent:
+def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -> Coverage:
     """Return how much of the acknowledged data the instances can serve.
 
     ``silent`` are ids of instances that do not respond, whatever their state.
@@ -91,6 +91,6 @@ def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = ()) -
         one.id for one in members if one.id in silent or not one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms)
     ]
     if len(unavailable) == len(members):
-        return Extent.NONE
+        return Coverage.NONE
     zones = {one.id: one.zone for one in members} if rules.zone_awareness_enabled else {}
-    return Extent.ALL if nothing_is_lost(unavailable, zones, rules.replication_factor) else Extent.SOME
+    return Coverage.ALL if nothing_is_lost(unavailable, zones, rules.replication_factor) else Coverage.SOME

@@ -10,7 +10,7 @@ Key = TypeVar("Key", bound=Hashable)
 Value = TypeVar("Value")
 
 
-class ByteBounded(Generic[Key, Value]):
+class SizeBoundedCache(Generic[Key, Value]):
     """A thread-safe first-in, first-out cache. A value larger than ``max_bytes`` is not cached."""
 
     __slots__ = ("_entries", "_lock", "bytes_held", "max_bytes")
@@ -38,9 +38,9 @@ class ByteBounded(Generic[Key, Value]):
             while self.bytes_held > self.max_bytes:
                 self.bytes_held -= self._entries.pop(next(iter(self._entries)))[1]
 
-    def copy(self) -> ByteBounded[Key, Value]:
+    def copy(self) -> SizeBoundedCache[Key, Value]:
         """Return a shallow copy."""
-        other = ByteBounded[Key, Value](self.max_bytes)
+        other = SizeBoundedCache[Key, Value](self.max_bytes)
         with self._lock:
             other._entries = dict(self._entries)
             other.bytes_held = self.bytes_held

@@ -12,7 +12,7 @@ from enum import Enum
 from ring.core.replication import RingRules, min_success
 
 
-class Weight(Enum):
+class Severity(Enum):
     """Severity of a finding."""
 
     IMPOSSIBLE = "impossible"  #: no push can succeed
@@ -21,29 +21,29 @@ class Weight(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class ConfigFinding:
     """A problem of the ring's configuration."""
 
-    weight: Weight
+    weight: Severity
     sentence: str
 
 
-def placement_findings(rules: RingRules, zones: Sequence[str]) -> list[Finding]:
+def placement_findings(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     """Return the findings, most severe first. ``zones`` has one entry per instance."""
     found = [*_too_few(rules, zones), *_without_zone(rules, zones), *_even(rules.replication_factor)]
-    return sorted(found, key=lambda finding: list(Weight).index(finding.weight))
+    return sorted(found, key=lambda finding: list(Severity).index(finding.weight))
 
 
-def zones_given_up(replication_factor: int, zones: int) -> Finding:
+def zones_given_up(replication_factor: int, zones: int) -> ConfigFinding:
     """Return the finding that zone awareness is ignored because there are fewer zones than replicas."""
-    return Finding(
-        Weight.PROBLEM,
+    return ConfigFinding(
+        Severity.PROBLEM,
         f"There {are(zones, 'zone')} for {replication_factor} copies, so copies are placed without regard to zones: "
         "losing a zone may take a quorum of a series with it.",
     )
 
 
-def _too_few(rules: RingRules, zones: Sequence[str]) -> list[Finding]:
+def _too_few(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     factor, distinct = rules.replication_factor, len(set(zones))
     if rules.zone_awareness_enabled and distinct < min(factor, len(zones)):
         what = f"The replication factor is {factor} but there {are(distinct, 'zone')}, and a zone holds one copy: "
@@ -54,32 +54,32 @@ def _too_few(rules: RingRules, zones: Sequence[str]) -> list[Finding]:
     return []
 
 
-def _consequence(what: str, factor: int, copies: int) -> Finding:
+def _consequence(what: str, factor: int, copies: int) -> ConfigFinding:
     needed = min_success(factor, copies)
     if copies < needed:
         text = f"{what}{needed} copies are needed for a quorum, so every push is rejected."
-        return Finding(Weight.IMPOSSIBLE, text)
+        return ConfigFinding(Severity.IMPOSSIBLE, text)
     stored = f"only {count(copies, 'copy', 'copies')} of each series {'is' if copies == 1 else 'are'} kept."
     spare = "" if copies > needed else " A push fails as soon as one of the instances that store them does not respond."
-    return Finding(Weight.PROBLEM, f"{what}{stored}{spare}")
+    return ConfigFinding(Severity.PROBLEM, f"{what}{stored}{spare}")
 
 
-def _without_zone(rules: RingRules, zones: Sequence[str]) -> list[Finding]:
+def _without_zone(rules: RingRules, zones: Sequence[str]) -> list[ConfigFinding]:
     if not rules.zone_awareness_enabled or "" not in zones or not any(zones):
         return []
     text = "Some instances have no zone, so copies are not guaranteed to be in different zones."
-    return [Finding(Weight.PROBLEM, text)]
+    return [ConfigFinding(Severity.PROBLEM, text)]
 
 
-def _even(factor: int) -> list[Finding]:
+def _even(factor: int) -> list[ConfigFinding]:
     if factor % 2:
         return []
     needed = min_success(factor, factor)
     spare = factor - needed
     tolerated = "no failure" if not spare else count(spare, "failure")
     return [
-        Finding(
-            Weight.NOTICE,
+        ConfigFinding(
+            Severity.NOTICE,
             f"The replication factor {factor} is even: a push needs {needed} of {factor} copies, so it tolerates "
             f"{tolerated}, as {factor - 1} would.",
         )

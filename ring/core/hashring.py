@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from ring.core.byte_bounded import ByteBounded
+from ring.core.byte_bounded import SizeBoundedCache
 from ring.core.desc import Change, Instance, RingDesc
-from ring.core.replication import EMPTY_RING, Refusal, ReplicaSet, RingRules, quorum_set
+from ring.core.replication import EMPTY_RING, ReplicaSet, RingRejection, RingRules, quorum_set
 from ring.core.shuffle import is_shared, shard_indexes
 from ring.core.states import OPERATIONS, Operation
 from ring.core.topology import I64, U32, Topology, build_topology
@@ -31,13 +31,13 @@ _ALWAYS = 1 << 63
 
 
 @dataclass(slots=True)
-class _Judged:
+class _ReplicaSetCache:
     """Cached replica sets, valid while no instance's health changes."""
 
     from_ms: int
     until_ms: int  #: inclusive
     healthy: list[bool]  #: [N]
-    sets: dict[int, ReplicaSet | Refusal] = field(default_factory=dict)  #: by the number of the walk
+    sets: dict[int, ReplicaSet | RingRejection] = field(default_factory=dict)  #: by the number of the walk
 
     def holds_at(self, now_ms: int) -> bool:
         """Return whether the cache is valid at ``now_ms``."""
@@ -70,10 +70,10 @@ class Snapshot:
         self._heartbeats = np.array([instance.heartbeat_ms for instance in self.instances], np.int64)
         self._in_states: dict[str, Bools] = {}
         self._walks: dict[str, Walks] = {}  #: by operation
-        self._set_caches: dict[str, _Judged] = {}  #: by operation
+        self._set_caches: dict[str, _ReplicaSetCache] = {}  #: by operation
         self._has_read_only = any(instance.read_only for instance in self.instances)
         #: (tenant, size) -> sub-ring; its states and heartbeats may be those of an earlier snapshot
-        self._shards = ByteBounded[tuple[str, int], Snapshot](SHARDS_MAX_BYTES)
+        self._shards = SizeBoundedCache[tuple[str, int], Snapshot](SHARDS_MAX_BYTES)
 
     def updated(self, ring: RingDesc) -> Snapshot:
         """Return the snapshot of ``ring``, the next version of this ring, reusing the caches that are still valid."""
@@ -167,7 +167,7 @@ class Snapshot:
 
     def replica_sets(
         self, tokens: U32 | Sequence[int], operation: Operation, now_ms: int
-    ) -> list[ReplicaSet | Refusal]:
+    ) -> list[ReplicaSet | RingRejection]:
         """Return the replica set of each token. Tokens with the same replica set share one object."""
         keys = np.asarray(tokens, np.uint32)
         if self.is_empty:
@@ -175,7 +175,7 @@ class Snapshot:
         walks = self._walks_for(operation)
         cache = self._set_cache_at(now_ms, operation)
         sets = cache.sets
-        result: list[ReplicaSet | Refusal] = []
+        result: list[ReplicaSet | RingRejection] = []
         for number in walks.numbers(self.topology.search_all(keys)).tolist():
             found = sets.get(number)
             if found is None:
@@ -183,7 +183,7 @@ class Snapshot:
             result.append(found)
         return result
 
-    def divide(self, tokens: U32, operation: Operation, now_ms: int) -> tuple[list[ReplicaSet | Refusal], I64]:
+    def divide(self, tokens: U32, operation: Operation, now_ms: int) -> tuple[list[ReplicaSet | RingRejection], I64]:
         """Return the distinct replica sets of ``tokens``, and for each token the index of its set.
 
         For many tokens this is faster than :meth:`replica_sets`.
@@ -195,7 +195,7 @@ class Snapshot:
         _, firsts, which = np.unique(numbers, return_index=True, return_inverse=True)
         return self.replica_sets(tokens[firsts], operation, now_ms), which
 
-    def _replica_set(self, walk: tuple[int, ...], healthy: list[bool]) -> ReplicaSet | Refusal:
+    def _replica_set(self, walk: tuple[int, ...], healthy: list[bool]) -> ReplicaSet | RingRejection:
         walked = [self.instances[index] for index in walk]
         well = [healthy[index] for index in walk]
         return quorum_set(walked, well, self.rules.replication_factor, self.rules.zone_awareness_enabled)
@@ -208,12 +208,12 @@ class Snapshot:
             walks = self._walks.setdefault(operation.name, walks)
         return walks
 
-    def _set_cache_at(self, now_ms: int, operation: Operation) -> _Judged:
+    def _set_cache_at(self, now_ms: int, operation: Operation) -> _ReplicaSetCache:
         """Return the cached replica sets for ``now_ms``. The cache is reset when a heartbeat has expired."""
         cache = self._set_caches.get(operation.name)
         if cache is None or not cache.holds_at(now_ms):
             last = self._heartbeats + self.rules.heartbeat_timeout_ms  # [N], when each heartbeat expires
-            cache = self._set_caches[operation.name] = _Judged(
+            cache = self._set_caches[operation.name] = _ReplicaSetCache(
                 from_ms=int(last[last < now_ms].max(initial=-_ALWAYS)) + 1,
                 until_ms=self.steady_until(now_ms),
                 healthy=self.healthy(operation, now_ms).tolist(),

@@ -36,7 +36,7 @@ def draw_randomly(_instance_id: str, count: int, taken: set[int], rng: random.Ra
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class InstancePlan:
     """Settings of an instance; fixed while the process runs."""
 
     id: str
@@ -71,7 +71,7 @@ class View:
 class Membership:
     """State of an instance. ``entry`` is the ring entry that it last wrote or read."""
 
-    plan: Plan
+    plan: InstancePlan
     entry: Instance
     spare_tokens: tuple[int, ...] = ()  #: from the tokens file, waiting for the join
     join_at_ms: int | None = None  #: local time of the next attempt to join; only while PENDING
@@ -133,7 +133,7 @@ class Step:
 # ----------------------------------------------------------------------------------------------------------- events
 
 
-def start(plan: Plan, view: View, file_tokens: tuple[int, ...], clock_ms: int, rng: random.Random) -> Step:
+def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms: int, rng: random.Random) -> Step:
     """Register in the ring, or resume from the existing entry.
 
     ``file_tokens`` are used only if the entry has no tokens, and only those that no other instance has taken.
@@ -308,7 +308,7 @@ def _publish_tokens(
     return Step(after, instructions)
 
 
-def _filled(plan: Plan, held: tuple[int, ...], taken: set[int], rng: random.Random) -> tuple[int, ...]:
+def _filled(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: random.Random) -> tuple[int, ...]:
     """Return ``held`` with new tokens up to the configured number."""
     missing = plan.tokens_per_instance - len(held)
     if missing <= 0:
@@ -316,7 +316,7 @@ def _filled(plan: Plan, held: tuple[int, ...], taken: set[int], rng: random.Rand
     return tuple(sorted((*held, *plan.token_source(plan.id, missing, taken | set(held), rng))))
 
 
-def _resized(plan: Plan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
+def _resized(plan: InstancePlan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
     """Return ``held`` with the configured number of tokens, by generating more or dropping some at random."""
     if len(held) > plan.tokens_per_instance:
         return tuple(sorted(rng.sample(held, plan.tokens_per_instance)))

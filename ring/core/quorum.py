@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import Enum
 
 
-class Verdict(Enum):
+class QuorumOutcome(Enum):
     """Outcome of the acks so far."""
 
     PENDING = "pending"
@@ -44,11 +44,11 @@ class KeyTracker:
         self._successes = 0
         self._client_errors = 0
         self._server_errors = 0
-        self.verdict = Verdict.PENDING
+        self.verdict = QuorumOutcome.PENDING
 
-    def record(self, success: bool, client_error: bool = False) -> Verdict:
+    def record(self, success: bool, client_error: bool = False) -> QuorumOutcome:
         """Count one replica's ack and return the outcome so far."""
-        if self.verdict is not Verdict.PENDING:
+        if self.verdict is not QuorumOutcome.PENDING:
             return self.verdict
         self._remaining -= 1
         if success:
@@ -58,10 +58,10 @@ class KeyTracker:
         else:
             self._server_errors += 1
         if self._successes == self._min_success:
-            self.verdict = Verdict.OK
+            self.verdict = QuorumOutcome.OK
         elif self._client_errors > self._max_errors:
-            self.verdict = Verdict.FAILED_CLIENT
+            self.verdict = QuorumOutcome.FAILED_CLIENT
         elif self._server_errors > self._max_errors or self._remaining == 0:
             # Too many server errors, or a mix of both kinds after all acks: a retry may succeed.
-            self.verdict = Verdict.FAILED_SERVER
+            self.verdict = QuorumOutcome.FAILED_SERVER
         return self.verdict

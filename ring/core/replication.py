@@ -21,7 +21,7 @@ class RingRules:
     heartbeat_timeout_ms: int = 60_000
 
 
-class RefusalKind(StrEnum):
+class RejectionKind(StrEnum):
     """Why there is no usable replica set."""
 
     EMPTY_RING = "empty ring"
@@ -29,10 +29,10 @@ class RefusalKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class RingRejection:
     """Result of a lookup that found no usable replica set; ``message`` explains why."""
 
-    kind: RefusalKind
+    kind: RejectionKind
     message: str
     unhealthy: tuple[str, ...] = ()  #: ids of the unhealthy replicas
 
@@ -56,7 +56,7 @@ class ReplicaSet:
         return tuple(instance.id for instance in self.instances)
 
 
-EMPTY_RING = Refusal(RefusalKind.EMPTY_RING, "The ring is empty: no instance owns a token.")
+EMPTY_RING = RingRejection(RejectionKind.EMPTY_RING, "The ring is empty: no instance owns a token.")
 
 
 def min_success(replication_factor: int, set_size: int) -> int:
@@ -69,7 +69,7 @@ def min_success(replication_factor: int, set_size: int) -> int:
 
 def quorum_set(
     walked: Sequence[Instance], healthy: Sequence[bool], replication_factor: int, zone_aware: bool
-) -> ReplicaSet | Refusal:
+) -> ReplicaSet | RingRejection:
     """Return the replica set of the healthy instances in ``walked``, or a rejection if they are too few.
 
     An ACTIVE instance without a recent heartbeat still owns the key, because the walk chose no substitute for it. An
@@ -90,7 +90,7 @@ def quorum_set(
     where = " in different zones" if zone_aware else ""
     named = f"; unhealthy: {', '.join(unhealthy)}" if unhealthy else ""
     message = f"At least {needed} healthy instances{where} are needed, only {len(alive)} found{named}."
-    return Refusal(RefusalKind.TOO_FEW_HEALTHY, message, unhealthy)
+    return RingRejection(RejectionKind.TOO_FEW_HEALTHY, message, unhealthy)
 
 
 def nothing_is_lost(missing: Collection[str], zones: Mapping[str, str], replication_factor: int) -> bool:

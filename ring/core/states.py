@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from types import MappingProxyType
 
-from ring.errors import IllegalTransition
+from ring.errors import IllegalTransitionError
 
 
 class InstanceState(StrEnum):
@@ -52,7 +52,7 @@ RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
 def step(current: InstanceState, target: InstanceState) -> InstanceState:
     """Return ``target``. Raises IllegalTransition unless it equals ``current`` or may follow it."""
     if target is not current and target not in ALLOWED[current]:
-        raise IllegalTransition(current, target)
+        raise IllegalTransitionError(current, target)
     return target
 
 

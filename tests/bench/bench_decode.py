@@ -17,7 +17,7 @@ from typing import Any
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from ingest.profiles.pprof.decode import decode_pprof
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES
 
 _FIELDS: dict[str, list[tuple[str, str]]] = {
@@ -139,7 +139,7 @@ def main() -> None:
     for name in ("go_cpu", "go_heap_small", "go_cpu_labels", "java_cpu", "ruby", "python_cpu"):
         data = (folder / f"{name}.pb.gz").read_bytes()
         prepare = partial(prepare_profile, data, "alice", SERIES, ANY_TIME, NOW_NS)
-        assert isinstance(prepare(), Prepared)
+        assert isinstance(prepare(), PreparedProfile)
         seconds = best_seconds(prepare, 100)
         plain = best_seconds(partial(plain_prepare, profile_type, data), 5)
         report(f"prepare {name}", seconds * 1e3, "ms", goals.get(name, "ratio >= 20"), plain / seconds)

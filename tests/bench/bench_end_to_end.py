@@ -25,7 +25,7 @@ import psutil
 from ingest.api.proto import profile_pb2
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.record.record import encode_record
 from ingest.storage.files.fs import directory_bytes
 from tests.bench.load import labels, recorded_profile
@@ -171,7 +171,7 @@ def resampled_records(count: int) -> tuple[list[bytes], int]:
         body = gzip.compress(resampled_pprof_bytes(recorded, drawn) + _time(number * STEP_NS), 1)
         received += len(body)
         prepared = prepare_profile(body, "bench", series, limits, time.time_ns())
-        assert isinstance(prepared, Prepared), prepared
+        assert isinstance(prepared, PreparedProfile), prepared
         records.append(encode_record("bench", number, prepared.symbols, prepared.groups))
     return records, received
 

@@ -20,7 +20,7 @@ import numpy as np
 
 from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import SHARDS_MAX_BYTES, Snapshot
-from ring.core.replication import Refusal, RingRules
+from ring.core.replication import RingRejection, RingRules
 from ring.core.spread_tokens import TOKENS_AN_INSTANCE, _add_instance, _first_instance
 from ring.core.states import WRITE, InstanceState
 from ring.core.tokens import RING_SIZE, random_tokens
@@ -97,7 +97,7 @@ def place(ring: Snapshot, load: Load) -> Placed:
         sets = ring.shuffle_shard(tenant, size).replica_sets(own, WRITE, NOW_MS)
         rows = {}
         for key, found in {id(found): found for found in sets}.items():
-            assert not isinstance(found, Refusal), found
+            assert not isinstance(found, RingRejection), found
             rows[key] = sorted(number_of[name] for name in found.ids)
         placed.append(np.array([rows[id(found)] for found in sets], np.int32))
     return placed
@@ -148,7 +148,7 @@ def refused_tenants(ring: Snapshot, lost: set[str], load: Load) -> int:
         if lost.isdisjoint(shard.ring.instances):
             continue  # all of its members are as healthy as before
         sets = shard.replica_sets(own, WRITE, NOW_MS)
-        refused += any(isinstance(found, Refusal) for found in set(sets))
+        refused += any(isinstance(found, RingRejection) for found in set(sets))
     return refused
 
 

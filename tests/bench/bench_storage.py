@@ -23,7 +23,7 @@ from urllib.parse import urlencode
 import numpy as np
 
 from ingest.compaction.plan import DAY_NS, HOUR_NS, HOURS_STAY_NS
-from ingest.compaction.rollups import Rollups
+from ingest.compaction.rollups import RollupBuilder
 from ingest.profiles.jit import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
@@ -111,7 +111,7 @@ def write_day(target: Path, day: Callable[[int], Head], start_ns: int) -> None:
             Path(folder),
             ulids(number * 1000),
         )
-        Rollups(NoCatalogue(), LocalBucket(target.parent), ()).make(merged, Path(folder))
+        RollupBuilder(NoCatalogue(), LocalBucket(target.parent), ()).make(merged, Path(folder))
         for block in merged:
             os.rename(Path(folder, block.ulid), target / block.ulid)
 

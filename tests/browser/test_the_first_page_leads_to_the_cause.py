@@ -18,7 +18,7 @@ from ingest.demo.client import PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
 from ingest.demo.schedule import ROLLOUT_SECONDS, SECOND_NS, schedule
-from ingest.demo.sending import Tally, send_all
+from ingest.demo.sending import PushTally, send_all
 from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
@@ -66,7 +66,7 @@ def open_shop(cluster: Cluster) -> None:
         replace(one, time_ns=one.time_ns + now_ns - end_ns)
         for one in schedule(load_recordings(), end_ns - 58 * MINUTES_NS, end_ns, 60)
     ]
-    stop, tally = threading.Event(), Tally()
+    stop, tally = threading.Event(), PushTally()
     with closing(PushClient(f"http://127.0.0.1:{cluster.port}", "", stop.wait, "")) as client:
         send_all(pushes, client.push, 8, stop, tally.add)
         assert client.add_rules(NAMESPACE, GROUP) == ""

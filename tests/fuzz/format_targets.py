@@ -7,12 +7,12 @@ import json
 from ingest.api.http.form import read_form
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.convert import convert_body
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.uploads import read_upload
 from tests.fuzz.target import Run, Target
@@ -61,11 +61,11 @@ _FLAMEBEARER = (
 _BOUNDS = (Reason.PROFILE_SIZE_LIMIT, Reason.SAMPLES_LIMIT)
 
 
-def holds(converted: list[Converted]) -> bool:
+def holds(converted: list[ConvertedProfile]) -> bool:
     """Return True; fails unless pushing accepts every profile."""
     for one in converted:
         prepared = prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS)
-        assert isinstance(prepared, Prepared) or prepared.reason in _BOUNDS, prepared
+        assert isinstance(prepared, PreparedProfile) or prepared.reason in _BOUNDS, prepared
     return True
 
 
@@ -83,7 +83,7 @@ def _pprof(data: bytes) -> bool:
     if isinstance(answer, Rejection):
         return False
     (one,) = answer
-    return isinstance(prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS), Prepared)
+    return isinstance(prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS), PreparedProfile)
 
 
 def _file(data: bytes) -> bool:

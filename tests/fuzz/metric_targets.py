@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from ingest.profiles.formats.message_fields import Damaged
+from ingest.profiles.formats.message_fields import MalformedMessageError
 from ingest.profiles.formats.otlp.metrics import read_metrics
 from ingest.profiles.formats.remote_write import read_version_1, read_version_2, unpack_snappy
 from ingest.profiles.formats.sent_samples import SentSamples
@@ -27,7 +27,7 @@ def _reader(read: Callable[[bytes], SentSamples | Rejection]) -> Run:
         for key in found.keys:
             try:
                 found.labels_of(key)
-            except Damaged:
+            except MalformedMessageError:
                 return False
         return True
 

@@ -10,7 +10,7 @@ from ingest.api.grpc.framing import frame, only_message
 from ingest.api.otlp.json_request import proto_of
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
 from ingest.profiles.labels.labels import prepare_series_labels
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 from tests.fuzz.target import Target
 from tests.support.formats.otlp.requests import Request
@@ -54,8 +54,8 @@ def _convert(data: bytes) -> bool:
         if isinstance(labels, Rejection):
             continue
         prepared = prepare_profile(one.pprof, "alice", labels, ANY_TIME, NOW_NS)
-        assert isinstance(prepared, Prepared | Rejection)
-        stored += isinstance(prepared, Prepared)
+        assert isinstance(prepared, PreparedProfile | Rejection)
+        stored += isinstance(prepared, PreparedProfile)
     return stored > 0
 
 

@@ -13,7 +13,7 @@ import numpy as np
 from ingest.profiles.labels.relabel import relabel
 from ingest.profiles.labels.relabel_text import parse_rules
 from ingest.profiles.labels.selector import parse_selector
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.record import (
     decode_record,
@@ -24,7 +24,7 @@ from ingest.profiles.record.record import (
 )
 from ingest.profiles.record.record_columns import RecordError
 from ingest.reading.messages import ReadOp, ReadRequest, decode_request, encode_request
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -51,8 +51,8 @@ RULES = b"""
 
 def _pprof(data: bytes) -> bool:
     result = prepare_profile(data, "alice", SERIES, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared | Rejection)
-    return isinstance(result, Prepared)
+    assert isinstance(result, PreparedProfile | Rejection)
+    return isinstance(result, PreparedProfile)
 
 
 def _rules(data: bytes) -> bool:
@@ -170,7 +170,7 @@ def _block(folder: Path, head: Head) -> Target:
         try:
             block = Block.open(directory)
             block.merge(block.rows(block.select_series(()), 0, 1 << 60).row_index, by_name=True)
-        except BlockDamaged:
+        except BlockDamagedError:
             return False
         return True
 

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from tests.fuzz.mutations import mutate, seeds
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, message, number, packed
@@ -21,10 +21,10 @@ SEEDS = seeds()
 LARGEST = ANY_TIME.max_profile_size_bytes
 
 
-def judge(data: bytes) -> Prepared | Rejection:
+def judge(data: bytes) -> PreparedProfile | Rejection:
     result = prepare_profile(data, "alice", SERIES, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared | Rejection)
-    if isinstance(result, Prepared):
+    assert isinstance(result, PreparedProfile | Rejection)
+    if isinstance(result, PreparedProfile):
         for group in result.groups:
             assert (group.sample_values >= 0).all()
             assert group.sample_values.any(axis=0).all()
@@ -35,7 +35,7 @@ def judge(data: bytes) -> Prepared | Rejection:
 
 @pytest.mark.parametrize("seed", range(len(SEEDS)))
 def test_each_seed_is_a_valid_profile(seed: int) -> None:
-    assert isinstance(judge(SEEDS[seed]), Prepared)
+    assert isinstance(judge(SEEDS[seed]), PreparedProfile)
 
 
 @pytest.mark.parametrize("seed", range(len(SEEDS)))

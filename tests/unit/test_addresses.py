@@ -10,8 +10,8 @@ from contextlib import closing
 import pytest
 
 from ingest.adapters.debuginfod import download
-from ingest.addresses import BadAddress, parse_address
-from ingest.cli.server import Server, Unreachable
+from ingest.addresses import InvalidUrlError, parse_address
+from ingest.cli.server import Server, ServerUnreachableError
 from ingest.demo.client import PushClient
 from tests.support.clients.scripted_server import Answer, serving
 
@@ -48,7 +48,7 @@ def test_user_and_password_become_a_header(text: str, url: str, signed_in: bytes
     ],
 )
 def test_nobody_is_at_a_wrong_address_and_its_password_stays_hidden(text: str, why: str) -> None:
-    with pytest.raises(BadAddress, match=why) as raised:
+    with pytest.raises(InvalidUrlError, match=why) as raised:
         parse_address(text)
     assert "sec" not in str(raised.value)
 
@@ -63,7 +63,7 @@ def test_what_a_server_repeats_of_its_address_is_hidden() -> None:
 def ask_with_the_command(url: str) -> object:
     try:
         return Server(url).request("GET", "/ready").status
-    except Unreachable as error:
+    except ServerUnreachableError as error:
         return error.message
 
 

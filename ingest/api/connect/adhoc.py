@@ -15,14 +15,14 @@ from ingest.api.connect.selecting import max_nodes
 from ingest.api.proto import adhocprofiles_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid, refused
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.exports.flamebearer import flamebearer, flamebearer_diff
 from ingest.profiles.flamegraph.diff import build_diff
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
 from ingest.profiles.reasons import ConnectCode, Rejection
 from ingest.profiles.uploads import UploadedProfile, read_upload
 from ingest.querier.service import checked_nodes
-from ingest.saved_items import MAX_UPLOAD_NAME_CHARS, Upload
+from ingest.saved_items import MAX_UPLOAD_NAME_CHARS, AdHocUpload
 from ingest.wiring import pages, processes
 from ingest.wiring.files import read_file
 
@@ -33,7 +33,7 @@ _OTHER = re.compile(r"[^a-zA-Z0-9._-]")
 _KEY = re.compile(r"[a-zA-Z0-9._-]{1,300}", re.ASCII)
 
 
-def upload(call: Call, request: messages.AdHocProfilesUploadRequest) -> Reply:
+def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcResponse:
     """Store a file and answer the flame graph of its first type of value."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
@@ -49,7 +49,7 @@ def upload(call: Call, request: messages.AdHocProfilesUploadRequest) -> Reply:
     return _found(entry, profiles, "", nodes)
 
 
-def get(call: Call, request: messages.AdHocProfilesGetRequest) -> Reply:
+def get(call: RpcCall, request: messages.AdHocProfilesGetRequest) -> RpcResponse:
     """Answer the flame graph of one type of value of an upload."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
@@ -57,15 +57,15 @@ def get(call: Call, request: messages.AdHocProfilesGetRequest) -> Reply:
     return _found(entry, profiles, request.profile_type, nodes)
 
 
-def list_all(call: Call, _request: messages.AdHocProfilesListRequest) -> Reply:
+def list_all(call: RpcCall, _request: messages.AdHocProfilesListRequest) -> RpcResponse:
     """List the uploads of the tenant, the newest first."""
     response = messages.AdHocProfilesListResponse()
     for one in pages.get_adhoc_profiles().all(call.tenant):
         response.profiles.add(id=one.key, name=one.name, uploaded_at=one.uploaded_at_ms)
-    return Reply(MessageBody(response))
+    return RpcResponse(MessageBody(response))
 
 
-def diff(call: Call, request: messages.AdHocProfilesDiffRequest) -> Reply:
+def diff(call: RpcCall, request: messages.AdHocProfilesDiffRequest) -> RpcResponse:
     """Answer two uploads on one flame graph, of a type of value that both have."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
@@ -80,7 +80,7 @@ def diff(call: Call, request: messages.AdHocProfilesDiffRequest) -> Reply:
     sides = [_of_type(profiles, chosen) for profiles in (left, right)]
     graph = build_diff(sides[0].profile, sides[1].profile, nodes)
     document = flamebearer_diff(graph, sides[0].profile_type)
-    return Reply(
+    return RpcResponse(
         MessageBody(
             messages.AdHocProfilesDiffResponse(
                 profile_types=names, flamebearer_profile=msgspec.json.encode(document).decode()
@@ -89,7 +89,7 @@ def diff(call: Call, request: messages.AdHocProfilesDiffRequest) -> Reply:
     )
 
 
-def _fetch(tenant: str, key: str) -> tuple[Upload, tuple[UploadedProfile, ...]]:
+def _fetch(tenant: str, key: str) -> tuple[AdHocUpload, tuple[UploadedProfile, ...]]:
     if _KEY.fullmatch(key) is None:
         raise invalid("id is missing, or contains characters other than letters, digits and . _ -")
     found = pages.get_adhoc_profiles().get(tenant, key)
@@ -105,13 +105,13 @@ def _read(tenant: str, content: bytes) -> tuple[UploadedProfile, ...]:
     return profiles
 
 
-def _found(entry: Upload, profiles: tuple[UploadedProfile, ...], chosen: str, nodes: int) -> Reply:
+def _found(entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: str, nodes: int) -> RpcResponse:
     names = _types(profiles)
     if chosen and chosen not in names:
         raise invalid(f"The type {chosen[:80]} is not in the file; these are: {', '.join(names)[:500]}.")
     one = _of_type(profiles, chosen or names[0])
     document = flamebearer(build_flamegraph(one.profile, nodes), one.profile_type)
-    return Reply(
+    return RpcResponse(
         MessageBody(
             messages.AdHocProfilesGetResponse(
                 id=entry.key,

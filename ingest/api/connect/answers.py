@@ -127,11 +127,11 @@ class SeriesBody:
 
     def _each_once(self, write: Callable[[str, str], bytes]) -> Iterable[bytes]:
         """Return the labels of each series, written one behind the other."""
-        written = _Written(lambda name, value: write(name, value) if name in self.shown else b"")
+        written = _EncodedLabels(lambda name, value: write(name, value) if name in self.shown else b"")
         return dict.fromkeys(b"".join(map(written.__getitem__, labels)) for labels in self.series)
 
 
-class _Written(dict[tuple[str, str], bytes]):
+class _EncodedLabels(dict[tuple[str, str], bytes]):
     """Labels as parts of an answer."""
 
     def __init__(self, write: Callable[[str, str], bytes]) -> None:

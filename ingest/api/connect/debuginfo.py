@@ -21,7 +21,7 @@ from ingest.api.metrics import observe_request
 from ingest.api.proto import debuginfo_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import refused
-from ingest.api.rpc.method import Call, Reply, Rpc, as_connect_error
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse, as_connect_error
 from ingest.debuginfo.types import STATE_HEADER, DebugFile, DebugState
 from ingest.debuginfo.uploads import Offer
 from ingest.profiles.elf import MAGIC
@@ -35,7 +35,7 @@ _ROOM = threading.BoundedSemaphore(2)
 _IN_BUCKET = (DebugState.UPLOADED, DebugState.READY, DebugState.UNUSABLE)
 
 
-def should_initiate_upload(call: Call, request: messages.ShouldInitiateUploadRequest) -> Reply:
+def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUploadRequest) -> RpcResponse:
     """Say whether the debug information of a binary is wanted."""
     if why_not := _why_closed():
         return _offered(Offer(False, why_not))
@@ -45,25 +45,25 @@ def should_initiate_upload(call: Call, request: messages.ShouldInitiateUploadReq
     return _offered(offer)
 
 
-def upload_finished(call: Call, request: messages.UploadFinishedRequest) -> Reply:
+def upload_finished(call: RpcCall, request: messages.UploadFinishedRequest) -> RpcResponse:
     """Have a worker read what was uploaded."""
     _raise(debuginfo.get_uploads().finish(call.tenant, request.gnu_build_id))
-    return Reply(MessageBody(messages.UploadFinishedResponse()))
+    return RpcResponse(MessageBody(messages.UploadFinishedResponse()))
 
 
-def list_debuginfo(call: Call, _request: messages.ListDebuginfoRequest) -> Reply:
+def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> RpcResponse:
     """List the binaries whose debug information was brought."""
     response = messages.ListDebuginfoResponse()
     for file in debuginfo.get_uploads().all(call.tenant):
         if file.state not in (DebugState.WANTED, DebugState.MISSING):
             response.object.append(_metadata(file))
-    return Reply(MessageBody(response))
+    return RpcResponse(MessageBody(response))
 
 
-def delete_debuginfo(call: Call, request: messages.DeleteDebuginfoRequest) -> Reply:
+def delete_debuginfo(call: RpcCall, request: messages.DeleteDebuginfoRequest) -> RpcResponse:
     """Delete debug information; frames of the binary are addresses again."""
     _raise(debuginfo.get_uploads().delete(call.tenant, request.gnu_build_id))
-    return Reply(MessageBody(messages.DeleteDebuginfoResponse()))
+    return RpcResponse(MessageBody(messages.DeleteDebuginfoResponse()))
 
 
 def upload(request: HttpRequest, build_id: str) -> HttpResponse:
@@ -112,9 +112,9 @@ def _why_closed() -> str:
     return "" if debuginfo.can_read() else "the server lacks the libraries of phlareweb[symbols]"
 
 
-def _offered(offer: Offer) -> Reply:
+def _offered(offer: Offer) -> RpcResponse:
     message = messages.ShouldInitiateUploadResponse(should_initiate_upload=offer.is_wanted, reason=offer.reason)
-    return Reply(MessageBody(message), headers=((STATE_HEADER, offer.became),) if offer.became else ())
+    return RpcResponse(MessageBody(message), headers=((STATE_HEADER, offer.became),) if offer.became else ())
 
 
 def _raise(rejection: Rejection | None) -> None:

@@ -18,7 +18,7 @@ from ingest.api.http.compression import MIN_BYTES, compress
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import ACCEPT_POST, Codec, codec_of
 from ingest.api.rpc.errors import ConnectError, error_response, invalid
-from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.reasons import ConnectCode
 
@@ -89,7 +89,7 @@ def _call(
     if version != "1":
         raise invalid(f"Connect-Protocol-Version must be 1, it is {version[:20]!r}.")
     timeout = environ.get("HTTP_CONNECT_TIMEOUT_MS")
-    incoming = Incoming(
+    incoming = IncomingCall(
         request,
         content_length(environ),
         partial(read_decoded_body, environ),

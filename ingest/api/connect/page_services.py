@@ -9,9 +9,9 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.proto import capabilities_pb2, settings_pb2, version_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.reasons import ConnectCode
-from ingest.saved_items import MAX_SETTING_NAME_CHARS, MAX_SETTING_VALUE_CHARS, MAX_SETTINGS, Setting, Stored
+from ingest.saved_items import MAX_SETTING_NAME_CHARS, MAX_SETTING_VALUE_CHARS, MAX_SETTINGS, SaveResult, Setting
 from ingest.wiring import pages
 
 #: Revision of the read API, as Pyroscope counts it.
@@ -35,28 +35,28 @@ UNIMPLEMENTED = tuple(
 )
 
 
-def version(_call: Call, _request: version_pb2.VersionRequest) -> Reply:
+def version(_call: RpcCall, _request: version_pb2.VersionRequest) -> RpcResponse:
     """Say which revision of the read API this is."""
-    return Reply(MessageBody(version_pb2.VersionResponse(QuerierAPI=_QUERIER_API)))
+    return RpcResponse(MessageBody(version_pb2.VersionResponse(QuerierAPI=_QUERIER_API)))
 
 
-def feature_flags(_call: Call, _request: capabilities_pb2.GetFeatureFlagsRequest) -> Reply:
+def feature_flags(_call: RpcCall, _request: capabilities_pb2.GetFeatureFlagsRequest) -> RpcResponse:
     """Say what there is of what pages may ask for."""
     response = capabilities_pb2.GetFeatureFlagsResponse()
     for name, enabled, description in _FLAGS:
         response.feature_flags.add(name=name, enabled=enabled, description=description)
-    return Reply(MessageBody(response))
+    return RpcResponse(MessageBody(response))
 
 
-def get_settings(call: Call, _request: settings_pb2.GetSettingsRequest) -> Reply:
+def get_settings(call: RpcCall, _request: settings_pb2.GetSettingsRequest) -> RpcResponse:
     """List what pages remember for the tenant."""
     response = settings_pb2.GetSettingsResponse()
     for one in pages.get_page_settings().all(call.tenant):
         response.settings.add(name=one.name, value=one.value, modifiedAt=one.modified_at_ms)
-    return Reply(MessageBody(response))
+    return RpcResponse(MessageBody(response))
 
 
-def set_setting(call: Call, request: settings_pb2.SetSettingsRequest) -> Reply:
+def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcResponse:
     """Remember a setting; without a time it was changed now. ``already_exists`` when a newer one is stored."""
     asked = request.setting
     if not request.HasField("setting") or not asked.name:
@@ -68,22 +68,22 @@ def set_setting(call: Call, request: settings_pb2.SetSettingsRequest) -> Reply:
     modified_at_ms = asked.modifiedAt if asked.modifiedAt > 0 else time.time_ns() // 1_000_000
     setting = Setting(asked.name, asked.value, modified_at_ms)
     stored = pages.get_page_settings().put(call.tenant, setting)
-    if stored is Stored.OLDER:
+    if stored is SaveResult.OLDER:
         raise ConnectError(ConnectCode.ALREADY_EXISTS, f"The setting {asked.name[:80]} was changed more recently.")
-    if stored is Stored.FULL:
+    if stored is SaveResult.FULL:
         raise invalid(f"The tenant has {MAX_SETTINGS} settings, which is the maximum.")
     response = settings_pb2.SetSettingsResponse()
     response.setting.name, response.setting.value = setting.name, setting.value
     response.setting.modifiedAt = setting.modified_at_ms
-    return Reply(MessageBody(response))
+    return RpcResponse(MessageBody(response))
 
 
-def delete_setting(call: Call, request: settings_pb2.DeleteSettingsRequest) -> Reply:
+def delete_setting(call: RpcCall, request: settings_pb2.DeleteSettingsRequest) -> RpcResponse:
     """Forget a setting."""
     if not request.name or "\0" in request.name:
         raise invalid("name is missing or invalid. Set it to the name of a setting.")
     pages.get_page_settings().remove(call.tenant, request.name)
-    return Reply(MessageBody(settings_pb2.DeleteSettingsResponse()))
+    return RpcResponse(MessageBody(settings_pb2.DeleteSettingsResponse()))
 
 
 RPCS: tuple[Rpc[Any], ...] = (

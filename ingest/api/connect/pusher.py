@@ -12,10 +12,10 @@ from ingest.api.proto import push_pb2, types_pb2
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.api.rpc.codec import Codec, decode
 from ingest.api.rpc.errors import ConnectError, invalid, refused
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.budget import MAX_ITEMS, too_many_items
-from ingest.profiles.formats.message_fields import Damaged, Fields, TooManyFieldsError
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError, TooManyFieldsError
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.profiles.stacks.columns import Labels
 
@@ -37,7 +37,7 @@ _MAX_SERIES_FIELDS = 32 * MAX_ITEMS
 _RAW_PROFILE = attrgetter("raw_profile")
 
 
-class _Nothing:
+class _EmptyResponse:
     """The answer to a push, which has no field."""
 
     def proto(self) -> bytes:
@@ -47,10 +47,10 @@ class _Nothing:
         return b"{}"
 
 
-_NOTHING = _Nothing()
+_NOTHING = _EmptyResponse()
 
 
-def push(call: Call, series: list[RawSeries]) -> Reply:
+def push(call: RpcCall, series: list[RawSeries]) -> RpcResponse:
     """Store the profiles of a request.
 
     The protocol has no partial success: one bad profile makes the whole request an error, although the others were
@@ -59,7 +59,7 @@ def push(call: Call, series: list[RawSeries]) -> Reply:
     result = store(_origin(call), series)
     if not result.ok:
         raise push_error(result)
-    return Reply(_NOTHING, headers=(("Phlare-Push-Id", result.push_id),))
+    return RpcResponse(_NOTHING, headers=(("Phlare-Push-Id", result.push_id),))
 
 
 def read(codec: Codec, body: bytes) -> list[RawSeries]:
@@ -92,7 +92,7 @@ def _count_fields(body: bytes) -> None:
         series.inner(_MAX_SERIES_FIELDS)
     except TooManyFieldsError as error:
         raise refused(too_many_items(what, error.limit)) from None
-    except Damaged:
+    except MalformedMessageError:
         raise invalid(f"The body is not a {push_pb2.PushRequest.DESCRIPTOR.full_name} message.") from None
 
 
@@ -104,7 +104,7 @@ def _read_labels(written: tuple[bytes, ...]) -> Labels:
 _known_labels = lru_cache(_MAX_SERIES)(_read_labels)
 
 
-def _origin(call: Call) -> PushOrigin:
+def _origin(call: RpcCall) -> PushOrigin:
     return PushOrigin(call.tenant, Endpoint.PUSH, call.user_agent, call.body_bytes)
 
 

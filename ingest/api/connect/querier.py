@@ -21,10 +21,10 @@ from ingest.api.label_names import shown_label_names, wants_utf8
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
-from ingest.api.rpc.method import Call, Reply, RequestT, Rpc
+from ingest.api.rpc.method import RequestT, Rpc, RpcCall, RpcResponse
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.types import Holding, Selection
+from ingest.querier.types import DataStats, Selection
 from ingest.wiring import processes
 
 SERVICE = "querier.v1.QuerierService"
@@ -34,10 +34,10 @@ SERVICE = "querier.v1.QuerierService"
 _HEALTH_CHECK = (1000, 4000)
 
 
-def profile_types(call: Call, request: querier_pb2.ProfileTypesRequest) -> Reply:
+def profile_types(call: RpcCall, request: querier_pb2.ProfileTypesRequest) -> RpcResponse:
     """List the profile types with data in the range."""
     if (request.start, request.end) == _HEALTH_CHECK:
-        return Reply(MessageBody(querier_pb2.ProfileTypesResponse()))
+        return RpcResponse(MessageBody(querier_pb2.ProfileTypesResponse()))
     answer = processes.get_querier().profile_types(call.tenants, request.start, request.end)
     response = querier_pb2.ProfileTypesResponse()
     for one in answer.value:
@@ -49,55 +49,55 @@ def profile_types(call: Call, request: querier_pb2.ProfileTypesRequest) -> Reply
             period_type=one.period_type,
             period_unit=one.period_unit,
         )
-    return Reply(MessageBody(response), answer.sources)
+    return RpcResponse(MessageBody(response), answer.sources)
 
 
-def label_names(call: Call, request: types_pb2.LabelNamesRequest) -> Reply:
+def label_names(call: RpcCall, request: types_pb2.LabelNamesRequest) -> RpcResponse:
     """List the label names of the matching series; names that old clients cannot show only when asked for."""
     utf8 = _utf8(call)
     answer = processes.get_querier().label_names(_selection(call, request))
-    return Reply(NamesBody(shown_label_names(answer.value, utf8)), answer.sources)
+    return RpcResponse(NamesBody(shown_label_names(answer.value, utf8)), answer.sources)
 
 
-def label_values(call: Call, request: types_pb2.LabelValuesRequest) -> Reply:
+def label_values(call: RpcCall, request: types_pb2.LabelValuesRequest) -> RpcResponse:
     """List the values of one label over the matching series."""
     if not request.name:
         raise invalid("name is missing. Set it to the name of a label.")
     answer = processes.get_querier().label_values(_selection(call, request), request.name)
-    return Reply(NamesBody(answer.value), answer.sources)
+    return RpcResponse(NamesBody(answer.value), answer.sources)
 
 
-def series(call: Call, request: querier_pb2.SeriesRequest) -> Reply:
+def series(call: RpcCall, request: querier_pb2.SeriesRequest) -> RpcResponse:
     """List the distinct label sets of the matching series, reduced to the names asked for."""
     utf8 = _utf8(call)
     selection = _selection(call, request)
     answer = processes.get_querier().series(selection, tuple(request.label_names))
     names = {name for labels in answer.value for name, _ in labels}
-    return Reply(SeriesBody(answer.value, frozenset(shown_label_names(names, utf8))), answer.sources)
+    return RpcResponse(SeriesBody(answer.value, frozenset(shown_label_names(names, utf8))), answer.sources)
 
 
-def _selection(call: Call, request: Any) -> Selection:
+def _selection(call: RpcCall, request: Any) -> Selection:
     return Selection(call.tenants, all_of(request.matchers), None, request.start, request.end)
 
 
-def _utf8(call: Call) -> bool:
+def _utf8(call: RpcCall) -> bool:
     wanted = wants_utf8(call.accept)
     if wanted is None:
         raise invalid("The Accept header cannot be read.")
     return wanted
 
 
-def get_profile_stats(call: Call, _request: types_pb2.GetProfileStatsRequest) -> Reply:
+def get_profile_stats(call: RpcCall, _request: types_pb2.GetProfileStatsRequest) -> RpcResponse:
     """Say whether the tenant has any profile, and from when the first and the last are."""
     answer = processes.get_querier().extent(call.tenant)
     response = types_pb2.GetProfileStatsResponse(data_ingested=answer.value is not None)
     if answer.value is not None:
         response.oldest_profile_time = answer.value.oldest_ms
         response.newest_profile_time = answer.value.newest_ms
-    return Reply(MessageBody(response), answer.sources)
+    return RpcResponse(MessageBody(response), answer.sources)
 
 
-def analyze_query(call: Call, request: querier_pb2.AnalyzeQueryRequest) -> Reply:
+def analyze_query(call: RpcCall, request: querier_pb2.AnalyzeQueryRequest) -> RpcResponse:
     """Say how much a query would have to read. ``query`` may carry the profile type as its metric name."""
     matchers = tuple(_with_type(one) for one in all_of([request.query])) if request.query.strip() else ()
     answer = processes.get_querier().cost(Selection(call.tenants, matchers, None, request.start, request.end))
@@ -109,10 +109,10 @@ def analyze_query(call: Call, request: querier_pb2.AnalyzeQueryRequest) -> Reply
         deduplication_needed=cost.has_replicas,
     )
     response = querier_pb2.AnalyzeQueryResponse(query_scopes=scopes, query_impact=impact)
-    return Reply(MessageBody(response), answer.sources)
+    return RpcResponse(MessageBody(response), answer.sources)
 
 
-def _scope(name: str, held: Holding) -> querier_pb2.QueryScope:
+def _scope(name: str, held: DataStats) -> querier_pb2.QueryScope:
     """Return a scope; the bytes of a part are told as a whole, index and symbols lie in the same files."""
     return querier_pb2.QueryScope(
         component_type=name,
@@ -131,7 +131,9 @@ def _with_type(matcher: Matcher) -> Matcher:
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher
 
 
-def _rpc(method: str, request_type: type[RequestT], handler: Callable[[Call, RequestT], Reply]) -> Rpc[RequestT]:
+def _rpc(
+    method: str, request_type: type[RequestT], handler: Callable[[RpcCall, RequestT], RpcResponse]
+) -> Rpc[RequestT]:
     return Rpc(f"{SERVICE}/{method}", request_type, handler, parse=partial(decode_strictly, request_type))
 
 

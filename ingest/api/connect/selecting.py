@@ -10,12 +10,12 @@ from django.conf import settings
 
 from ingest.api.proto import types_pb2
 from ingest.api.rpc.errors import invalid, refused
-from ingest.api.rpc.method import Call
+from ingest.api.rpc.method import RpcCall
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.querier.types import Selection
 
 #: Profile ids, spans or traces that one request may name.
@@ -34,7 +34,7 @@ _STACKS, _PROFILES, _TRACES, _SPANS = (
 )
 
 
-def selected(call: Call, request: Any) -> Selection:
+def selected(call: RpcCall, request: Any) -> Selection:
     """Return the rows and samples that a Select request names: type, selector, range, ids and stacks."""
     if not request.label_selector.strip():
         raise invalid("label_selector is missing; {} selects everything.")
@@ -66,7 +66,7 @@ def max_nodes(request: Any) -> int | None:
     return int(request.max_nodes)
 
 
-def _choice(request: Any) -> SampleChoice:
+def _choice(request: Any) -> SampleFilter:
     fields = request.DESCRIPTOR.fields_by_name
     profile_ids = _ids(request, _PROFILES, _PROFILE_ID, "a UUID") if _PROFILES in fields else ()
     traces = _ids(request, _TRACES, _TRACE_ID, "a trace id of 32 hex digits") if _TRACES in fields else ()
@@ -76,7 +76,7 @@ def _choice(request: Any) -> SampleChoice:
     if any(not any(one) for one in (*traces, *spans)):
         raise invalid("An id must not be all zeros.")
     stacks = request.stack_trace_selector if _STACKS in fields else types_pb2.StackTraceSelector()
-    return SampleChoice(
+    return SampleFilter(
         profile_ids=profile_ids,
         spans=tuple(int.from_bytes(one, "big") for one in spans),
         traces=traces,

@@ -9,17 +9,17 @@ from ingest.api.connect.selecting import max_nodes, selected
 from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid
-from ingest.api.rpc.method import Call, Reply
+from ingest.api.rpc.method import RpcCall, RpcResponse
 from ingest.api.sources import gap_sentence
 from ingest.profiles.exports.dot import dot_graph
 from ingest.profiles.reasons import ConnectCode
-from ingest.querier.types import Answer, Selection, T
+from ingest.querier.types import QueryResult, Selection, T
 from ingest.wiring import processes
 
 _FLAME_GRAPH = (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORMAT_FLAMEGRAPH)
 
 
-def select_merge_stacktraces(call: Call, request: querier_pb2.SelectMergeStacktracesRequest) -> Reply:
+def select_merge_stacktraces(call: RpcCall, request: querier_pb2.SelectMergeStacktracesRequest) -> RpcResponse:
     """Merge the matching profiles into a flame graph, a tree, a drawing or a profile, as the format says."""
     _refuse_async(request)
     sel, nodes = selected(call, request), max_nodes(request)
@@ -29,16 +29,16 @@ def select_merge_stacktraces(call: Call, request: querier_pb2.SelectMergeStacktr
         case querier_pb2.PROFILE_FORMAT_TREE:
             tree = processes.get_querier().merge_tree(sel, nodes or 0)
             body = MessageBody(querier_pb2.SelectMergeStacktracesResponse(tree=tree.value))
-            return Reply(body, tree.sources, profiles_header(tree))
+            return RpcResponse(body, tree.sources, profiles_header(tree))
         case querier_pb2.PROFILE_FORMAT_DOT:
             return _dot(sel, nodes)
         case querier_pb2.PROFILE_FORMAT_PPROF:
             profile = processes.get_querier().merge_profile(sel, nodes)
-            return Reply(PprofFieldBody(profile.value), profile.sources, profiles_header(profile))
+            return RpcResponse(PprofFieldBody(profile.value), profile.sources, profiles_header(profile))
     raise ConnectError(ConnectCode.UNIMPLEMENTED, f"format {request.format} is not implemented.")
 
 
-def select_merge_span_profile(call: Call, request: querier_pb2.SelectMergeSpanProfileRequest) -> Reply:
+def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpanProfileRequest) -> RpcResponse:
     """Merge what the matching profiles spent in the named spans into a flame graph or a tree."""
     sel, nodes = selected(call, request), max_nodes(request)
     if request.format in _FLAME_GRAPH:
@@ -47,16 +47,16 @@ def select_merge_span_profile(call: Call, request: querier_pb2.SelectMergeSpanPr
         raise ConnectError(ConnectCode.UNIMPLEMENTED, "SelectMergeStacktraces has the other formats.")
     tree = processes.get_querier().merge_tree(sel, nodes or 0)
     body = MessageBody(querier_pb2.SelectMergeSpanProfileResponse(tree=tree.value))
-    return Reply(body, tree.sources, profiles_header(tree))
+    return RpcResponse(body, tree.sources, profiles_header(tree))
 
 
-def select_merge_profile(call: Call, request: querier_pb2.SelectMergeProfileRequest) -> Reply:
+def select_merge_profile(call: RpcCall, request: querier_pb2.SelectMergeProfileRequest) -> RpcResponse:
     """Merge the matching profiles into one pprof message; the empty message when there are none."""
     answer = processes.get_querier().merge_profile(selected(call, request), max_nodes(request))
-    return Reply(PprofBody(answer.value), answer.sources, profiles_header(answer))
+    return RpcResponse(PprofBody(answer.value), answer.sources, profiles_header(answer))
 
 
-def diff(call: Call, request: querier_pb2.DiffRequest) -> Reply:
+def diff(call: RpcCall, request: querier_pb2.DiffRequest) -> RpcResponse:
     """Merge two selections and lay them out beside each other; their profile types may differ."""
     for side in ("left", "right"):
         if not request.HasField(side):
@@ -66,28 +66,28 @@ def diff(call: Call, request: querier_pb2.DiffRequest) -> Reply:
             raise ConnectError(ConnectCode.UNIMPLEMENTED, f"Diff returns flame graphs only. Remove {side}.format.")
     nodes = max(max_nodes(side) or 0 for side in (request.left, request.right))
     answer = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
-    return Reply(FlameGraphDiffBody(answer.value), answer.sources, profiles_header(answer))
+    return RpcResponse(FlameGraphDiffBody(answer.value), answer.sources, profiles_header(answer))
 
 
-def profiles_header(answer: Answer[T]) -> tuple[tuple[str, str], ...]:
+def profiles_header(answer: QueryResult[T]) -> tuple[tuple[str, str], ...]:
     """Say how many profiles an answer was made of."""
     return (("Phlare-Profiles", str(answer.profiles)),)
 
 
-def _flamegraph(sel: Selection, nodes: int | None) -> Reply:
+def _flamegraph(sel: Selection, nodes: int | None) -> RpcResponse:
     answer = processes.get_querier().merge_stacktraces(sel, nodes or 0)
     graph = answer.value
     if not answer.sources.complete:
         graph = replace(graph, names=[f"INCOMPLETE total. {gap_sentence(answer.sources)}", *graph.names[1:]])
-    return Reply(FlameGraphBody(graph), answer.sources, profiles_header(answer), shows_gaps=graph.total > 0)
+    return RpcResponse(FlameGraphBody(graph), answer.sources, profiles_header(answer), shows_gaps=graph.total > 0)
 
 
-def _dot(sel: Selection, nodes: int | None) -> Reply:
+def _dot(sel: Selection, nodes: int | None) -> RpcResponse:
     answer = processes.get_querier().merge_by_name(sel, None)
     kind = sel.profile_type
     drawing = dot_graph(answer.value, kind.sample_unit, nodes or 0, kind.id) if kind else ""
     body = MessageBody(querier_pb2.SelectMergeStacktracesResponse(dot=drawing))
-    return Reply(body, answer.sources, profiles_header(answer))
+    return RpcResponse(body, answer.sources, profiles_header(answer))
 
 
 def _refuse_async(request: querier_pb2.SelectMergeStacktracesRequest) -> None:

@@ -11,10 +11,10 @@ from ingest.api.connect.stacktraces import profiles_header
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
-from ingest.api.rpc.method import Call, Reply
+from ingest.api.rpc.method import RpcCall, RpcResponse
 from ingest.profiles.sample_choice import ExemplarKind
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import Exemplar
+from ingest.querier.types import ProfileExemplar
 from ingest.wiring import processes
 
 #: Smallest step of a timeline.
@@ -39,7 +39,7 @@ _INCOMPLETE = ("incomplete", "true")
 _MAX_INT32 = 2**31 - 1
 
 
-def select_series(call: Call, request: querier_pb2.SelectSeriesRequest) -> Reply:
+def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> RpcResponse:
     """Return totals over time, one line a group, and for each point the profile or span with the largest."""
     answer = processes.get_querier().select_series(
         selected(call, request),
@@ -58,10 +58,10 @@ def select_series(call: Call, request: querier_pb2.SelectSeriesRequest) -> Reply
             point = one.points.add(value=number, timestamp=timestamp_ms)
             if exemplar is not None:
                 _add_exemplar(point, exemplar)
-    return Reply(MessageBody(response), answer.sources, profiles_header(answer), shows_gaps=bool(answer.value))
+    return RpcResponse(MessageBody(response), answer.sources, profiles_header(answer), shows_gaps=bool(answer.value))
 
 
-def select_heatmap(call: Call, request: querier_pb2.SelectHeatmapRequest) -> Reply:
+def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> RpcResponse:
     """Count profiles, or spans of them, by their values over time."""
     if request.start >= request.end:
         raise invalid("start must be before end.")
@@ -84,7 +84,7 @@ def select_heatmap(call: Call, request: querier_pb2.SelectHeatmapRequest) -> Rep
             target = one.slots.add(timestamp=slot.timestamp_ms, y_min=floors, counts=counts)
             for exemplar in slot.exemplars:
                 _add_exemplar(target, exemplar)
-    return Reply(MessageBody(response), answer.sources, profiles_header(answer))
+    return RpcResponse(MessageBody(response), answer.sources, profiles_header(answer))
 
 
 def _limit(request: Any) -> int | None:
@@ -100,7 +100,7 @@ def _step_ms(step_seconds: float) -> int:
     return int(step_seconds * 1e9) // 1_000_000
 
 
-def _add_exemplar(target: Any, exemplar: Exemplar) -> None:
+def _add_exemplar(target: Any, exemplar: ProfileExemplar) -> None:
     one = target.exemplars.add(
         timestamp=exemplar.time_ms, profile_id=str(uuid.UUID(bytes=exemplar.profile_id)), value=exemplar.value
     )

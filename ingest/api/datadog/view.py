@@ -23,7 +23,7 @@ from ingest.api.metrics import observe_request
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.distributor.types import RawSeries
 from ingest.profiles.budget import MAX_BATCH_BYTES
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.convert import convert_upload
 from ingest.profiles.formats.parameters import BodyFormat
 from ingest.profiles.limits import Limits
@@ -108,7 +108,7 @@ def _max_body_bytes(limits: Limits) -> int:
     return min(limits.ingestion_body_limit_bytes, max(MAX_BATCH_BYTES, 2 * limits.max_profile_size_bytes))
 
 
-def _converted(body: bytes, content_type: str, limits: Limits) -> list[Converted] | Rejection:
+def _converted(body: bytes, content_type: str, limits: Limits) -> list[ConvertedProfile] | Rejection:
     parts = read_parts(body, content_type, _MAX_PARTS)
     if isinstance(parts, Rejection):
         return parts

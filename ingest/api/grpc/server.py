@@ -30,7 +30,7 @@ from ingest.api.grpc.health import HEALTH_PATH, answer_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
 from ingest.api.rpc.errors import ConnectError, invalid, refused
-from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
@@ -152,7 +152,7 @@ class GrpcServer:
             raise refused(Rejection(Reason.DEADLINE, "Too many messages are in progress. Try again later."))
         remaining = context.time_remaining()
         ended = threading.Event()
-        incoming = Incoming(
+        incoming = IncomingCall(
             _Request(_headers(context)),
             len(message),
             partial(unpacked, message),
@@ -167,7 +167,7 @@ class GrpcServer:
             ended.set()  # also when the client is gone: the library cancels this task then
             self._pending_bytes -= len(message)
 
-    def _perform(self, rpc: Rpc[RequestT], incoming: Incoming) -> tuple[bytes, _Metadata]:
+    def _perform(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:
             raise refused(why)
         # Before and after, as Django does around a request.

@@ -20,7 +20,7 @@ from ingest.api.grpc.framing import PREFIX_BYTES, TRAILERS, frame, only_message
 from ingest.api.http.body import content_length, read_body
 from ingest.api.rpc.codec import Codec, encode
 from ingest.api.rpc.errors import ConnectError
-from ingest.api.rpc.method import Incoming, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import MAX_ITEMS, too_many_items
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
@@ -105,7 +105,7 @@ def _call(
             return framed
         return only_message(framed, encoding, max_bytes, max_ratio)
 
-    incoming = Incoming(
+    incoming = IncomingCall(
         request,
         content_length(environ),
         read,

@@ -21,7 +21,7 @@ def is_form(content_type: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class FormPart:
     """One part of a form."""
 
     name: str
@@ -35,12 +35,12 @@ def read_form(body: bytes, content_type: str) -> dict[str, bytes] | Rejection:
     return parts if isinstance(parts, Rejection) else {part.name: part.content for part in reversed(parts)}
 
 
-def read_parts(body: bytes, content_type: str, max_parts: int = MAX_PARTS) -> list[Part] | Rejection:
+def read_parts(body: bytes, content_type: str, max_parts: int = MAX_PARTS) -> list[FormPart] | Rejection:
     """Return the parts in the order sent."""
     boundary = parse_options_header(content_type)[1].get("boundary", "")
     if not 0 < len(boundary) <= _MAX_BOUNDARY_CHARS:
         return Rejection(Reason.BAD_REQUEST, "The multipart Content-Type has no boundary.")
-    parts: list[Part] = []
+    parts: list[FormPart] = []
     name, is_file, chunks = "", False, list[bytes]()
     try:
         with PushMultipartParser(
@@ -51,7 +51,7 @@ def read_parts(body: bytes, content_type: str, max_parts: int = MAX_PARTS) -> li
         ) as parser:
             for event in parser.parse(body):
                 if event is None:
-                    parts.append(Part(name, is_file, b"".join(chunks)))
+                    parts.append(FormPart(name, is_file, b"".join(chunks)))
                 elif isinstance(event, (bytes, bytearray)):
                     chunks.append(bytes(event))
                 else:

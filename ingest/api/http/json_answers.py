@@ -17,7 +17,9 @@ def json_response(document: Any, status: int = 200) -> HttpResponse:
 
 
 def about_values(profile_type: ProfileType) -> dict[str, Any]:
-    """Return the part of an answer that describes its values: see :class:`ingest.api.rest.serializers.ValuesAnswer`."""
+    """Return the part of an answer that describes its values: see
+    :class:`ingest.api.rest.serializers.ValuesResponse`.
+    """
     return {"unit": profile_type.sample_unit, "in_use": profile_type.is_gauge}
 
 

@@ -17,7 +17,7 @@ from rest_framework import exceptions
 from ingest.api.http.json_answers import json_response
 from ingest.profiles.budget import too_many_items
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection, http_status
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 
 logger = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ _HTTP_STATUS = {Reason.BODY_TOO_LARGE: 413}
 RETRY_AFTER_SECONDS = 2
 
 
-class Refused(Exception):
+class RequestRejectedError(Exception):
     """Ends a request with the error that reports a rejection."""
 
     def __init__(self, rejection: Rejection) -> None:
@@ -45,9 +45,9 @@ def refusal(rejection: Rejection, **extra: Any) -> HttpResponse:
 def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
     """Return the answer for whatever a view raised; unknown errors are logged and become a bare 500."""
     match error:
-        case Refused() | QueryRefused():
+        case RequestRejectedError() | QueryRejectedError():
             return refusal(error.rejection)
-        case Unavailable():
+        case UnavailableError():
             return _error(503, ConnectCode.UNAVAILABLE, Reason.INGESTER_UNAVAILABLE, str(error))
         case exceptions.ValidationError():
             reason = _reason_in(error.get_codes()) or Reason.BAD_REQUEST

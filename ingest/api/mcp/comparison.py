@@ -9,7 +9,7 @@ from msgspec import Meta
 
 from ingest.api.mcp.questions import (
     Caller,
-    ProfileQuestion,
+    ProfileArguments,
     about,
     amount,
     complete,
@@ -18,8 +18,8 @@ from ingest.api.mcp.questions import (
     selection_of,
     typed,
 )
-from ingest.api.mcp.text import Report, shown
-from ingest.profiles.comparison.comparison import Finding
+from ingest.api.mcp.text import TextBuilder, shown
+from ingest.profiles.comparison.comparison import FunctionChange
 from ingest.profiles.comparison.sentence import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
@@ -31,7 +31,7 @@ _SMALLEST_CHANGE: Final = 0.01
 _SENTENCE_CHARS: Final = 600
 
 
-class Compare(ProfileQuestion):
+class Compare(ProfileArguments):
     """The arguments of ``compare``."""
 
     base: Annotated[
@@ -48,13 +48,13 @@ class Compare(ProfileQuestion):
     base_until: Annotated[str, Meta(description="End of the base's range.")] = ""
 
 
-def compare(caller: Caller, ask: Compare) -> Report:
+def compare(caller: Caller, ask: Compare) -> TextBuilder:
     """Return the functions that changed, which of them are the cause, and which changes may be chance."""
     after = selection_of(caller, ask)
     assert after.profile_type is not None
     before = typed(_base_of(caller, ask, after), after.profile_type.id)
     found = complete(processes.get_querier().compare(before, after, _SMALLEST_CHANGE))
-    report = Report(_link(caller, before, after))
+    report = TextBuilder(_link(caller, before, after))
     report.add(
         shown(sentence(found, after.profile_type, _SMALLEST_CHANGE), _SENTENCE_CHARS),
         f"Verdict: {found.verdict}. {found.why_unsure}".rstrip(),
@@ -82,7 +82,7 @@ def _base_of(caller: Caller, ask: Compare, after: Selection) -> Selection:
     return replace(after, matchers=matchers, profile_type=None, start_ms=max(1, start_ms), end_ms=end_ms)
 
 
-def _row(one: Finding) -> str:
+def _row(one: FunctionChange) -> str:
     sure = "cause" if one.is_cause else "certain" if one.is_certain else "may be chance"
     callers = f", called by {', '.join(map(shown, one.callers))}" if one.callers else ""
     return (

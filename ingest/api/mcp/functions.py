@@ -8,8 +8,8 @@ from msgspec import Meta
 
 from ingest.api.mcp.questions import (
     Caller,
-    FunctionQuestion,
-    ProfileQuestion,
+    FunctionArguments,
+    ProfileArguments,
     ToolError,
     about,
     amount,
@@ -18,7 +18,7 @@ from ingest.api.mcp.questions import (
     function_named,
     selection_of,
 )
-from ingest.api.mcp.text import Report, shown
+from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions as table_of
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.profiles.stacks.passages import passage_of
@@ -31,7 +31,7 @@ from ingest.wiring import processes
 _MOST_LINES = 1000
 
 
-class TopFunctions(ProfileQuestion):
+class TopFunctions(ProfileArguments):
     """The arguments of ``top_functions``."""
 
     sort: Annotated[
@@ -41,7 +41,7 @@ class TopFunctions(ProfileQuestion):
     contains: Annotated[str, Meta(description="Only functions with this text in their name, such as a package.")] = ""
 
 
-def top_functions(caller: Caller, ask: TopFunctions) -> Report:
+def top_functions(caller: Caller, ask: TopFunctions) -> TextBuilder:
     """Return the table of functions."""
     selection = selection_of(caller, ask)
     merged = processes.get_querier().merge_by_name(selection, None)
@@ -50,13 +50,13 @@ def top_functions(caller: Caller, ask: TopFunctions) -> Report:
     rows = [row for row in table_of(profile) if ask.contains.lower() in row[0].lower()]
     if ask.sort == "total":
         rows.sort(key=lambda row: (-row[2], row[0]))
-    report = Report(explore_link(caller, selection, view="table", q=ask.contains))
+    report = TextBuilder(explore_link(caller, selection, view="table", q=ask.contains))
     report.add(_headline(selection, whole, merged.profiles), f"{counted(len(rows), 'function')}: self, total, name")
     report.add(*(f"{part(own, whole)} {part(total, whole)}  {shown(name)}" for name, own, total in rows))
     return report
 
 
-def function_neighbors(caller: Caller, ask: FunctionQuestion) -> Report:
+def function_neighbors(caller: Caller, ask: FunctionArguments) -> TextBuilder:
     """Return the callers and callees of a function."""
     selection = selection_of(caller, ask)
     merged = processes.get_querier().merge_by_name(selection, None)
@@ -64,7 +64,7 @@ def function_neighbors(caller: Caller, ask: FunctionQuestion) -> Report:
     function = function_named([name for name, _, _ in table_of(profile)], ask.function)
     found, whole = passage_of(profile, function), int(profile.node_self.sum())
     assert found is not None
-    report = Report(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(
         _headline(selection, whole, merged.profiles),
         f"{shown(function)}: self {part(found.own, whole).strip()}, total {part(found.total, whole).strip()} of all",
@@ -77,7 +77,7 @@ def function_neighbors(caller: Caller, ask: FunctionQuestion) -> Report:
     return report
 
 
-def function_lines(caller: Caller, ask: FunctionQuestion) -> Report:
+def function_lines(caller: Caller, ask: FunctionArguments) -> TextBuilder:
     """Return the source lines at which a function spends its time."""
     selection = selection_of(caller, ask)
     merged = processes.get_querier().merge_by_location(selection)
@@ -87,7 +87,7 @@ def function_lines(caller: Caller, ask: FunctionQuestion) -> Report:
     if not any(row.line for row in found.lines):
         raise ToolError(f"The profiler of this service recorded no line numbers for {shown(function)}.")
     total, rows = found.total_value, sorted(found.lines, key=lambda row: (-row.total_value, row.file, row.line))
-    report = Report(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(
         _headline(selection, found.whole, merged.profiles),
         f"{shown(function)}: total {part(total, found.whole).strip()} of all. Its lines, in shares of that total: "

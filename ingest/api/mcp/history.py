@@ -12,7 +12,7 @@ from msgspec import Meta
 from ingest.api.mcp.functions import part
 from ingest.api.mcp.questions import (
     Caller,
-    FunctionQuestion,
+    FunctionArguments,
     ToolError,
     about,
     complete,
@@ -23,12 +23,12 @@ from ingest.api.mcp.questions import (
     typed,
     untyped,
 )
-from ingest.api.mcp.text import Report, shown
+from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.reasons import Rejection
 from ingest.querier.history import HOUR_MS, HistoryQuery
-from ingest.querier.types import QueryRefused, Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.wiring import processes
 
 #: Longest range that is read from profiles, step by step; longer ones are answered from sums by the hour.
@@ -42,7 +42,7 @@ _CPU: Final = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 _LEAST_CHANGE: Final = 1.0
 
 
-class FunctionHistory(FunctionQuestion):
+class FunctionHistory(FunctionArguments):
     """The arguments of ``function_history``."""
 
     start: Annotated[
@@ -66,7 +66,7 @@ class Point(NamedTuple):
     whole: int
 
 
-def function_history(caller: Caller, ask: FunctionHistory) -> Report:
+def function_history(caller: Caller, ask: FunctionHistory) -> TextBuilder:
     """Return the share of a function over time, and when it changed most."""
     selection = untyped(caller, ask)
     notes: list[str] = []
@@ -76,7 +76,7 @@ def function_history(caller: Caller, ask: FunctionHistory) -> Report:
     else:
         function, selection = ask.function, _outlived(selection, ask.profile_type)
         points, notes = _from_sums(selection, function)
-    report = Report(explore_link(caller, selection, view="sandwich", fn=function))
+    report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(f"{shown(function)} in {about(selection)}")
     if not any(point.total for point in points):
         report.add("The function was not found in this range. Give its full name, as top_functions prints it.", *notes)
@@ -90,7 +90,7 @@ def _outlived(selection: Selection, wanted: str) -> Selection:
     """Return a selection with its type, also where its profiles were deleted, or may not be read, and sums are left."""
     try:
         return typed(selection, wanted)
-    except (ToolError, QueryRefused):
+    except (ToolError, QueryRejectedError):
         whole = parse_profile_type(wanted or _CPU)
         if isinstance(whole, Rejection):
             raise

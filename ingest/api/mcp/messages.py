@@ -37,7 +37,7 @@ class Toolbox(Protocol):
         """Return the result of a tool; None when there is none of this name."""
 
 
-class Reply(NamedTuple):
+class McpResponse(NamedTuple):
     """A response."""
 
     status: int  #: of HTTP
@@ -53,17 +53,17 @@ class _ProtocolError(Exception):
         self.status = status
 
 
-def reply_to(body: bytes, headers: Mapping[str, str], toolbox: Toolbox) -> Reply:
+def reply_to(body: bytes, headers: Mapping[str, str], toolbox: Toolbox) -> McpResponse:
     """Answer a message. ``headers`` are those that begin with ``mcp-``, in lower case."""
     request_id = None
     try:
         message = _message(body)
         if "method" not in message or "id" not in message:
-            return Reply(202)  # a notification, or an answer to a question that nobody here asked
+            return McpResponse(202)  # a notification, or an answer to a question that nobody here asked
         request_id = _request_id(message)
-        return Reply(200, {"jsonrpc": "2.0", "id": request_id, "result": _result(message, headers, toolbox)})
+        return McpResponse(200, {"jsonrpc": "2.0", "id": request_id, "result": _result(message, headers, toolbox)})
     except _ProtocolError as error:
-        return Reply(error.status, {"jsonrpc": "2.0", "id": request_id, "error": error.error})
+        return McpResponse(error.status, {"jsonrpc": "2.0", "id": request_id, "error": error.error})
 
 
 def _message(body: bytes) -> dict[str, Any]:

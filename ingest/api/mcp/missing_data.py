@@ -10,7 +10,7 @@ from msgspec import Meta
 from ingest.api.access.tenancy import only_one
 from ingest.api.mcp.questions import (
     Caller,
-    RangeQuestion,
+    RangeArguments,
     ToolError,
     complete,
     matchers_of,
@@ -18,16 +18,16 @@ from ingest.api.mcp.questions import (
     range_ms,
     span,
 )
-from ingest.api.mcp.text import Report, shown
+from ingest.api.mcp.text import TextBuilder, shown
 from ingest.api.rest.limits import used_now
 from ingest.inbox.documents import words_of
-from ingest.inbox.types import Row, Verdict
+from ingest.inbox.types import PushStatus, Row
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant_limits.limit_report import limit_rows
 from ingest.profiles.units import counted
-from ingest.querier.types import Selection, Unavailable
+from ingest.querier.types import Selection, UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 
@@ -35,20 +35,20 @@ from ingest.wiring.inbox import get_inbox
 _NEARLY_FULL: Final = 0.8
 
 
-class WhyNoData(RangeQuestion):
+class WhyNoData(RangeArguments):
     """The arguments of ``why_no_data``."""
 
     service: Annotated[str, Meta(description="The service that lacks data. Omit it to check all services.")] = ""
 
 
-def why_no_data(caller: Caller, ask: WhyNoData) -> Report:
+def why_no_data(caller: Caller, ask: WhyNoData) -> TextBuilder:
     """Return the stored data, the fate of recent pushes, and the limits that are nearly reached."""
     tenant = only_one(caller.tenants)
     if isinstance(tenant, Rejection):
         raise ToolError(tenant.message)
     matchers = matchers_of(ask.service)
     start_ms, end_ms = range_ms(ask.start, ask.until, caller.now_ns)
-    report = Report(caller.link("inbox"))
+    report = TextBuilder(caller.link("inbox"))
     report.add(*_stored(Selection((tenant,), matchers, None, start_ms, end_ms)))
     report.add(*_limits(tenant))
     report.add(*_pushes(tenant, matchers))
@@ -93,15 +93,15 @@ def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
         return ["The push inbox is off (PHLARE_INBOX_ROWS=0), so rejected pushes are not recorded."]
     try:
         rows = get_inbox().rows(tenant)
-    except Unavailable as error:
+    except UnavailableError as error:
         return [f"The push inbox cannot be read: {error}"]
     services = [one for one in matchers if one.name == LABEL_SERVICE_NAME]
     # A push that was refused unread has no service: it may be the one that is missed.
     rows = [row for row in rows if all(one.matches(_service(row)) for one in services) or not _service(row)]
     if not rows:
         return ["No recent push arrived: the agent is not running, or sends to another URL or tenant."]
-    trouble = [row for row in rows if row.document["verdict"] != Verdict.ACCEPTED or row.document["suspects"]]
-    stored = sum(row.count for row in rows if row.document["verdict"] == Verdict.ACCEPTED)
+    trouble = [row for row in rows if row.document["verdict"] != PushStatus.ACCEPTED or row.document["suspects"]]
+    stored = sum(row.count for row in rows if row.document["verdict"] == PushStatus.ACCEPTED)
     head = f"Recent pushes: {counted(stored, 'profile')} stored as sent"
     return [f"{head}; with trouble:" if trouble else f"{head}, none with trouble.", *map(_told, trouble)]
 

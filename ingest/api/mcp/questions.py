@@ -24,7 +24,7 @@ from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import counted, no_time, parse_time_ns, quantity
-from ingest.querier.types import Answer, Selection
+from ingest.querier.types import QueryResult, Selection
 from ingest.wiring import processes
 
 T = TypeVar("T")
@@ -35,7 +35,7 @@ _SIMILAR: Final = 8
 _BARE: Final = re.compile(r"([\w.]+)\s*(=~|!~|!=|=)\s*([^\s\",{}][^\",{}]*)")
 
 
-class Question(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+class ToolArguments(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """The arguments of every tool."""
 
     max_bytes: Annotated[
@@ -44,7 +44,7 @@ class Question(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     ] = DEFAULT_BYTES
 
 
-class RangeQuestion(Question):
+class RangeArguments(ToolArguments):
     """Arguments of a tool that looks at a range of time."""
 
     start: Annotated[
@@ -54,7 +54,7 @@ class RangeQuestion(Question):
     until: Annotated[str, Meta(description="End of the range, written like `from`.")] = "now"
 
 
-class ProfileQuestion(RangeQuestion, kw_only=True):
+class ProfileArguments(RangeArguments, kw_only=True):
     """Arguments of a tool that looks at the profiles of a service."""
 
     service: Annotated[
@@ -69,7 +69,7 @@ class ProfileQuestion(RangeQuestion, kw_only=True):
     ] = ""
 
 
-class FunctionQuestion(ProfileQuestion, kw_only=True):
+class FunctionArguments(ProfileArguments, kw_only=True):
     """Arguments of a tool that looks at one function."""
 
     function: Annotated[str, Meta(description="Name of the function as other tools print it, or a unique part of it.")]
@@ -96,8 +96,8 @@ class Caller:
         return f"{self.origin}/{page}" + (f"?{urlencode(given)}" if given else "")
 
 
-def complete(answer: Answer[T]) -> T:
-    """Return the value of an answer. Raises Unavailable if a part of it is missing."""
+def complete(answer: QueryResult[T]) -> T:
+    """Return the value of an answer. Raises UnavailableError if a part of it is missing."""
     check_complete(answer.sources)
     return answer.value
 
@@ -129,12 +129,12 @@ def matchers_of(text: str) -> tuple[Matcher, ...]:
     return (*service, *labels)
 
 
-def selection_of(caller: Caller, question: ProfileQuestion) -> Selection:
+def selection_of(caller: Caller, question: ProfileArguments) -> Selection:
     """Return the profiles that a question is about. Raises ToolError when there are none, with what there is."""
     return typed(untyped(caller, question), question.profile_type)
 
 
-def untyped(caller: Caller, question: ProfileQuestion) -> Selection:
+def untyped(caller: Caller, question: ProfileArguments) -> Selection:
     """Return the profiles of every type that a question is about; there may be none."""
     start_ms, end_ms = range_ms(question.start, question.until, caller.now_ns)
     return Selection(caller.tenants, matchers_of(question.service), None, start_ms, end_ms)

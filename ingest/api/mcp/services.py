@@ -10,8 +10,8 @@ from typing import Annotated, Final
 from django.conf import settings
 from msgspec import Meta
 
-from ingest.api.mcp.questions import Caller, RangeQuestion, complete, moment, range_ms, short_type, span
-from ingest.api.mcp.text import Report, shown
+from ingest.api.mcp.questions import Caller, RangeArguments, complete, moment, range_ms, short_type, span
+from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import make_matcher
@@ -28,13 +28,13 @@ _STEPS, _LEAST_STEP_MS = 60, 60_000
 _CURRENT_MS: Final = 5 * 60_000
 
 
-class ListServices(RangeQuestion):
+class ListServices(RangeArguments):
     """The arguments of ``list_services``."""
 
     contains: Annotated[str, Meta(description="Only services with this text in their name.")] = ""
 
 
-def list_services(caller: Caller, ask: ListServices) -> Report:
+def list_services(caller: Caller, ask: ListServices) -> TextBuilder:
     """Return a line for each service with data in the range."""
     start_ms, end_ms = range_ms(ask.start, ask.until, caller.now_ns)
     everything = Selection(caller.tenants, (), None, start_ms, end_ms)
@@ -47,7 +47,7 @@ def list_services(caller: Caller, ask: ListServices) -> Report:
         for name, value in labels.items():
             found[service][name].add(value)
     wanted = sorted(name for name in found if ask.contains.lower() in name.lower())
-    report = Report(caller.link("explore", from_=start_ms, until=end_ms))
+    report = TextBuilder(caller.link("explore", from_=start_ms, until=end_ms))
     if not wanted:
         which = f" with {shown(ask.contains)!r} in its name" if ask.contains else ""
         report.add(f"No service{which} has data from {span(start_ms, end_ms)}. Call why_no_data to find out why.")

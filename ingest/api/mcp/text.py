@@ -15,7 +15,7 @@ _NOTE_BYTES = 120
 
 
 @dataclass(slots=True)
-class Report:
+class TextBuilder:
     """An answer while it is put together."""
 
     link: str = ""  #: of the page that shows a person the same

@@ -14,11 +14,11 @@ from ingest.api.mcp.comparison import Compare, compare
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
-from ingest.api.mcp.questions import Caller, FunctionQuestion, Question, ToolError
+from ingest.api.mcp.questions import Caller, FunctionArguments, ToolArguments, ToolError
 from ingest.api.mcp.services import ListServices, list_services
-from ingest.api.mcp.text import DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, Report
+from ingest.api.mcp.text import DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, TextBuilder
 from ingest.profiles.units import no_count, parse_count
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 
 log = structlog.get_logger(__name__)
 
@@ -38,8 +38,8 @@ class Tool:
     name: str
     title: str
     description: str
-    question: type[Question]
-    answer: Callable[[Caller, Any], Report]
+    question: type[ToolArguments]
+    answer: Callable[[Caller, Any], TextBuilder]
 
 
 TOOLS: Final = (
@@ -73,14 +73,14 @@ TOOLS: Final = (
         "Callers and callees of a function",
         "Shows who calls a function and what it calls, each with its share, and the most expensive stack that leads to "
         "it. Answers: why is this function called so much, and where does its time go?",
-        FunctionQuestion,
+        FunctionArguments,
         function_neighbors,
     ),
     Tool(
         "function_lines",
         "Source lines of a function",
         "Lists the source files and lines at which a function spends its time. Read these lines before changing code.",
-        FunctionQuestion,
+        FunctionArguments,
         function_lines,
     ),
     Tool(
@@ -127,16 +127,16 @@ class Tools:
             question = read_arguments(tool.question, arguments)
             max_bytes = min(max(question.max_bytes, LEAST_BYTES), MOST_BYTES)
             return _result(tool.answer(self._caller, question).text(max_bytes))
-        except (ToolError, QueryRefused) as error:
+        except (ToolError, QueryRejectedError) as error:
             return _failure(str(error))
-        except Unavailable as error:
+        except UnavailableError as error:
             return _failure(f"{error} The request is valid: retry it shortly.")
         except Exception as error:
             log.error("tool_failed", tool=name, exc_info=error)
             return _failure("Internal server error; see the server's log.")
 
 
-def read_arguments(question: type[Question], arguments: Mapping[str, Any]) -> Question:
+def read_arguments(question: type[ToolArguments], arguments: Mapping[str, Any]) -> ToolArguments:
     """Return the arguments of a tool. Numbers may be texts and the other way around; null is an argument left out."""
     fields = msgspec.structs.fields(question)
     counts = {field.encode_name for field in fields if int in (field.type, *get_args(field.type))}
@@ -180,7 +180,7 @@ def _listing() -> list[dict[str, Any]]:
     ]
 
 
-def _schema(question: type[Question]) -> dict[str, Any]:
+def _schema(question: type[ToolArguments]) -> dict[str, Any]:
     _, parts = msgspec.json.schema_components([question])
     schema = parts[question.__name__]
     return {name: schema[name] for name in ("type", "properties", "required", "additionalProperties") if name in schema}

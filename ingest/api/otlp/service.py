@@ -12,11 +12,11 @@ from ingest.api.otlp.json_request import metrics_of, proto_of
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread
 from ingest.api.rpc.codec import Codec, MessageBody
 from ingest.api.rpc.errors import refused
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.reasons import Rejection
 
 
-def _origin(call: Call) -> PushOrigin:
+def _origin(call: RpcCall) -> PushOrigin:
     return PushOrigin(call.tenant, Endpoint.OTLP, call.user_agent, call.body_bytes)
 
 
@@ -34,7 +34,7 @@ def _service(
     return Rpc(
         path=f"opentelemetry.proto.collector.{path}/Export",
         request_type=bytes,
-        handler=lambda call, message: Reply(MessageBody(export(_origin(call), message))),
+        handler=lambda call, message: RpcResponse(MessageBody(export(_origin(call), message))),
         max_body_bytes=max_body_bytes,
         on_unread=lambda call, rejection: refuse_unread(_origin(call), rejection),
         scope=Scope.PUSH,

@@ -14,12 +14,12 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.access.types import Principal
-from ingest.alertmanager.config import BLANK, MAX_BYTES, BadConfig, parse_config
+from ingest.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, parse_config
 from ingest.api.access.credentials import principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.prometheus import answers
 from ingest.api.prometheus.rules import actor_in, yaml_answer
 from ingest.api.prometheus.view import PrometheusView
@@ -39,7 +39,7 @@ _BLANK_STATUS: Final = {
 }
 
 
-class _SwitchedOff(Exception):
+class _DisabledError(Exception):
     """The server runs no Alertmanagers."""
 
 
@@ -53,13 +53,13 @@ class _AlertmanagerView(PrometheusView):
         self.scope = self.reading_scope if request.method in ("GET", "HEAD") else Scope.ADMIN
         super().initial(request, *args, **kwargs)
         if not settings.INGEST.alertmanager_program:
-            raise _SwitchedOff
+            raise _DisabledError
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
-        if isinstance(exc, _SwitchedOff):  # no 404: of that mimirtool does not show the text
+        if isinstance(exc, _DisabledError):  # no 404: of that mimirtool does not show the text
             return answers.failure(412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM.")
-        if isinstance(exc, BadConfig):
+        if isinstance(exc, InvalidConfigError):
             return answers.failure(400, "bad_data", str(exc))
         return super().handle_exception(exc)
 
@@ -67,7 +67,7 @@ class _AlertmanagerView(PrometheusView):
         """Return the body of the request."""
         body = read_body(request.META, MAX_BYTES)
         if isinstance(body, Rejection):
-            raise Refused(body)
+            raise RequestRejectedError(body)
         return body
 
     def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
@@ -101,7 +101,7 @@ class ConfigView(_AlertmanagerView):
         """Replace the configuration by `alertmanager_config` and `template_files`; answers once it is in force."""
         text = settings_text(self.body(request))
         if isinstance(text, Rejection):
-            raise BadConfig(text.message)
+            raise InvalidConfigError(text.message)
         load_config(self.tenant(), parse_config(text), actor_in(request))
         return HttpResponse(status=201)
 
@@ -112,7 +112,7 @@ class ConfigView(_AlertmanagerView):
         return HttpResponse()
 
 
-class StatusView(_AlertmanagerView):
+class AlertmanagerStatusView(_AlertmanagerView):
     """The state of a tenant's Alertmanager."""
 
     schema: Any = None  # Alertmanager describes its API itself

@@ -13,7 +13,7 @@ from rest_framework.request import Request
 from ingest.api.http.json_answers import json_response
 from ingest.api.prometheus import answers, shapes
 from ingest.api.prometheus.names import unescaped
-from ingest.api.prometheus.view import LIMIT, BadParameter, PrometheusView, both, selected
+from ingest.api.prometheus.view import LIMIT, BadParameterError, PrometheusView, both, selected
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Labels
 
@@ -34,14 +34,14 @@ class _CountView(PrometheusView):
         """Return the number of entries that each list is to have."""
         wanted = self.limit(request, default=_TOP)
         if not 0 < wanted <= _MOST:
-            raise BadParameter(f"invalid parameter 'limit': it has to be from 1 to {_MOST}")
+            raise BadParameterError(f"invalid parameter 'limit': it has to be from 1 to {_MOST}")
         return wanted
 
 
-class StatusView(_CountView):
+class TsdbStatusView(_CountView):
     """Sizes of what is stored."""
 
-    @extend_schema(operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: shapes.PrometheusAnswer})
+    @extend_schema(operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: shapes.PrometheusResponse})
     def get(self, request: Request) -> HttpResponse:
         """Count the active series, by metric, label and value, the largest first."""
         found, top = self.active(request, "{}"), self.limit(request) or _TOP_OF_STATUS
@@ -68,7 +68,7 @@ class LabelNamesCountView(_CountView):
     @extend_schema(
         operation_id="cardinalityLabelNames",
         parameters=[OpenApiParameter("selector"), LIMIT],
-        responses={200: shapes.CardinalityAnswer},
+        responses={200: shapes.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the values of each label of the active series, the largest first."""
@@ -88,13 +88,13 @@ class LabelValuesCountView(_CountView):
     @extend_schema(
         operation_id="cardinalityLabelValues",
         parameters=[OpenApiParameter("label_names[]", many=True, required=True), OpenApiParameter("selector"), LIMIT],
-        responses={200: shapes.CardinalityAnswer},
+        responses={200: shapes.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the active series of each value of the named labels, the largest first."""
         names = [unescaped(name) for name in self.given(request).getlist("label_names[]")]
         if not names:
-            raise BadParameter("'label_names[]' param is required")
+            raise BadParameterError("'label_names[]' param is required")
         found = self.active(request, self.given(request).get("selector", "{}"))
         counts: dict[str, Counter[str]] = defaultdict(Counter)
         for name, value in (pair for labels in found for pair in labels if pair[0] in names):
@@ -120,13 +120,13 @@ class ActiveSeriesView(_CountView):
     @extend_schema(
         operation_id="cardinalityActiveSeries",
         parameters=[OpenApiParameter("selector", required=True)],
-        responses={200: shapes.CardinalityAnswer},
+        responses={200: shapes.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the active series that a selector matches."""
         text = self.given(request).get("selector")
         if not text:
-            raise BadParameter("'selector' param is required")
+            raise BadParameterError("'selector' param is required")
         return json_response({"data": [dict(labels) for labels in self.active(request, text)]})
 
     post = both(get)

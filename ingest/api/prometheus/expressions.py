@@ -14,7 +14,7 @@ from rest_framework.fields import BooleanField
 from rest_framework.request import Request
 
 from ingest.api.prometheus import answers, shapes
-from ingest.api.prometheus.view import DAY_MS, LIMIT, RANGE, TIME, BadParameter, PrometheusView, both
+from ingest.api.prometheus.view import DAY_MS, LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
 from ingest.profiles.units import no_duration, parse_duration
 from ingest.promql.evaluate import Evaluator, Range
@@ -61,13 +61,13 @@ class _ExpressionView(PrometheusView):
         return answers.success(found, warnings=[*gaps, *notes.warnings, *cut], infos=notes.infos)
 
 
-class QueryView(_ExpressionView):
+class InstantQueryView(_ExpressionView):
     """PromQL at one moment."""
 
     @extend_schema(
         operation_id="prometheusQuery",
         parameters=[_QUERY, OpenApiParameter("time", description=TIME), LIMIT, _PARTIAL],
-        responses={200: shapes.ExpressionAnswer},
+        responses={200: shapes.ExpressionResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at one moment, by default now."""
@@ -84,7 +84,7 @@ class QueryView(_ExpressionView):
     post = both(get)
 
 
-class RangeView(_ExpressionView):
+class RangeQueryView(_ExpressionView):
     """PromQL over time."""
 
     @extend_schema(
@@ -96,7 +96,7 @@ class RangeView(_ExpressionView):
             LIMIT,
             _PARTIAL,
         ],
-        responses={200: shapes.ExpressionAnswer},
+        responses={200: shapes.ExpressionResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at each step of a range."""
@@ -105,11 +105,13 @@ class RangeView(_ExpressionView):
         seconds = float(text) if _DECIMAL.fullmatch(text) else parse_duration(text)
         step_ms = round(1000 * (seconds or 0))
         if step_ms <= 0:
-            raise BadParameter(f"invalid parameter 'step': {no_duration(text) if seconds is None else 'it is zero'}")
+            raise BadParameterError(
+                f"invalid parameter 'step': {no_duration(text) if seconds is None else 'it is zero'}"
+            )
         if end_ms < start_ms:
-            raise BadParameter("invalid parameter 'end': end timestamp must not be before start time")
+            raise BadParameterError("invalid parameter 'end': end timestamp must not be before start time")
         if (end_ms - start_ms) // step_ms > _MAX_STEPS:
-            raise BadParameter(f"more than {_MAX_STEPS} points per line; choose a longer step")
+            raise BadParameterError(f"more than {_MAX_STEPS} points per line; choose a longer step")
         when = Range(start_ms, end_ms, step_ms)
         query = self.given(request).get("query", "")
         evaluator = Evaluator(self.source(), when)
@@ -119,7 +121,7 @@ class RangeView(_ExpressionView):
         else:
             value, kept = get_kept_steps().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
-            raise BadParameter("a range query cannot return a string")
+            raise BadParameterError("a range query cannot return a string")
         response = self.result(request, answers.over_time(value, when), evaluator)
         response["Phlare-Kept-Steps"] = str(kept)
         return response
@@ -130,7 +132,7 @@ class RangeView(_ExpressionView):
 def _drawable(query: str) -> ast.Expr:
     expression = parse(query)
     if is_range(expression):
-        raise BadParameter("a range query cannot return a range vector; wrap it in a function such as rate()")
+        raise BadParameterError("a range query cannot return a range vector; wrap it in a function such as rate()")
     return expression
 
 
@@ -138,7 +140,7 @@ class ExemplarsView(PrometheusView):
     """Exemplars."""
 
     @extend_schema(
-        operation_id="prometheusExemplars", parameters=[_QUERY, *RANGE], responses={200: shapes.PrometheusAnswer}
+        operation_id="prometheusExemplars", parameters=[_QUERY, *RANGE], responses={200: shapes.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the exemplars of all series that an expression selects."""
@@ -153,7 +155,9 @@ class ExemplarsView(PrometheusView):
 class FormatView(PrometheusView):
     """An expression, written anew."""
 
-    @extend_schema(operation_id="prometheusFormatQuery", parameters=[_QUERY], responses={200: shapes.PrometheusAnswer})
+    @extend_schema(
+        operation_id="prometheusFormatQuery", parameters=[_QUERY], responses={200: shapes.PrometheusResponse}
+    )
     def get(self, request: Request) -> HttpResponse:
         """Return an expression with the spaces and lines that it is read best with."""
         return answers.success(parse(self.given(request).get("query", "")).prettify())
@@ -164,7 +168,7 @@ class FormatView(PrometheusView):
 class ParseView(PrometheusView):
     """An expression as a tree."""
 
-    @extend_schema(operation_id="prometheusParseQuery", parameters=[_QUERY], responses={200: shapes.PrometheusAnswer})
+    @extend_schema(operation_id="prometheusParseQuery", parameters=[_QUERY], responses={200: shapes.PrometheusResponse})
     def get(self, request: Request) -> HttpResponse:
         """Return the parts of an expression, each with its own parts."""
         return answers.success(tree(parse(self.given(request).get("query", ""))))

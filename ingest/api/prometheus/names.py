@@ -31,11 +31,11 @@ def _character(found: re.Match[str]) -> str:
     return chr(min(int(found[1], 16), 0x10FFFF)) if found[1] else found[0][0]
 
 
-class SeriesView(PrometheusView):
+class PrometheusSeriesView(PrometheusView):
     """Series."""
 
     @extend_schema(
-        operation_id="prometheusSeries", parameters=[MATCH, *RANGE, LIMIT], responses={200: shapes.PrometheusAnswer}
+        operation_id="prometheusSeries", parameters=[MATCH, *RANGE, LIMIT], responses={200: shapes.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the label sets of the selected series."""
@@ -50,7 +50,7 @@ class LabelsView(PrometheusView):
     @extend_schema(
         operation_id="prometheusLabels",
         parameters=[MATCH, *RANGE, LIMIT],
-        responses={200: shapes.PrometheusNamesAnswer},
+        responses={200: shapes.PrometheusNamesResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the names of the labels of the selected series."""
@@ -60,13 +60,13 @@ class LabelsView(PrometheusView):
     post = both(get)
 
 
-class LabelValuesView(PrometheusView):
+class PrometheusLabelValuesView(PrometheusView):
     """Values of a label."""
 
     @extend_schema(
         operation_id="prometheusLabelValues",
         parameters=[MATCH, *RANGE, LIMIT],
-        responses={200: shapes.PrometheusNamesAnswer},
+        responses={200: shapes.PrometheusNamesResponse},
     )
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of a label of the selected series."""
@@ -85,7 +85,7 @@ class MetadataView(PrometheusView):
     @extend_schema(
         operation_id="prometheusMetadata",
         parameters=[OpenApiParameter("metric"), LIMIT, OpenApiParameter("limit_per_metric", int)],
-        responses={200: shapes.PrometheusAnswer},
+        responses={200: shapes.PrometheusResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Describe the metrics, or the one that ``metric`` names."""
@@ -99,7 +99,7 @@ class MetadataView(PrometheusView):
 class BuildInfoView(PrometheusView):
     """The version."""
 
-    @extend_schema(operation_id="prometheusBuildInfo", responses={200: shapes.PrometheusAnswer})
+    @extend_schema(operation_id="prometheusBuildInfo", responses={200: shapes.PrometheusResponse})
     def get(self, _request: Request) -> HttpResponse:
         """Name the version of Prometheus whose API this is. Grafana changes rules where it finds the feature."""
         features = {"ruler_config_api": "true"}

@@ -9,12 +9,12 @@ from django.http import HttpResponse
 from rest_framework.request import Request
 
 from ingest.api.http.body import read_body
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.prometheus.view import PrometheusView
-from ingest.profiles.formats.remote_read import Wanted, packed_response, read_request, written_series
+from ingest.profiles.formats.remote_read import RemoteReadQuery, packed_response, read_request, written_series
 from ingest.profiles.formats.remote_write import unpack_snappy
 from ingest.profiles.reasons import Rejection
-from ingest.promql.series import Series, TooManySamples
+from ingest.promql.series import Series, TooManySamplesError
 from ingest.querier.samples import StoredSamples
 
 #: A request has some selectors.
@@ -34,21 +34,23 @@ class ReadView(PrometheusView):
         message = body if isinstance(body, Rejection) else unpack_snappy(body, _MAX_BYTES)
         wanted = message if isinstance(message, Rejection) else read_request(message)
         if isinstance(wanted, Rejection):
-            raise Refused(wanted)
+            raise RequestRejectedError(wanted)
         found = _select(self.source().stored, wanted)
         written = packed_response(map(_written, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})
 
 
-def _select(stored: StoredSamples, queries: Sequence[Wanted]) -> list[Series]:
-    """Return the result of each query. Raises TooManySamples if together they exceed the limit of a single one."""
+def _select(stored: StoredSamples, queries: Sequence[RemoteReadQuery]) -> list[Series]:
+    """Return the result of each query. Raises TooManySamplesError if together they exceed the limit of a single one."""
     results: list[Series] = []
     samples = 0
     for query in queries:
         results.append(stored.select([query.matchers], query.start_ms - 1, query.end_ms))
         samples += _weight(results[-1])
         if samples > MAX_SAMPLES and len(results) > 1:
-            raise TooManySamples(f"the queries match more than {MAX_SAMPLES} samples together; send them separately")
+            raise TooManySamplesError(
+                f"the queries match more than {MAX_SAMPLES} samples together; send them separately"
+            )
     return results
 
 

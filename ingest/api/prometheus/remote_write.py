@@ -39,7 +39,7 @@ _RETRY_AFTER_SECONDS = 2
 _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 
 
-class _Written(NamedTuple):
+class _WriteCounts(NamedTuple):
     """How much need not be sent again, by the words of the headers."""
 
     samples: int = 0
@@ -68,31 +68,31 @@ def _answer(request: HttpRequest) -> HttpResponse:
     except Exception:
         logger.exception("remote write failed")
         response = _refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
-        written = _Written()
+        written = _WriteCounts()
     if version == _VERSION_2:
         for what, count in written._asdict().items():
             response[_WRITTEN.format(what.title())] = str(count)
     return response
 
 
-def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _Written]:
+def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _WriteCounts]:
     """Return the answer, and what was written."""
     environ = request.META
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return _refused(tenant), _Written()
+        return _refused(tenant), _WriteCounts()
     origin = PushOrigin(tenant, Endpoint.WRITE, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     max_bytes = min(processes.get_limits(tenant).ingestion_body_limit_bytes, MAX_BATCH_BYTES)
     message = _message(request, version, max_bytes)
     if isinstance(message, Rejection):
         refuse_unread(origin, message)
-        return _refused(message), _Written()
+        return _refused(message), _WriteCounts()
     result = store_samples(origin, message, _READERS[version])
     if result.request_rejection is not None:
-        return _refused(result.request_rejection, result.retry_after_seconds), _Written()
+        return _refused(result.request_rejection, result.retry_after_seconds), _WriteCounts()
     samples = sum(item.samples for item in result.items) + result.passed_over
-    return _told(result), _Written(samples - result.histograms, result.histograms, result.exemplars)
+    return _told(result), _WriteCounts(samples - result.histograms, result.histograms, result.exemplars)
 
 
 def _message(request: HttpRequest, version: str, max_bytes: int) -> bytes | Rejection:

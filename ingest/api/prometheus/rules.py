@@ -17,15 +17,15 @@ from ingest.access.types import UNKNOWN, Principal
 from ingest.api.access.credentials import actor_of, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.prometheus import answers
-from ingest.api.prometheus.shapes import PrometheusAnswer
-from ingest.api.prometheus.view import BadParameter, PrometheusView, both
+from ingest.api.prometheus.shapes import PrometheusResponse
+from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RuleState, lag_ms
-from ingest.rules.groups import MAX_CHARS, BadRules, Group, Rule, group_document, parse_group, yaml_text
+from ingest.rules.groups import MAX_CHARS, Group, InvalidRulesError, Rule, group_document, parse_group, yaml_text
 from ingest.rules.notices import explore_path, timestamp
 from ingest.rules.template_functions import shown
 from ingest.wiring.rules import (
@@ -48,7 +48,7 @@ class RulesView(PrometheusView):
             *(OpenApiParameter(name, many=True) for name in ("rule_name[]", "rule_group[]", "file[]")),
             OpenApiParameter("exclude_alerts", bool),
         ],
-        responses=PrometheusAnswer,
+        responses=PrometheusResponse,
     )
     def get(self, request: Request) -> HttpResponse:
         """List rules with their state and their alerts. Alerts have the path of the page with their profiles, groups
@@ -57,7 +57,7 @@ class RulesView(PrometheusView):
         given = self.given(request)
         kind = given.get("type", "")
         if kind not in ("", "alert", "record"):
-            raise BadParameter(f"invalid parameter 'type': {kind[:40]!r}")
+            raise BadParameterError(f"invalid parameter 'type': {kind[:40]!r}")
         chosen = _chosen(given.getlist("rule_name[]"))
         in_group, in_file = _chosen(given.getlist("rule_group[]")), _chosen(given.getlist("file[]"))
         with_alerts = given.get("exclude_alerts", "") not in ("true", "1")
@@ -82,7 +82,7 @@ class RulesView(PrometheusView):
 class AlertsView(PrometheusView):
     """Alerts."""
 
-    @extend_schema(operation_id="prometheusAlerts", responses=PrometheusAnswer)
+    @extend_schema(operation_id="prometheusAlerts", responses=PrometheusResponse)
     def get(self, _request: Request) -> HttpResponse:
         """List the alerts that are pending or firing."""
         found = [
@@ -104,11 +104,11 @@ class _ConfigView(PrometheusView):
         self.scope = Scope.QUERY if request.method == "GET" else Scope.ADMIN
         super().initial(request, *args, **kwargs)
         if any("\0" in name for name in kwargs.values()):
-            raise BadParameter("names cannot contain the NUL character")
+            raise BadParameterError("names cannot contain the NUL character")
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
-        if isinstance(exc, BadRules):
+        if isinstance(exc, InvalidRulesError):
             return answers.failure(400, "bad_data", str(exc))
         if isinstance(exc, ValidationError):
             return answers.failure(400, "bad_data", " ".join(exc.messages))
@@ -131,10 +131,10 @@ class _ConfigView(PrometheusView):
         """Add the group of the body to a namespace, or replace the one of its name."""
         body = read_body(request.META, MAX_CHARS)
         if isinstance(body, Rejection):
-            raise Refused(body)
+            raise RequestRejectedError(body)
         text = settings_text(body)
         if isinstance(text, Rejection):
-            raise BadRules(text.message)
+            raise InvalidRulesError(text.message)
         group = parse_group(text)
         save_groups(self.tenant(), namespace, [group], actor_in(request))
         return _accepted()
@@ -160,13 +160,13 @@ class NamespaceView(_ConfigView):
     @extend_schema(
         operation_id="setRuleGroup",
         request={"application/yaml": OpenApiTypes.OBJECT, "application/octet-stream": OpenApiTypes.BINARY},
-        responses={202: PrometheusAnswer},
+        responses={202: PrometheusResponse},
     )
     def post(self, request: Request, namespace: str) -> HttpResponse:
         """Add a group, given as YAML, or replace the one of its name."""
         return self.set_group(request, namespace)
 
-    @extend_schema(operation_id="deleteRuleNamespace", responses={202: PrometheusAnswer})
+    @extend_schema(operation_id="deleteRuleNamespace", responses={202: PrometheusResponse})
     def delete(self, request: Request, namespace: str) -> HttpResponse:
         """Delete all groups of a namespace."""
         return self.delete_of(request, namespace, None)
@@ -191,7 +191,7 @@ class GroupView(_ConfigView):
         """Add a group to a namespace such as ``alloy/default/rules``: groups themselves are not posted to."""
         return self.set_group(request, f"{namespace}/{name}")
 
-    @extend_schema(operation_id="deleteRuleGroup", responses={202: PrometheusAnswer})
+    @extend_schema(operation_id="deleteRuleGroup", responses={202: PrometheusResponse})
     def delete(self, request: Request, namespace: str, name: str) -> HttpResponse:
         """Delete a group."""
         return self.delete_of(request, *self._meant(namespace, name))
@@ -207,7 +207,7 @@ class GroupView(_ConfigView):
         found: set[tuple[str, str | None]] = {one for one in groups if "/".join(one) == address}
         found |= {(namespace, None) for namespace, _ in groups if namespace == address}
         if len(found) > 1:
-            raise BadParameter(f"{address} matches several namespaces or groups; rename one of them")
+            raise BadParameterError(f"{address} matches several namespaces or groups; rename one of them")
         return next(iter(found), (first, rest))
 
 

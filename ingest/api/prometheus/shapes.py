@@ -5,36 +5,36 @@ from __future__ import annotations
 from drf_spectacular.utils import PolymorphicProxySerializer
 from rest_framework import serializers
 
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 
 
-class PrometheusAnswer(serializers.Serializer):
+class PrometheusResponse(serializers.Serializer):
     """An answer as Prometheus gives it."""
 
     status = serializers.CharField(help_text="`success`.")
     data = serializers.JSONField(allow_null=True)
 
 
-class PrometheusNamesAnswer(PrometheusAnswer):
+class PrometheusNamesResponse(PrometheusResponse):
     """Names or values of labels."""
 
     data = serializers.ListField(child=serializers.CharField())
 
 
-class ResultAnswer(serializers.Serializer):
+class ResultResponse(serializers.Serializer):
     """The result of an expression."""
 
     resultType = serializers.ChoiceField(["matrix", "vector", "scalar", "string"])
     result = serializers.JSONField()
 
 
-class ExpressionAnswer(PrometheusAnswer):
+class ExpressionResponse(PrometheusResponse):
     """Result of an expression."""
 
-    data = ResultAnswer()
+    data = ResultResponse()
 
 
-class CardinalityAnswer(serializers.Serializer):
+class CardinalityResponse(serializers.Serializer):
     """Numbers of series and values, in the form that Mimir gives them."""
 
     label_names_count = serializers.IntegerField(required=False)
@@ -45,7 +45,7 @@ class CardinalityAnswer(serializers.Serializer):
     data = serializers.ListField(child=serializers.DictField(), required=False)
 
 
-class FailureAnswer(serializers.Serializer):
+class FailureResponse(serializers.Serializer):
     """An error as Prometheus gives it."""
 
     status = serializers.CharField(help_text="`error`.")
@@ -54,4 +54,6 @@ class FailureAnswer(serializers.Serializer):
 
 
 #: Whoever may not ask is told as on every route.
-FAILURE = PolymorphicProxySerializer("PrometheusFailure", [FailureAnswer, ErrorAnswer], resource_type_field_name=None)
+FAILURE = PolymorphicProxySerializer(
+    "PrometheusFailure", [FailureResponse, ErrorResponse], resource_type_field_name=None
+)

@@ -14,7 +14,7 @@ from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
-from ingest.api.http.refusals import Refused, handle
+from ingest.api.http.refusals import RequestRejectedError, handle
 from ingest.api.prometheus import answers, shapes
 from ingest.api.rest.parameters import Parameters
 from ingest.api.rest.view import ApiView
@@ -24,7 +24,7 @@ from ingest.profiles.units import no_time, parse_time_ns
 from ingest.promql.series import Labels, QueryError, QuerySyntaxError
 from ingest.promql.syntax import conditions, parse
 from ingest.querier.samples import AllMetrics
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring.metrics import get_metrics
 
 _NS_PER_MS = 1_000_000
@@ -42,7 +42,7 @@ MATCH = OpenApiParameter("match[]", many=True, description="Selectors of series.
 _OF_ACCESS = frozenset({Reason.UNAUTHENTICATED, Reason.FORBIDDEN})
 
 
-class BadParameter(Exception):
+class BadParameterError(Exception):
     """A parameter that cannot be read."""
 
 
@@ -61,13 +61,13 @@ class PrometheusView(ApiView):
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
-        if isinstance(exc, BadParameter | QuerySyntaxError):
+        if isinstance(exc, BadParameterError | QuerySyntaxError):
             return answers.failure(400, "bad_data", str(exc))
-        if isinstance(exc, Unavailable):
+        if isinstance(exc, UnavailableError):
             return answers.failure(503, "unavailable", str(exc))
         if isinstance(exc, QueryError):
             return answers.failure(422, "execution", str(exc))
-        if isinstance(exc, Refused | QueryRefused) and exc.rejection.reason not in _OF_ACCESS:
+        if isinstance(exc, RequestRejectedError | QueryRejectedError) and exc.rejection.reason not in _OF_ACCESS:
             return answers.failure(422, "execution", exc.rejection.message)
         return handle(exc, self.request)
 
@@ -85,14 +85,14 @@ class PrometheusView(ApiView):
             return int(text) * 1000
         moment_ns = parse_time_ns(text, time.time_ns())
         if moment_ns is None:
-            raise BadParameter(f"invalid parameter {name!r}: {no_time(text)}")
+            raise BadParameterError(f"invalid parameter {name!r}: {no_time(text)}")
         return moment_ns // _NS_PER_MS
 
     def limit(self, request: Request, name: str = "limit", default: int = 0) -> int:
         """Return the most entries that the client wants; 0 = all."""
         text = self.given(request).get(name) or str(default)
         if not (text.isascii() and text.isdecimal()) or len(text) > 18:
-            raise BadParameter(f"invalid parameter {name!r}: {text[:40]!r} is not a non-negative integer")
+            raise BadParameterError(f"invalid parameter {name!r}: {text[:40]!r} is not a non-negative integer")
         return int(text)
 
     def source(self) -> AllMetrics:
@@ -117,7 +117,7 @@ def selected(text: str) -> Sequence[Sequence[Matcher]]:
         return [[]]
     expression = parse(text)
     if not isinstance(expression, ast.VectorSelector):
-        raise BadParameter(f"{text[:200]} is not a series selector")
+        raise BadParameterError(f"{text[:200]} is not a series selector")
     return conditions(expression)
 
 

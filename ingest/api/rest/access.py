@@ -17,11 +17,11 @@ from ingest.api.access.administrators import administrator_of
 from ingest.api.access.credentials import SESSION_TENANT, actor_of, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.rest import access_shapes as shapes
 from ingest.api.rest.ring import AdministrationView
 from ingest.api.rest.ring_shapes import LinesQuery
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.models import AuditEntry
 from ingest.profiles.reasons import Reason, Rejection
@@ -36,7 +36,7 @@ from ingest.wiring.access import (
     unsaved_token,
 )
 
-_ERRORS = {400: ErrorAnswer, 401: ErrorAnswer, 403: ErrorAnswer}
+_ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 _AUDIT_FIELDS = ("at", "actor", "action", "instance", "tenant", "outcome", "detail", "source")
 
 
@@ -45,7 +45,7 @@ class WhoView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="whoami", responses={200: shapes.WhoAnswer, 401: ErrorAnswer})
+    @extend_schema(operation_id="whoami", responses={200: shapes.WhoResponse, 401: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """Return the user or token of the request, and its rights in each tenant."""
         return json_response(_who(_principal(request._request) if settings.ACCESS_ENABLED else Principal("")))
@@ -60,18 +60,18 @@ class ChooseTenantView(ApiView):
         operation_id="chooseTenant",
         request=None,
         parameters=[shapes.ChooseTenantQuery],
-        responses={200: shapes.WhoAnswer, **_ERRORS},
+        responses={200: shapes.WhoResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
         """Have this session work with one of the user's tenants, where a request names none."""
         if not settings.ACCESS_ENABLED:
-            raise Refused(
+            raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "Access control is off: set the tenant in the X-Scope-OrgID header.")
             )
         tenant = self.read_query(shapes.ChooseTenantQuery)["tenant"]
         principal = _principal(request._request)
         if not any(principal.may(tenant, scope) for scope in Scope):
-            raise Refused(Rejection(Reason.FORBIDDEN, f"{principal.name} has no role in tenant {tenant}."))
+            raise RequestRejectedError(Rejection(Reason.FORBIDDEN, f"{principal.name} has no role in tenant {tenant}."))
         request._request.session[SESSION_TENANT] = tenant
         return json_response({**_who(principal), "tenant": tenant})
 
@@ -91,14 +91,14 @@ class TenantAdminView(ApiView):
             return
         actor = administrator_of(request._request)
         if isinstance(actor, Rejection):
-            raise Refused(actor)
+            raise RequestRejectedError(actor)
         self.actor = actor
 
 
 class TokensView(TenantAdminView):
     """API tokens."""
 
-    @extend_schema(operation_id="tokens", responses={200: shapes.TokensAnswer, **_ERRORS})
+    @extend_schema(operation_id="tokens", responses={200: shapes.TokensResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the tenant's tokens, including expired and revoked ones."""
         tokens = [token_document(token) for token in list_tokens(self.tenant())]
@@ -108,7 +108,7 @@ class TokensView(TenantAdminView):
         operation_id="createToken",
         request=None,
         parameters=[shapes.CreateTokenQuery],
-        responses={201: shapes.NewTokenAnswer, **_ERRORS},
+        responses={201: shapes.NewTokenResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
         """Make a token. It is in the answer and is never shown again; it works within seconds."""
@@ -121,7 +121,7 @@ class TokensView(TenantAdminView):
         try:
             text = create_token(token, self.actor)
         except ValidationError as error:
-            raise Refused(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
         response = json_response({**token_document(token), "token": text, **novelty}, status=201)
         response["Cache-Control"] = "no-store"
         return response
@@ -130,13 +130,13 @@ class TokensView(TenantAdminView):
 class TokenView(TenantAdminView):
     """One API token."""
 
-    @extend_schema(operation_id="revokeToken", responses={200: shapes.TokenAnswer, **_ERRORS, 404: ErrorAnswer})
+    @extend_schema(operation_id="revokeToken", responses={200: shapes.TokenResponse, **_ERRORS, 404: ErrorResponse})
     def delete(self, request: Request, prefix: str) -> HttpResponse:
         """Revoke a token of the tenant, for good. Again changes nothing."""
         tenant, prefix = self.tenant(), token_name(prefix)
         token = find_token_by_prefix(prefix)
         if token is None or token.tenant != tenant:
-            raise Refused(Rejection(Reason.NOT_FOUND, f"Tenant {tenant} has no token {prefix}."))
+            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"Tenant {tenant} has no token {prefix}."))
         revoke_token(token, self.actor)
         return json_response(token_document(token))
 
@@ -147,7 +147,7 @@ class AccessLogView(AdministrationView):
     @extend_schema(
         operation_id="audit",
         parameters=[LinesQuery],
-        responses={200: shapes.AccessLogAnswer, 401: ErrorAnswer, 403: ErrorAnswer},
+        responses={200: shapes.AccessLogResponse, 401: ErrorResponse, 403: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List who did what, or tried to, newest first: tokens, roles, settings, ingesters, refused access."""
@@ -165,7 +165,7 @@ def _novelty(tenant: str) -> dict[str, object]:
 def _principal(request: HttpRequest) -> Principal:
     found = principal_of(request)
     if isinstance(found, Rejection):
-        raise Refused(found)
+        raise RequestRejectedError(found)
     return found
 
 

@@ -63,14 +63,14 @@ class CreateTokenQuery(serializers.Serializer):
     )
 
 
-class GrantAnswer(serializers.Serializer):
+class GrantResponse(serializers.Serializer):
     """Rights in one tenant."""
 
     tenant = serializers.CharField()
     scopes = serializers.ListField(child=serializers.CharField(), help_text="Any of push, query and admin.")
 
 
-class WhoAnswer(serializers.Serializer):
+class WhoResponse(serializers.Serializer):
     """Sender of the request, and its rights."""
 
     access_enabled = serializers.BooleanField(help_text="Off: every request may do everything.")
@@ -79,10 +79,10 @@ class WhoAnswer(serializers.Serializer):
     is_operator = serializers.BooleanField(help_text="Full access to every tenant.")
     is_staff = serializers.BooleanField(help_text="May see the installation's status and change the ring.")
     tenant = serializers.CharField(allow_blank=True, help_text="The tenant selected in the session.")
-    grants = GrantAnswer(many=True)
+    grants = GrantResponse(many=True)
 
 
-class TokenAnswer(serializers.Serializer):
+class TokenResponse(serializers.Serializer):
     """A token, without its secret."""
 
     prefix = serializers.CharField(help_text="Its first characters, which are not secret.")
@@ -96,7 +96,7 @@ class TokenAnswer(serializers.Serializer):
     last_used_at = serializers.DateTimeField(allow_null=True, help_text="Accurate to the hour.")
 
 
-class NoveltyAnswer(serializers.Serializer):
+class NoveltyResponse(serializers.Serializer):
     """State of a tenant's name: the first token or role of a new name creates the tenant, also of a misspelt one."""
 
     tenant_is_new = serializers.BooleanField(
@@ -105,19 +105,19 @@ class NoveltyAnswer(serializers.Serializer):
     similar_tenant = serializers.CharField(allow_blank=True, help_text="An existing tenant with a similar name.")
 
 
-class NewTokenAnswer(TokenAnswer, NoveltyAnswer):
+class NewTokenResponse(TokenResponse, NoveltyResponse):
     """A token that was just made."""
 
     token = serializers.CharField(help_text="The token itself. It is shown only once.")
 
 
-class TokensAnswer(NoveltyAnswer):
+class TokensResponse(NoveltyResponse):
     """The tokens of a tenant."""
 
-    tokens = TokenAnswer(many=True)
+    tokens = TokenResponse(many=True)
 
 
-class AccessLineAnswer(serializers.Serializer):
+class AccessLineResponse(serializers.Serializer):
     """One line of the audit log."""
 
     at = serializers.DateTimeField()
@@ -130,7 +130,7 @@ class AccessLineAnswer(serializers.Serializer):
     source = serializers.CharField(allow_blank=True)
 
 
-class AccessLogAnswer(serializers.Serializer):
+class AccessLogResponse(serializers.Serializer):
     """The latest lines of the audit log, newest first."""
 
-    entries = AccessLineAnswer(many=True)
+    entries = AccessLineResponse(many=True)

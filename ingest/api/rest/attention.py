@@ -10,17 +10,17 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.access.credentials import caller_of
-from ingest.api.rest.serializers import ErrorAnswer, ShownAnswer
+from ingest.api.rest.serializers import ErrorResponse, ShownResponse
 from ingest.api.rest.view import ApiView
-from ingest.attention.findings import Finding, Kind
+from ingest.attention.findings import Finding, FindingKind
 from ingest.wiring.attention import get_attention
 
 
-class FindingShownAnswer(serializers.Serializer):
+class FindingShownResponse(serializers.Serializer):
     """One sentence."""
 
     id = serializers.CharField(help_text="Stable identifier of the finding.")
-    kind = serializers.ChoiceField(choices=[kind.value for kind in Kind])
+    kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     text = serializers.CharField()
     advice = serializers.CharField(help_text="What to do, where that is known.")
     path = serializers.CharField(help_text="Page of this site with the explanation.")
@@ -28,10 +28,10 @@ class FindingShownAnswer(serializers.Serializer):
     is_aside = serializers.BooleanField(help_text="Whether the finding was dismissed and has not changed since.")
 
 
-class AttentionAnswer(ShownAnswer):
+class AttentionResponse(ShownResponse):
     """All there is to say, the worst first."""
 
-    findings = FindingShownAnswer(many=True)
+    findings = FindingShownResponse(many=True)
     judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were last analysed.")
     unknown = serializers.ListField(child=serializers.CharField(), help_text="Checks that failed, with the reasons.")
 
@@ -39,7 +39,7 @@ class AttentionAnswer(ShownAnswer):
 class AttentionView(ApiView):
     """What needs attention."""
 
-    @extend_schema(operation_id="attention", responses={200: AttentionAnswer, 400: ErrorAnswer, 503: ErrorAnswer})
+    @extend_schema(operation_id="attention", responses={200: AttentionResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """List what needs attention: alerts that fire, slower releases, unusual load, growing memory, refused senders
         and the state of the server.

@@ -10,13 +10,13 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.http.json_answers import json_response
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.debuginfo.types import DebugState
 from ingest.wiring.debuginfo import get_uploads
 
 
-class BinaryAnswer(serializers.Serializer):
+class BinaryResponse(serializers.Serializer):
     """One binary."""
 
     build_id = serializers.CharField(help_text="GNU build ID.")
@@ -31,16 +31,16 @@ class BinaryAnswer(serializers.Serializer):
     changed_at_ms = serializers.IntegerField()
 
 
-class BinariesAnswer(serializers.Serializer):
+class BinariesResponse(serializers.Serializer):
     """Binaries, those that changed last first."""
 
-    binaries = BinaryAnswer(many=True)
+    binaries = BinaryResponse(many=True)
 
 
 class BinariesView(ApiView):
     """Native binaries."""
 
-    @extend_schema(operation_id="binaries", responses={200: BinariesAnswer, 400: ErrorAnswer, 503: ErrorAnswer})
+    @extend_schema(operation_id="binaries", responses={200: BinariesResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """List the native binaries whose debug information was uploaded, or is missing in flame graphs."""
         return json_response({"binaries": [asdict(one) for one in get_uploads().all(self.tenant())]})

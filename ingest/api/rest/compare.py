@@ -13,9 +13,9 @@ from rest_framework.request import Request
 from ingest.api.http.json_answers import about_values
 from ingest.api.rest.export_shapes import DiffQuery
 from ingest.api.rest.fields import PercentageField
-from ingest.api.rest.serializers import ErrorAnswer, ValuesAnswer
+from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
-from ingest.profiles.comparison.comparison import Change, Finding, Verdict
+from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict, FunctionChange
 from ingest.profiles.comparison.sentence import functions_named, sentence
 from ingest.querier.types import Selection
 from ingest.wiring import processes
@@ -33,18 +33,18 @@ class CompareQuery(DiffQuery):
     )
 
 
-class SizeAnswer(serializers.Serializer):
+class SizeResponse(serializers.Serializer):
     """Size of a side."""
 
     profiles = serializers.IntegerField()
     total = serializers.IntegerField()
 
 
-class FindingAnswer(serializers.Serializer):
+class FindingResponse(serializers.Serializer):
     """A function whose share changed. Shares are of its total in all of a side."""
 
     function = serializers.CharField()
-    change = serializers.ChoiceField(choices=[one.value for one in Change])
+    change = serializers.ChoiceField(choices=[one.value for one in ChangeKind])
     left_share = serializers.FloatField()
     right_share = serializers.FloatField()
     points = serializers.FloatField(help_text="Difference in percentage points.")
@@ -55,16 +55,16 @@ class FindingAnswer(serializers.Serializer):
     )
 
 
-class CompareAnswer(ValuesAnswer):
+class CompareResponse(ValuesResponse):
     """Changes between two selections, and their causes."""
 
     sentence = serializers.CharField()
     named = serializers.ListField(child=serializers.CharField(), help_text="The functions in the sentence, in order.")
-    verdict = serializers.ChoiceField(choices=[one.value for one in Verdict])
+    verdict = serializers.ChoiceField(choices=[one.value for one in ComparisonVerdict])
     why_unsure = serializers.CharField(help_text="Empty unless the verdict is `unsure`.")
-    left = SizeAnswer()
-    right = SizeAnswer()
-    findings = FindingAnswer(many=True, help_text="Causes first, then the largest changes; at most 50.")
+    left = SizeResponse()
+    right = SizeResponse()
+    findings = FindingResponse(many=True, help_text="Causes first, then the largest changes; at most 50.")
     smallest_change_points = serializers.FloatField()
 
 
@@ -74,7 +74,7 @@ class CompareView(ApiView):
     @extend_schema(
         operation_id="compare",
         parameters=[CompareQuery],
-        responses={200: CompareAnswer, 400: ErrorAnswer, 503: ErrorAnswer},
+        responses={200: CompareResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Name the functions that changed between two selections, told from chance, and which of them are causes."""
@@ -101,5 +101,5 @@ def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
 
 
-def _finding(one: Finding) -> dict[str, Any]:
+def _finding(one: FunctionChange) -> dict[str, Any]:
     return {**asdict(one), "points": one.points}

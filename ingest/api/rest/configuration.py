@@ -11,14 +11,14 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 
 _YAML = "application/yaml"
 _ANSWERS = {
     (200, _YAML): {"type": "object", "additionalProperties": {"type": "string"}},
-    401: ErrorAnswer,
-    403: ErrorAnswer,
+    401: ErrorResponse,
+    403: ErrorResponse,
 }
 
 

@@ -13,7 +13,7 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.costs import Cost, CostQuery, cost_report, monthly
@@ -60,14 +60,14 @@ def cost_query(tenants: tuple[str, ...], asked: dict[str, Any]) -> CostQuery:
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", asked["service"]),) if "service" in asked else ()
     if "library" in asked:
         library = "" if asked["library"] == UNKNOWN_LIBRARY else asked["library"]
-        choice = CostChoice(CostView.CALLS, library, asked.get("function"))
+        choice = CostFilter(CostView.CALLS, library, asked.get("function"))
     else:
-        choice = CostChoice(CostView.FUNCTIONS if asked["by"] == "function" else CostView.LIBRARIES)
+        choice = CostFilter(CostView.FUNCTIONS if asked["by"] == "function" else CostView.LIBRARIES)
     selection = Selection(tenants, matchers, None, asked["from"], asked["until"])
     return CostQuery(selection, choice, asked["order"], asked["limit"])
 
 
-class CostAnswer(serializers.Serializer):
+class CostResponse(serializers.Serializer):
     """A library, function, service or caller. Cores are averages."""
 
     library = serializers.CharField(help_text="`language:name`, or `unknown`.")
@@ -83,7 +83,7 @@ class CostAnswer(serializers.Serializer):
     profile_type = serializers.CharField(help_text="Of that service.")
 
 
-class CallerAnswer(serializers.Serializer):
+class CallerResponse(serializers.Serializer):
     """A function that calls into the chosen library or function. Callers add up to the total of that."""
 
     function = serializers.CharField(help_text="Empty for stacks whose root is the selected library or function.")
@@ -94,7 +94,7 @@ class CallerAnswer(serializers.Serializer):
     profile_type = serializers.CharField()
 
 
-class CostsAnswer(shapes.QueryAnswer):
+class CostsResponse(shapes.QueryResponse):
     """The lists that were asked for."""
 
     from_ms = serializers.IntegerField(
@@ -103,15 +103,15 @@ class CostsAnswer(shapes.QueryAnswer):
     until_ms = serializers.IntegerField()
     cores = serializers.FloatField(help_text="Of all services together.")
     service_count = serializers.IntegerField(help_text="Services with CPU time.")
-    chosen = CostAnswer(
+    chosen = CostResponse(
         allow_null=True,
         help_text="Totals of the selected library or function; null if none was selected or it did not run.",
     )
     counts = serializers.DictField(child=serializers.IntegerField(), help_text="Rows of each list before `limit`.")
-    libraries = CostAnswer(many=True, required=False)
-    functions = CostAnswer(many=True, required=False)
-    services = CostAnswer(many=True, required=False)
-    callers = CallerAnswer(many=True, required=False)
+    libraries = CostResponse(many=True, required=False)
+    functions = CostResponse(many=True, required=False)
+    services = CostResponse(many=True, required=False)
+    callers = CallerResponse(many=True, required=False)
 
 
 class CostsView(ApiView):
@@ -120,7 +120,7 @@ class CostsView(ApiView):
     @extend_schema(
         operation_id="costs",
         parameters=[CostsQuery],
-        responses={200: CostsAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: CostsResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the CPU cores that libraries or functions take in all services, or the services and callers of one."""
@@ -129,7 +129,7 @@ class CostsView(ApiView):
         report = found.value
         lists = {name: [_row(row) for row in one.rows] for name, one in report.lists.items()}
         if "callers" in lists:
-            names = list(CallerAnswer().fields)
+            names = list(CallerResponse().fields)
             lists["callers"] = [{name: row[name] for name in names} for row in lists["callers"]]
         return self.answer(
             found,

@@ -11,10 +11,10 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.rest.access import TenantAdminView
 from ingest.api.rest.fields import TimeField
-from ingest.api.rest.serializers import ErrorAnswer, SelectorQuery
+from ingest.api.rest.serializers import ErrorResponse, SelectorQuery
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import Selection
 from ingest.wiring import processes
@@ -22,7 +22,7 @@ from ingest.wiring.deletions import deletion_document, list_deletions, new_delet
 from ingest.wiring.metrics import count_deletable
 
 _NS_PER_MS = 1_000_000
-_ERRORS = {400: ErrorAnswer, 401: ErrorAnswer, 403: ErrorAnswer}
+_ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 
 
 class DeleteQuery(SelectorQuery):
@@ -38,7 +38,7 @@ class DeleteQuery(SelectorQuery):
         return fields
 
 
-class DeletionAnswer(serializers.Serializer):
+class DeletionResponse(serializers.Serializer):
     """A deletion. Times are Unix milliseconds."""
 
     id = serializers.IntegerField()
@@ -58,13 +58,13 @@ class DeletionAnswer(serializers.Serializer):
         return fields
 
 
-class DeletionsAnswer(serializers.Serializer):
+class DeletionsResponse(serializers.Serializer):
     """The deletions of a tenant, newest first."""
 
-    deletions = DeletionAnswer(many=True)
+    deletions = DeletionResponse(many=True)
 
 
-class CountAnswer(serializers.Serializer):
+class CountResponse(serializers.Serializer):
     """Profiles and samples that a deletion would hide."""
 
     profiles = serializers.IntegerField(help_text="Profiles, each counted once per sample type.")
@@ -74,7 +74,7 @@ class CountAnswer(serializers.Serializer):
 class DeletionsView(TenantAdminView):
     """Deletions of profiles."""
 
-    @extend_schema(operation_id="deletions", responses={200: DeletionsAnswer, **_ERRORS})
+    @extend_schema(operation_id="deletions", responses={200: DeletionsResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List what was deleted, and whether it has left the bucket."""
         return json_response({"deletions": [deletion_document(row) for row in list_deletions(self.tenant())]})
@@ -83,7 +83,7 @@ class DeletionsView(TenantAdminView):
         operation_id="deleteProfiles",
         request=None,
         parameters=[DeleteQuery],
-        responses={200: CountAnswer, 201: DeletionAnswer, **_ERRORS, 503: ErrorAnswer},
+        responses={200: CountResponse, 201: DeletionResponse, **_ERRORS, 503: ErrorResponse},
     )
     def post(self, request: Request) -> HttpResponse:
         """Delete profiles for good: from queries at once, from the bucket within hours. This cannot be undone."""
@@ -98,5 +98,5 @@ class DeletionsView(TenantAdminView):
         try:
             row = new_deletion(tenant, sel.conditions, sel.start_ms * _NS_PER_MS, (sel.end_ms + 1) * _NS_PER_MS)
         except ValidationError as error:
-            raise Refused(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
         return json_response(deletion_document(save_deletion(row, self.actor)), status=201)

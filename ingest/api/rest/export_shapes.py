@@ -12,7 +12,7 @@ from ingest.api.rest.serializers import (
     FramesQuery,
     ProfileQuery,
     SampleQuery,
-    ValuesAnswer,
+    ValuesResponse,
     partial_field,
 )
 from ingest.profiles.exports.formats import ExportFormat
@@ -84,7 +84,7 @@ class TopDiffQuery(FramesQuery, DiffQuery):
     )
 
 
-class TopFunctionAnswer(serializers.Serializer):
+class TopFunctionResponse(serializers.Serializer):
     """One function."""
 
     name = serializers.CharField()
@@ -92,15 +92,15 @@ class TopFunctionAnswer(serializers.Serializer):
     total = serializers.IntegerField(help_text="Value of the function and everything it called; a stack counts once.")
 
 
-class TopAnswer(ValuesAnswer):
+class TopResponse(ValuesResponse):
     """Functions, the largest self value first."""
 
     total = serializers.IntegerField(help_text="Of the whole profile.")
     count = serializers.IntegerField(help_text="Number of functions with a value, including those not returned.")
-    functions = TopFunctionAnswer(many=True)
+    functions = TopFunctionResponse(many=True)
 
 
-class DiffAnswer(ValuesAnswer):
+class DiffResponse(ValuesResponse):
     """Two flame graphs on one."""
 
     names = serializers.ListField(child=serializers.CharField())
@@ -116,7 +116,7 @@ class DiffAnswer(ValuesAnswer):
     max_self = serializers.IntegerField()
 
 
-class FunctionDiffAnswer(serializers.Serializer):
+class FunctionDiffResponse(serializers.Serializer):
     """One function on both sides."""
 
     name = serializers.CharField()
@@ -126,10 +126,10 @@ class FunctionDiffAnswer(serializers.Serializer):
     right_total = serializers.IntegerField()
 
 
-class TopDiffAnswer(ValuesAnswer):
+class TopDiffResponse(ValuesResponse):
     """Functions of two selections, the largest change of their total's share of all first."""
 
     left_total = serializers.IntegerField()
     right_total = serializers.IntegerField()
     count = serializers.IntegerField(help_text="Number of functions with a value, including those not returned.")
-    functions = FunctionDiffAnswer(many=True)
+    functions = FunctionDiffResponse(many=True)

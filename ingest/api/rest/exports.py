@@ -13,13 +13,13 @@ from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
 from ingest.api.http.json_answers import about_values
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.otlp_message import otlp_request
 from ingest.api.rest import export_shapes as shapes
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.formats import EXPORTERS, Exporter, ExportFormat, Reads, file_name
+from ingest.profiles.exports.formats import EXPORTERS, Exporter, ExportFormat, ExportInput, file_name
 from ingest.profiles.exports.stacks import too_large
 from ingest.profiles.exports.top_table import top_diff
 from ingest.profiles.flamegraph.flamegraph import top_functions
@@ -27,11 +27,11 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_choice import EVERY_SAMPLE
 from ingest.profiles.stacks.frame_choice import EVERY_FRAME
 from ingest.querier.tenants import together
-from ingest.querier.types import Answer, Selection
+from ingest.querier.types import QueryResult, Selection
 from ingest.wiring import processes
 
 _BYTES = "application/octet-stream"
-_ERRORS = {400: ErrorAnswer, 503: ErrorAnswer}
+_ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 
 #: Largest merged pprof that is rewritten as OTLP, which goes sample by sample.
 _OTLP_SOURCE_BYTES = 1 << 26
@@ -84,8 +84,8 @@ class ExportView(ApiView):
 
     def exported(
         self, chosen: ExportFormat, exporter: Exporter, caption: Caption, query: dict[str, Any]
-    ) -> Answer[bytes]:
-        """Return the content of the file. Raises Refused when it would be too large."""
+    ) -> QueryResult[bytes]:
+        """Return the content of the file. Raises RequestRejectedError when it would be too large."""
         selection, nodes = _selection(self.tenants(), query), query["max_nodes"]
         querier = processes.get_querier()
         if exporter.encode is None:
@@ -93,20 +93,20 @@ class ExportView(ApiView):
             if chosen is ExportFormat.PPROF:
                 return _with(merged, gzip.compress(merged.value, compresslevel=1, mtime=0))
             if len(merged.value) > _OTLP_SOURCE_BYTES:
-                raise Refused(too_large(f"{len(merged.value)} bytes", f"{_OTLP_SOURCE_BYTES}"))
+                raise RequestRejectedError(too_large(f"{len(merged.value)} bytes", f"{_OTLP_SOURCE_BYTES}"))
             return _with(merged, otlp_request(merged.value, _service_name(selection)))
-        bound = {Reads.WHOLE: nodes or None, Reads.DRAWN: nodes}.get(exporter.reads)
+        bound = {ExportInput.WHOLE: nodes or None, ExportInput.DRAWN: nodes}.get(exporter.reads)
         stacks = querier.merge_by_name(selection, bound)
         made = exporter.encode(stacks.value, caption, nodes)
         if isinstance(made, Rejection):
-            raise Refused(made)
+            raise RequestRejectedError(made)
         return _with(stacks, made)
 
 
 class TopView(ApiView):
     """Functions by what they took."""
 
-    @extend_schema(operation_id="top", parameters=[shapes.TopQuery], responses={200: shapes.TopAnswer, **_ERRORS})
+    @extend_schema(operation_id="top", parameters=[shapes.TopQuery], responses={200: shapes.TopResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the functions of the matching profiles with self and total values, the largest self value first."""
         query = self.read_query(shapes.TopQuery)
@@ -125,7 +125,7 @@ class DiffView(ApiView):
     """Two flame graphs on one."""
 
     @extend_schema(
-        operation_id="diff", parameters=[shapes.GraphDiffQuery], responses={200: shapes.DiffAnswer, **_ERRORS}
+        operation_id="diff", parameters=[shapes.GraphDiffQuery], responses={200: shapes.DiffResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """Merge two selections into one flame graph that has the numbers of both."""
@@ -148,7 +148,7 @@ class TopDiffView(ApiView):
     """Functions of two selections."""
 
     @extend_schema(
-        operation_id="topDiff", parameters=[shapes.TopDiffQuery], responses={200: shapes.TopDiffAnswer, **_ERRORS}
+        operation_id="topDiff", parameters=[shapes.TopDiffQuery], responses={200: shapes.TopDiffResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the functions of two selections side by side, the largest change of their share first."""
@@ -156,7 +156,7 @@ class TopDiffView(ApiView):
         querier = processes.get_querier()
         left, right = (querier.merge_by_name(side, None) for side in _sides(self.tenants(), query))
         rows = top_diff(left.value, right.value)
-        both = Answer(rows, together([left.sources, right.sources]), left.profiles + right.profiles)
+        both = QueryResult(rows, together([left.sources, right.sources]), left.profiles + right.profiles)
         return self.answer(
             both,
             **about_values(query["left"]["profile_type"]),
@@ -167,8 +167,8 @@ class TopDiffView(ApiView):
         )
 
 
-def _with(answer: Answer[Any], value: bytes) -> Answer[bytes]:
-    return Answer(value, answer.sources, answer.profiles)
+def _with(answer: QueryResult[Any], value: bytes) -> QueryResult[bytes]:
+    return QueryResult(value, answer.sources, answer.profiles)
 
 
 def _service_name(selection: Selection) -> str:

@@ -37,7 +37,7 @@ class FunctionQuery(shapes.SampleQuery):
     )
 
 
-class SourceLineAnswer(serializers.Serializer):
+class SourceLineResponse(serializers.Serializer):
     """One line of a function."""
 
     file = serializers.CharField(help_text="Path as the profiles have it; empty if unknown.")
@@ -47,14 +47,14 @@ class SourceLineAnswer(serializers.Serializer):
     url = serializers.CharField(allow_null=True, help_text="Page of the line in its repository; null if unknown.")
 
 
-class FunctionAnswer(shapes.ValuesAnswer):
+class FunctionResponse(shapes.ValuesResponse):
     """A function and its lines."""
 
     self_value = serializers.IntegerField()
     total_value = serializers.IntegerField(help_text="With all that the function calls; recursion counts once.")
     whole = serializers.IntegerField(help_text="Total of the matching profiles, to compute shares with.")
     revision = serializers.CharField(help_text="Newest revision that was profiled, which links open; empty if unknown.")
-    lines = SourceLineAnswer(many=True, help_text="The largest, by file and line.")
+    lines = SourceLineResponse(many=True, help_text="The largest, by file and line.")
 
 
 class FunctionView(ApiView):
@@ -63,7 +63,7 @@ class FunctionView(ApiView):
     @extend_schema(
         operation_id="function",
         parameters=[FunctionQuery],
-        responses={200: FunctionAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: FunctionResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the value of each line of a function, with links to the repository of its service."""
@@ -84,7 +84,7 @@ class FunctionView(ApiView):
         )
 
 
-class FunctionsAnswer(shapes.QueryAnswer):
+class FunctionsResponse(shapes.QueryResponse):
     """Functions and where they begin."""
 
     files = serializers.ListField(child=serializers.CharField(), help_text="Paths as the profiles have them.")
@@ -100,7 +100,7 @@ class FunctionsView(ApiView):
     @extend_schema(
         operation_id="functions",
         parameters=[shapes.SampleQuery],
-        responses={200: FunctionsAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: FunctionsResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the functions of the matching profiles with file and line."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from rest_framework import serializers
 
-from ingest.administration.verdict import State
+from ingest.administration.verdict import HealthState
 
 _EXTENTS = ["all", "some", "none"]
 
 
-class CauseAnswer(serializers.Serializer):
+class CauseResponse(serializers.Serializer):
     """One problem."""
 
     kind = serializers.CharField()
@@ -19,11 +19,11 @@ class CauseAnswer(serializers.Serializer):
     passes = serializers.BooleanField(help_text="Whether it is expected to end by itself, as a start does.")
 
 
-class VerdictAnswer(serializers.Serializer):
+class VerdictResponse(serializers.Serializer):
     """State of pushes and queries, with the causes of problems."""
 
     state = serializers.ChoiceField(
-        choices=[state.value for state in State],
+        choices=[state.value for state in HealthState],
         help_text=(
             "`down`: all pushes or all queries fail; `degraded`: a component is unavailable; `starting`: "
             "components are still starting."
@@ -33,7 +33,7 @@ class VerdictAnswer(serializers.Serializer):
     queries = serializers.ChoiceField(choices=_EXTENTS, help_text="Which queries succeed.")
     title = serializers.CharField(help_text="The state in a word or two.")
     summary = serializers.CharField()
-    causes = CauseAnswer(many=True)
+    causes = CauseResponse(many=True)
     since_ms = serializers.IntegerField(
         allow_null=True, help_text="Unix time at which this state began; null if healthy or unknown."
     )

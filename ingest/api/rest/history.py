@@ -44,7 +44,7 @@ class HistoryQueryShape(shapes.ProfileQuery):
         return attrs
 
 
-class HistoryPointAnswer(serializers.Serializer):
+class HistoryPointResponse(serializers.Serializer):
     """One step of a history."""
 
     timestamp_ms = serializers.IntegerField(help_text="Start of the step.")
@@ -54,35 +54,35 @@ class HistoryPointAnswer(serializers.Serializer):
     profiles = serializers.IntegerField(help_text="Profiles that contain the function.")
 
 
-class HistoryLineAnswer(serializers.Serializer):
+class HistoryLineResponse(serializers.Serializer):
     """One line of a history."""
 
     labels = serializers.DictField(child=serializers.CharField())
-    points = HistoryPointAnswer(many=True)
+    points = HistoryPointResponse(many=True)
 
 
-class SpanAnswer(serializers.Serializer):
+class SpanResponse(serializers.Serializer):
     """Whole hours."""
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField(help_text="Exclusive.")
 
 
-class HistoryAnswer(SpanAnswer, shapes.ShownAnswer):
+class HistoryResponse(SpanResponse, shapes.ShownResponse):
     """The history of a function in whole hours; steps without profiles are left out."""
 
     unit = serializers.CharField()
     in_use = serializers.BooleanField(help_text="Whether values are averages over the step, as of memory in use.")
     step_ms = serializers.IntegerField()
-    missing = SpanAnswer(
+    missing = SpanResponse(
         many=True,
         help_text="Hours whose sums may be incomplete: not compacted yet, or before the oldest sums that are stored.",
     )
-    repeated = SpanAnswer(
+    repeated = SpanResponse(
         many=True,
         help_text="Hours whose profiles may count twice: an ingester may have uploaded its copies late.",
     )
-    series = HistoryLineAnswer(many=True)
+    series = HistoryLineResponse(many=True)
 
 
 class HistoryView(ApiView):
@@ -91,7 +91,7 @@ class HistoryView(ApiView):
     @extend_schema(
         operation_id="history",
         parameters=[HistoryQueryShape],
-        responses={200: HistoryAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: HistoryResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the values of a function over months, by day or hour, also after its profiles were deleted."""

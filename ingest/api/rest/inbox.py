@@ -13,7 +13,7 @@ from rest_framework.request import Request
 
 from ingest.api.http.json_answers import json_response
 from ingest.api.rest import inbox_shapes as shapes
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.inbox.documents import words_of
 from ingest.inbox.senders import findings_of
@@ -28,7 +28,7 @@ class InboxView(ApiView):
     @extend_schema(
         operation_id="inbox",
         parameters=[shapes.InboxQuery],
-        responses={200: shapes.InboxAnswer, 400: ErrorAnswer, 503: ErrorAnswer},
+        responses={200: shapes.InboxResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List what became of the tenant's pushes, the last ones first.
@@ -51,7 +51,9 @@ class InboxView(ApiView):
 class InboxHoursView(ApiView):
     """Results of the last day's pushes by hour."""
 
-    @extend_schema(operation_id="inboxHours", responses={200: shapes.HoursAnswer, 400: ErrorAnswer, 503: ErrorAnswer})
+    @extend_schema(
+        operation_id="inboxHours", responses={200: shapes.HoursResponse, 400: ErrorResponse, 503: ErrorResponse}
+    )
     def get(self, request: Request) -> HttpResponse:
         """Count the tenant's profiles of the last 24 hours and the hour that has begun, by verdict and reason."""
         now_ms = time.time_ns() // 1_000_000
@@ -63,7 +65,8 @@ class FindingsView(ApiView):
     """What data of accepted pushes may lack."""
 
     @extend_schema(
-        operation_id="inboxFindings", responses={200: shapes.InboxFindingsAnswer, 400: ErrorAnswer, 503: ErrorAnswer}
+        operation_id="inboxFindings",
+        responses={200: shapes.InboxFindingsResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List services whose pushes are accepted, but whose data may lack something, by what to do.

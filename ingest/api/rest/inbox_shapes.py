@@ -5,9 +5,9 @@ from __future__ import annotations
 from rest_framework import serializers
 
 from ingest.api.rest.fields import CountField, WordsField
-from ingest.api.rest.serializers import ShownAnswer
+from ingest.api.rest.serializers import ShownResponse
 from ingest.inbox.senders import Topic
-from ingest.inbox.types import Verdict
+from ingest.inbox.types import PushStatus
 
 #: Rows of an answer when the request names no number, and at most.
 DEFAULT_ROWS, MAX_ROWS = 100, 1000
@@ -20,7 +20,7 @@ class InboxQuery(serializers.Serializer):
         required=False,
         default="",
         allow_blank=True,
-        help_text=f"Only these, separated by commas: {', '.join(Verdict)}.",
+        help_text=f"Only these, separated by commas: {', '.join(PushStatus)}.",
     )
     trouble = serializers.BooleanField(required=False, default=False, help_text="Only rows with problems.")
     service_name = serializers.CharField(required=False, default="", allow_blank=True, help_text="Only this service.")
@@ -36,9 +36,9 @@ class InboxQuery(serializers.Serializer):
     def validate_verdict(self, value: str) -> frozenset[str]:
         """Return the words, each of which has to be one."""
         words = frozenset(filter(None, value.split(",")))
-        unknown = sorted(words - set(Verdict))
+        unknown = sorted(words - set(PushStatus))
         if unknown:
-            raise serializers.ValidationError(f"{unknown[0][:100]!r} is none of {', '.join(Verdict)}.")
+            raise serializers.ValidationError(f"{unknown[0][:100]!r} is none of {', '.join(PushStatus)}.")
         return words
 
 
@@ -49,7 +49,7 @@ class InboxRow(serializers.Serializer):
     count = serializers.IntegerField(help_text="Profiles in this row; a push that was rejected unread counts as one.")
     first_ms = serializers.IntegerField()
     last_ms = serializers.IntegerField()
-    verdict = serializers.ChoiceField(choices=[verdict.value for verdict in Verdict])
+    verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])
     reason = serializers.CharField(allow_blank=True)
     message = serializers.CharField(allow_blank=True, help_text="The message that the sender received.")
     words = serializers.ListField(child=serializers.CharField(), help_text="Explanation.")
@@ -75,7 +75,7 @@ class InboxRow(serializers.Serializer):
     )
 
 
-class InboxAnswer(ShownAnswer):
+class InboxResponse(ShownResponse):
     """Rows of the push inbox, the last changed first."""
 
     rows = InboxRow(many=True)
@@ -83,25 +83,25 @@ class InboxAnswer(ShownAnswer):
     enabled = serializers.BooleanField(help_text="Whether the inbox is enabled.")
 
 
-class HourCountAnswer(serializers.Serializer):
+class HourCountResponse(serializers.Serializer):
     """Profiles of one hour that fared alike."""
 
     hour_ms = serializers.IntegerField(help_text="Start of the hour.")
-    verdict = serializers.ChoiceField(choices=[verdict.value for verdict in Verdict])
+    verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])
     reason = serializers.CharField(allow_blank=True)
     count = serializers.IntegerField()
     raw_bytes = serializers.IntegerField(help_text="Total decompressed size of these profiles.")
 
 
-class HoursAnswer(serializers.Serializer):
+class HoursResponse(serializers.Serializer):
     """Results of a tenant's profiles by hour, oldest first."""
 
     now_ms = serializers.IntegerField()
-    counts = HourCountAnswer(many=True)
+    counts = HourCountResponse(many=True)
     enabled = serializers.BooleanField(help_text="Whether the inbox, and with it these counts, is enabled.")
 
 
-class InboxServiceAnswer(serializers.Serializer):
+class InboxServiceResponse(serializers.Serializer):
     """A service, as one agent version sends it."""
 
     service_name = serializers.CharField()
@@ -111,17 +111,17 @@ class InboxServiceAnswer(serializers.Serializer):
     text = serializers.CharField(help_text="What was observed.")
 
 
-class InboxFindingAnswer(serializers.Serializer):
+class InboxFindingResponse(serializers.Serializer):
     """What the data of some services may lack."""
 
     topic = serializers.ChoiceField(choices=[topic.value for topic in Topic])
     title = serializers.CharField()
     advice = serializers.CharField(help_text="How to fix it, if it is unintended.")
-    services = InboxServiceAnswer(many=True)
+    services = InboxServiceResponse(many=True)
 
 
-class InboxFindingsAnswer(serializers.Serializer):
+class InboxFindingsResponse(serializers.Serializer):
     """Findings, the worst first."""
 
-    findings = InboxFindingAnswer(many=True)
+    findings = InboxFindingResponse(many=True)
     enabled = serializers.BooleanField(help_text="Whether the inbox, and with it this list, is enabled.")

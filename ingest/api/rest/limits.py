@@ -21,7 +21,8 @@ class LimitsView(ApiView):
     """Limits."""
 
     @extend_schema(
-        operation_id="limits", responses={200: shapes.LimitsAnswer, 400: shapes.ErrorAnswer, 401: shapes.ErrorAnswer}
+        operation_id="limits",
+        responses={200: shapes.LimitsResponse, 400: shapes.ErrorResponse, 401: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Return every limit of the tenant: the default, its own value, and what is in force.
@@ -39,7 +40,7 @@ class TenantLimitsView(ApiView):
 
     @extend_schema(
         operation_id="tenantLimits",
-        responses={200: shapes.TenantLimitsAnswer, 400: shapes.ErrorAnswer, 401: shapes.ErrorAnswer},
+        responses={200: shapes.TenantLimitsResponse, 400: shapes.ErrorResponse, 401: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the limits of the tenant that tools of Pyroscope ask for."""

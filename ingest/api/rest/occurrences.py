@@ -10,7 +10,7 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
-from ingest.api.rest.history import SpanAnswer
+from ingest.api.rest.history import SpanResponse
 from ingest.api.rest.view import ApiView
 from ingest.querier.occurrences import OccurrenceQuery, occurrences
 from ingest.wiring import processes
@@ -27,7 +27,7 @@ class OccurrencesQueryShape(shapes.SelectorQuery):
     )
 
 
-class OccurrenceAnswer(SpanAnswer):
+class OccurrenceResponse(SpanResponse):
     """A function in one service and release: the whole hours from the first with it to the last."""
 
     function = serializers.CharField()
@@ -38,11 +38,11 @@ class OccurrenceAnswer(SpanAnswer):
     profiles = serializers.IntegerField(help_text="Profiles that contain the function, of the type that has most.")
 
 
-class OccurrencesAnswer(SpanAnswer, shapes.ShownAnswer):
+class OccurrencesResponse(SpanResponse, shapes.ShownResponse):
     """Services and releases that run a function, and the hours that were searched."""
 
-    missing = SpanAnswer(many=True, help_text="Hours that were not searched, or not all of their profiles.")
-    occurrences = OccurrenceAnswer(many=True)
+    missing = SpanResponse(many=True, help_text="Hours that were not searched, or not all of their profiles.")
+    occurrences = OccurrenceResponse(many=True)
 
 
 class OccurrencesView(ApiView):
@@ -51,7 +51,7 @@ class OccurrencesView(ApiView):
     @extend_schema(
         operation_id="occurrences",
         parameters=[OccurrencesQueryShape],
-        responses={200: OccurrencesAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: OccurrencesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the services and releases in which a function ran, also of profiles that were deleted."""

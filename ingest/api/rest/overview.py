@@ -15,7 +15,7 @@ from ingest.querier.overview import ServiceUsage, overview
 from ingest.wiring import processes
 
 
-class AmountAnswer(serializers.Serializer):
+class AmountResponse(serializers.Serializer):
     """An average over the range, and what it was before."""
 
     now = serializers.FloatField(allow_null=True, help_text="Null where there are no profiles.")
@@ -25,13 +25,13 @@ class AmountAnswer(serializers.Serializer):
     )
 
 
-class ServiceAnswer(serializers.Serializer):
+class ServiceResponse(serializers.Serializer):
     """One service."""
 
     name = serializers.CharField()
-    cores = AmountAnswer()
+    cores = AmountResponse()
     cpu_type = serializers.CharField(help_text="Profile type that the cores are from.")
-    memory = AmountAnswer(help_text="Bytes in use by all processes together.")
+    memory = AmountResponse(help_text="Bytes in use by all processes together.")
     memory_type = serializers.CharField()
     cores_by_step = serializers.ListField(
         child=serializers.FloatField(allow_null=True),
@@ -43,14 +43,14 @@ class ServiceAnswer(serializers.Serializer):
     reasons = serializers.ListField(child=serializers.CharField(), help_text="Why the service needs attention.")
 
 
-class OverviewAnswer(shapes.QueryAnswer):
+class OverviewResponse(shapes.QueryResponse):
     """All services, those with the most cores first."""
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
     release_label = serializers.CharField(help_text="The tenant's setting of this name.")
     cores = serializers.FloatField(help_text="Of all services together.")
-    services = ServiceAnswer(many=True)
+    services = ServiceResponse(many=True)
 
 
 class OverviewView(ApiView):
@@ -59,7 +59,7 @@ class OverviewView(ApiView):
     @extend_schema(
         operation_id="overview",
         parameters=[shapes.RangeQuery],
-        responses={200: OverviewAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: OverviewResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the services with the cores and the memory that they use, beside the time before."""

@@ -14,7 +14,7 @@ from rest_framework.request import Request
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RETRY_AFTER_SECONDS, Refused, refusal
+from ingest.api.http.refusals import RETRY_AFTER_SECONDS, RequestRejectedError, refusal
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.spellings import labels_beside_pprof
@@ -49,11 +49,11 @@ class PushView(ApiView):
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},
         responses={
-            200: shapes.PushAnswer,
-            400: shapes.ErrorAnswer,
-            413: shapes.ErrorAnswer,
-            429: shapes.ErrorAnswer,
-            503: shapes.ErrorAnswer,
+            200: shapes.PushResponse,
+            400: shapes.ErrorResponse,
+            413: shapes.ErrorResponse,
+            429: shapes.ErrorResponse,
+            503: shapes.ErrorResponse,
         },
     )
     def post(self, request: Request) -> HttpResponse:
@@ -72,19 +72,19 @@ class PushView(ApiView):
         )
         if isinstance(raw, Rejection):
             refuse_unread(origin, raw)
-            raise Refused(raw)
+            raise RequestRejectedError(raw)
         if not raw:
             empty = Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile.")
             refuse_unread(origin, empty)
-            raise Refused(empty)
+            raise RequestRejectedError(empty)
         labels = labels_beside_pprof(request.query_params.pairs())
         if isinstance(labels, Rejection):
             refuse_unread(origin, labels)
-            raise Refused(labels)
+            raise RequestRejectedError(labels)
         described = describe_pprof(raw, limits)
         if isinstance(described, Rejection) and _NAME not in labels:
             refuse_unread(origin, described)
-            raise Refused(described)
+            raise RequestRejectedError(described)
         # A damaged profile that has a name goes on, so that its rejection is recorded under the labels of its series.
         name, notes = ("", ()) if isinstance(described, Rejection) else described
         labels.setdefault(_NAME, name)

@@ -16,11 +16,11 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_choice import EVERY_FRAME
-from ingest.querier.types import Exemplar, Selection
+from ingest.querier.types import ProfileExemplar, Selection
 from ingest.wiring import processes
 from ingest.wiring.named_queries import get_given_up_queries, get_query_progress
 
-_ERRORS = {400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer}
+_ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
@@ -38,7 +38,7 @@ class QueryView(ApiView):
         get_given_up_queries().add(query)
         return HttpResponse(status=204)
 
-    @extend_schema(operation_id="queryProgress", responses={200: shapes.ProgressAnswer, **_ERRORS})
+    @extend_schema(operation_id="queryProgress", responses={200: shapes.ProgressResponse, **_ERRORS})
     def get(self, request: Request, query: uuid.UUID) -> HttpResponse:
         """Return the progress of the query that was sent with this id in the header `Phlare-Query-Id`."""
         read, blocks = get_query_progress().of(query)
@@ -51,7 +51,7 @@ class ProfileTypesView(ApiView):
     @extend_schema(
         operation_id="profileTypes",
         parameters=[shapes.RangeQuery],
-        responses={200: shapes.ProfileTypesAnswer, **_ERRORS},
+        responses={200: shapes.ProfileTypesResponse, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the profile types with data in the range, sorted by id."""
@@ -75,7 +75,7 @@ class LabelNamesView(ApiView):
     """Label names."""
 
     @extend_schema(
-        operation_id="labelNames", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesAnswer, **_ERRORS}
+        operation_id="labelNames", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the label names of the matching series, sorted, private ones included."""
@@ -88,7 +88,7 @@ class LabelValuesView(ApiView):
     """Values of a label."""
 
     @extend_schema(
-        operation_id="labelValues", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesAnswer, **_ERRORS}
+        operation_id="labelValues", parameters=[shapes.SelectorQuery], responses={200: shapes.NamesResponse, **_ERRORS}
     )
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of one label over the matching series, sorted."""
@@ -101,7 +101,7 @@ class SeriesView(ApiView):
     """Label sets."""
 
     @extend_schema(
-        operation_id="series", parameters=[shapes.SeriesQuery], responses={200: shapes.SeriesAnswer, **_ERRORS}
+        operation_id="series", parameters=[shapes.SeriesQuery], responses={200: shapes.SeriesResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the distinct label sets of the matching series."""
@@ -117,7 +117,7 @@ class FlameGraphView(ApiView):
     @extend_schema(
         operation_id="flamegraph",
         parameters=[shapes.FlameGraphQuery],
-        responses={200: shapes.FlameGraphAnswer, **_ERRORS},
+        responses={200: shapes.FlameGraphResponse, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
         """Merge the matching profiles into one flame graph."""
@@ -159,7 +159,7 @@ class TimelineView(ApiView):
     """Timeline."""
 
     @extend_schema(
-        operation_id="timeline", parameters=[shapes.TimelineQuery], responses={200: shapes.TimelineAnswer, **_ERRORS}
+        operation_id="timeline", parameters=[shapes.TimelineQuery], responses={200: shapes.TimelineResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """Return values over time: a point at t has those of the profiles with a time in (t - step, t]."""
@@ -182,7 +182,7 @@ class HeatmapView(ApiView):
     """Heatmap."""
 
     @extend_schema(
-        operation_id="heatmap", parameters=[shapes.HeatmapQuery], responses={200: shapes.HeatmapAnswer, **_ERRORS}
+        operation_id="heatmap", parameters=[shapes.HeatmapQuery], responses={200: shapes.HeatmapResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """Count profiles, or spans of them, by their values over time; the largest of each bucket is named."""
@@ -209,7 +209,7 @@ class HeatmapView(ApiView):
         )
 
 
-def _exemplar(one: Exemplar) -> dict[str, Any]:
+def _exemplar(one: ProfileExemplar) -> dict[str, Any]:
     return {
         "time_ms": one.time_ms,
         "profile_id": str(uuid.UUID(bytes=one.profile_id)),

@@ -14,17 +14,17 @@ from ingest.access.types import Principal
 from ingest.api.access.credentials import principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import shown_tenant
 
-_ERRORS = {401: ErrorAnswer, 403: ErrorAnswer, 503: ErrorAnswer}
+_ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
 
 
-class ReceiverAnswer(serializers.Serializer):
+class ReceiverResponse(serializers.Serializer):
     """A receiver, and how it goes with it. Times are Unix milliseconds."""
 
     name = serializers.CharField()
@@ -46,17 +46,17 @@ class ReceiverAnswer(serializers.Serializer):
     )
 
 
-class ReceiversAnswer(serializers.Serializer):
+class ReceiversResponse(serializers.Serializer):
     """All receivers."""
 
-    receivers = ReceiverAnswer(many=True)
+    receivers = ReceiverResponse(many=True)
     is_known = serializers.BooleanField(
         help_text="false until a worker has reported its receivers after the first start."
     )
     may_test = serializers.BooleanField(help_text="Whether the caller may test them.")
 
 
-class TestAnswer(serializers.Serializer):
+class TestResponse(serializers.Serializer):
     """Result of a test message."""
 
     status = serializers.IntegerField(help_text="HTTP status of the response; 0 if there was none.")
@@ -69,7 +69,7 @@ class TestAnswer(serializers.Serializer):
 class ReceiversView(ApiView):
     """Receivers of alerts and releases."""
 
-    @extend_schema(operation_id="receivers", responses={200: ReceiversAnswer, **_ERRORS})
+    @extend_schema(operation_id="receivers", responses={200: ReceiversResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List who is told of alerts and releases, and whether messages arrive."""
         known, tenants = listed_for(self.tenants()), {shown_tenant(tenant) for tenant in self.tenants()}
@@ -91,14 +91,14 @@ class ReceiverTestView(ApiView):
     @extend_schema(
         operation_id="testReceiver",
         request=None,
-        responses={200: TestAnswer, **_ERRORS, 404: ErrorAnswer},
+        responses={200: TestResponse, **_ERRORS, 404: ErrorResponse},
     )
     def post(self, request: Request, name: str) -> HttpResponse:
         """Have a worker send the receiver a test, and return what became of it. It goes to the configured address."""
         tenant = self.tenant()
         receiver = next((named for named, _ in listed() or () if named.name == name), None)
         if receiver is None:
-            raise Refused(Rejection(Reason.NOT_FOUND, f"There is no receiver {name!r}."))
+            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no receiver {name!r}."))
         principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
         by = principal.name if isinstance(principal, Principal) else "somebody"
         answer = send_test(receiver, shown_tenant(tenant), by)

@@ -12,11 +12,11 @@ from rest_framework.request import Request
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.querier.releases import Release
-from ingest.querier.types import Answer, Selection, SourceReport
+from ingest.querier.types import QueryResult, Selection, SourceReport
 from ingest.wiring import processes
 
 
-class ReleaseAnswer(serializers.Serializer):
+class ReleaseResponse(serializers.Serializer):
     """A release of a service."""
 
     service_name = serializers.CharField()
@@ -25,11 +25,11 @@ class ReleaseAnswer(serializers.Serializer):
     before = serializers.CharField(help_text="The release it follows.")
 
 
-class ReleasesAnswer(shapes.QueryAnswer):
+class ReleasesResponse(shapes.QueryResponse):
     """Releases in the order of time."""
 
     label = serializers.CharField(help_text="The label that identifies releases: the tenant's setting `release_label`.")
-    releases = ReleaseAnswer(many=True)
+    releases = ReleaseResponse(many=True)
 
 
 class ReleasesView(ApiView):
@@ -38,14 +38,14 @@ class ReleasesView(ApiView):
     @extend_schema(
         operation_id="releases",
         parameters=[shapes.ProfileQuery],
-        responses={200: ReleasesAnswer, 400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer},
+        responses={200: ReleasesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List where new releases begin in the range; what runs from its start on is none."""
         query = self.read_query(shapes.ProfileQuery)
         tenants = self.tenants()
         label = processes.get_limits(tenants[0]).release_label
-        found: Answer[tuple[Release, ...]] = Answer((), SourceReport(), 0)
+        found: QueryResult[tuple[Release, ...]] = QueryResult((), SourceReport(), 0)
         if label:
             selection = Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
             found = processes.get_releases().of(selection, label)

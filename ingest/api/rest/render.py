@@ -19,7 +19,7 @@ from rest_framework.serializers import CharField
 
 from ingest.api.http.compression import compress
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameters import values_of
 from ingest.api.rest.view import ApiView
@@ -30,7 +30,7 @@ from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import no_time, parse_time_ns
-from ingest.querier.types import Answer, Selection, TimeSeries
+from ingest.querier.types import QueryResult, Selection, TimeSeries
 from ingest.wiring import processes
 
 _NS_PER_MS = 1_000_000
@@ -41,7 +41,7 @@ _DOT_SOURCE_NODES = 512
 #: Longest number of nodes that is read; a longer one is no number of nodes.
 _MAX_DIGITS = 18
 
-_ERRORS = {400: shapes.ErrorAnswer, 503: shapes.ErrorAnswer}
+_ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 _TIME = "Written as the times of `/api/v1`: `now-1h`, a date or Unix time. Default `now`."
 _QUERY = 'Selector with the profile type in front: `process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="web"}`.'
 _NODES = [
@@ -53,7 +53,7 @@ _NODES = [
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _RenderQuery:
     """One side of a request."""
 
     profile_type: ProfileType
@@ -106,7 +106,7 @@ class RenderView(ApiView):
         whole = timeline(only.timestamps_ms, only.values, start_ms, end_ms, step)
         return self.document(answer, flamebearer(answer.value, asked.profile_type, whole, groups if group_by else None))
 
-    def lines(self, asked: _Asked, step: int, group_by: tuple[str, ...], average: bool) -> tuple[TimeSeries, ...]:
+    def lines(self, asked: _RenderQuery, step: int, group_by: tuple[str, ...], average: bool) -> tuple[TimeSeries, ...]:
         """Return the lines of the timeline, whose points lie on multiples of the step."""
         start_ms = max(1, snapped(asked.selection.start_ms, step))
         if start_ms > asked.selection.end_ms:
@@ -116,7 +116,7 @@ class RenderView(ApiView):
         self.check(answer)
         return answer.value
 
-    def dot(self, asked: _Asked, nodes: int) -> HttpResponse:
+    def dot(self, asked: _RenderQuery, nodes: int) -> HttpResponse:
         """Answer the call graph as Graphviz text, nothing at all when there are no data."""
         shown = nodes or DEFAULT_MAX_FUNCTIONS
         answer = processes.get_querier().merge_by_name(asked.selection, max(shown, _DOT_SOURCE_NODES))
@@ -124,7 +124,7 @@ class RenderView(ApiView):
         response = HttpResponse(dot_graph(answer.value, unit, shown, title), content_type="text/plain; charset=utf-8")
         return self.told(answer, response)
 
-    def asked(self, request: Request, side: str = "") -> _Asked:
+    def asked(self, request: Request, side: str = "") -> _RenderQuery:
         """Return the question of a request; ``side`` is the prefix of its parameters."""
         query, start, end = (f"{side}{name}" if not side else f"{side}{name.title()}" for name in _PARAMETERS)
         profile_type, matchers = _query(request.query_params.get(query, ""), query)
@@ -132,13 +132,13 @@ class RenderView(ApiView):
         start_ms, end_ms = (_moment_ms(request, name, now_ns, now_ns) for name in (start, end))
         adds_up = settings.INGEST.pyroscope_sums
         selection = Selection(self.tenants(), matchers, profile_type, start_ms, end_ms, adds_up=adds_up)
-        return _Asked(profile_type, selection)
+        return _RenderQuery(profile_type, selection)
 
-    def document(self, answer: Answer[Any], document: dict[str, Any]) -> HttpResponse:
+    def document(self, answer: QueryResult[Any], document: dict[str, Any]) -> HttpResponse:
         """Return the document; who is missing from it is told by headers, since it has no place for that."""
         return self.told(answer, json_response(document))
 
-    def told(self, answer: Answer[Any], response: HttpResponse) -> HttpResponse:
+    def told(self, answer: QueryResult[Any], response: HttpResponse) -> HttpResponse:
         """Return ``response`` with what ``answer`` says about itself."""
         return compress(super().told(answer, response), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
@@ -162,12 +162,14 @@ class RenderDiffView(RenderView):
         """Answer two queries of one profile type as one flame graph, with the numbers of both sides."""
         left, right = self.asked(request, "left"), self.asked(request, "right")
         if left.profile_type != right.profile_type:
-            raise Refused(Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must be of one profile type."))
+            raise RequestRejectedError(
+                Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must be of one profile type.")
+            )
         answer = processes.get_querier().diff(left.selection, right.selection, _max_nodes(request))
         return self.document(answer, flamebearer_diff(answer.value, left.profile_type))
 
 
-class LabelValuesView(RenderView):
+class PyroscopeLabelValuesView(RenderView):
     """Values of a label."""
 
     @extend_schema(
@@ -184,10 +186,12 @@ class LabelValuesView(RenderView):
         """List the values of a label as a JSON array."""
         label = request.query_params.get("label", "")
         if not label:
-            raise Refused(Rejection(Reason.BAD_REQUEST, "label is missing. Set it to the name of a label."))
+            raise RequestRejectedError(
+                Rejection(Reason.BAD_REQUEST, "label is missing. Set it to the name of a label.")
+            )
         matchers = parse_selector(request.query_params.get("query") or "{}")
         if isinstance(matchers, Rejection):
-            raise Refused(matchers)
+            raise RequestRejectedError(matchers)
         now_ns = time.time_ns()
         start_ms, end_ms = (_moment_ms(request, name, now_ns, 0) for name in ("from", "until"))
         name = "__profile_type__" if label == "__name__" else label
@@ -201,16 +205,18 @@ _PARAMETERS = ("query", "from", "until")
 def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
     """Take a query apart into profile type and selector."""
     if not text:
-        raise Refused(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
+        raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):
-        raise Refused(matchers)
+        raise RequestRejectedError(matchers)
     names = [one for one in matchers if one.name == "__name__" and one.op == "="]
     if not names:
-        raise Refused(Rejection(Reason.BAD_REQUEST, f"{parameter} has no profile type in front of its braces."))
+        raise RequestRejectedError(
+            Rejection(Reason.BAD_REQUEST, f"{parameter} has no profile type in front of its braces.")
+        )
     profile_type = parse_profile_type(names[0].value)
     if isinstance(profile_type, Rejection):
-        raise Refused(profile_type)
+        raise RequestRejectedError(profile_type)
     return profile_type, tuple(one for one in matchers if one is not names[0])
 
 
@@ -219,7 +225,7 @@ def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int
     text = values_of(request.query_params, {name: CharField()}).get(name, "")
     moment_ns = parse_time_ns(text, now_ns) if text.strip() else default_ns
     if moment_ns is None:
-        raise Refused(Rejection(Reason.BAD_REQUEST, f"{name}: {no_time(text)}"))
+        raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{name}: {no_time(text)}"))
     return moment_ns // _NS_PER_MS
 
 
@@ -232,7 +238,7 @@ def _max_nodes(request: Request) -> int:
         if digits.isascii() and digits.isdigit() and len(digits) <= _MAX_DIGITS and len(text) - len(digits) < 2:
             found = int(text) or found
         elif text:
-            raise Refused(Rejection(Reason.BAD_REQUEST, f"{name} {text[:40]!r} is not a whole number."))
+            raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{name} {text[:40]!r} is not a whole number."))
     return found
 
 
@@ -240,7 +246,9 @@ def _one_of(request: Request, name: str, values: tuple[str, ...]) -> str:
     """Return the value of a parameter; the first of ``values`` is its default."""
     value = request.query_params.get(name) or values[0]
     if value not in values:
-        raise Refused(Rejection(Reason.BAD_REQUEST, f"{name} {value[:40]!r} is not known. Use {' or '.join(values)}."))
+        raise RequestRejectedError(
+            Rejection(Reason.BAD_REQUEST, f"{name} {value[:40]!r} is not known. Use {' or '.join(values)}.")
+        )
     return value
 
 

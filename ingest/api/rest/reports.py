@@ -21,7 +21,7 @@ from rest_framework.request import Request
 from ingest.api.http.compression import compress
 from ingest.api.rest.export_shapes import DiffQuery
 from ingest.api.rest.fields import ChoiceField
-from ingest.api.rest.serializers import ErrorAnswer, RangeQuery
+from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import Selection
@@ -37,7 +37,7 @@ from ingest.wiring.reports import get_explanation, get_report, get_style
 FORMATS: Final = ("html", "markdown")
 _MOST_DAYS: Final = 92
 _FILES: Final = {(200, "text/html"): OpenApiTypes.STR, (200, "text/markdown"): OpenApiTypes.STR}
-_ERRORS: Final = {400: ErrorAnswer, 503: ErrorAnswer}
+_ERRORS: Final = {400: ErrorResponse, 503: ErrorResponse}
 
 
 class ReportQuery(RangeQuery):

@@ -10,34 +10,34 @@ from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.administration.types import Action, Actor, Outcome, QueueAction, Result
+from ingest.administration.types import ActionOutcome, ActionResult, Actor, QueueAction, RingAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.rest import ring_shapes as shapes
-from ingest.api.rest.health_shapes import VerdictAnswer
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.health_shapes import VerdictResponse
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.ring_document import ring_document
 from ingest.models import AuditEntry
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.wiring.administration import get_ring_actions, ring_history
 from ingest.wiring.verdict import forecast
 
 _REASONS = {
-    Outcome.NOT_FOUND: Reason.NOT_FOUND,
-    Outcome.CONFLICT: Reason.INSTANCE_ALIVE,
-    Outcome.NO_ANSWER: Reason.NO_ANSWER,
-    Outcome.FAILED: Reason.NOT_FINISHED,
-    Outcome.UNAVAILABLE: Reason.INGESTER_UNAVAILABLE,
+    ActionOutcome.NOT_FOUND: Reason.NOT_FOUND,
+    ActionOutcome.CONFLICT: Reason.INSTANCE_ALIVE,
+    ActionOutcome.NO_ANSWER: Reason.NO_ANSWER,
+    ActionOutcome.FAILED: Reason.NOT_FINISHED,
+    ActionOutcome.UNAVAILABLE: Reason.INGESTER_UNAVAILABLE,
 }
-_ERRORS = {401: ErrorAnswer, 403: ErrorAnswer, 404: ErrorAnswer, 503: ErrorAnswer, 504: ErrorAnswer}
+_ERRORS = {401: ErrorResponse, 403: ErrorResponse, 404: ErrorResponse, 503: ErrorResponse, 504: ErrorResponse}
 _AUDIT_FIELDS = ("at", "actor", "action", "instance", "outcome", "detail", "source")
 
 
-def _action(name: str, answer: type = shapes.ActionAnswer, query: type | None = None, **more: Any) -> Any:
+def _action(name: str, answer: type = shapes.ActionResponse, query: type | None = None, **more: Any) -> Any:
     """Describe an action for the OpenAPI document."""
     return extend_schema(
         operation_id=name,
@@ -47,7 +47,7 @@ def _action(name: str, answer: type = shapes.ActionAnswer, query: type | None = 
     )
 
 
-def rejection_of(result: Result) -> Rejection | None:
+def rejection_of(result: ActionResult) -> Rejection | None:
     """Return the refusal that reports a result; None for one that is no failure."""
     return None if result.is_good else Rejection(_REASONS[result.outcome], result.message)
 
@@ -58,14 +58,14 @@ class RingView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="ring", parameters=[shapes.RingQuery], responses={200: shapes.RingAnswer})
+    @extend_schema(operation_id="ring", parameters=[shapes.RingQuery], responses={200: shapes.RingResponse})
     def get(self, request: Request) -> HttpResponse:
         """Show every instance, what its ingester does, and what is wrong in sentences."""
         return json_response(ring_document(self.read_query(shapes.RingQuery)["tokens"]))
 
 
 @audience(Audience.STAFF)
-class HistoryView(ApiView):
+class RingHistoryView(ApiView):
     """Changes of the ring."""
 
     scope = None
@@ -73,14 +73,14 @@ class HistoryView(ApiView):
     @extend_schema(
         operation_id="ringHistory",
         parameters=[shapes.LinesQuery],
-        responses={200: shapes.RingHistoryAnswer, 503: ErrorAnswer},
+        responses={200: shapes.RingHistoryResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the latest changes of the ring with their reasons, newest first; the last thousand are kept."""
         try:
             changes = ring_history(self.read_query(shapes.LinesQuery)["limit"])
         except redis.RedisError as error:
-            raise Unavailable(f"The ring cannot be read: {error}") from error
+            raise UnavailableError(f"The ring cannot be read: {error}") from error
         return json_response({"changes": [asdict(change) for change in changes]})
 
 
@@ -90,13 +90,13 @@ class ForecastView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="ringForecast", parameters=[shapes.ForecastQuery], responses={200: VerdictAnswer})
+    @extend_schema(operation_id="ringForecast", parameters=[shapes.ForecastQuery], responses={200: VerdictResponse})
     def get(self, request: Request, instance: str) -> HttpResponse:
         """Predict the pushes and queries that would be refused if this ingester were read-only, or had left
         the ring.
         """
-        action = Action(self.read_query(shapes.ForecastQuery)["action"])
-        return json_response(forecast(instance, leaves=action is Action.SHUTDOWN).as_json())
+        action = RingAction(self.read_query(shapes.ForecastQuery)["action"])
+        return json_response(forecast(instance, leaves=action is RingAction.SHUTDOWN).as_json())
 
 
 @audience(Audience.STAFF)
@@ -110,16 +110,16 @@ class AdministrationView(ApiView):
         """Refuse everybody else before anything happens."""
         actor = administrator_of(request._request)
         if isinstance(actor, Rejection):
-            raise Refused(actor)
+            raise RequestRejectedError(actor)
         self.actor = actor
 
-    def report(self, instance: str, result: Result) -> HttpResponse:
+    def report(self, instance: str, result: ActionResult) -> HttpResponse:
         """Return the answer that reports a result."""
         rejection = rejection_of(result)
         if rejection is not None:
-            raise Refused(rejection)
+            raise RequestRejectedError(rejection)
         document = {"instance": instance, "outcome": result.outcome.value, "message": result.message, **result.details}
-        return json_response(document, status=202 if result.outcome is Outcome.ACCEPTED else 200)
+        return json_response(document, status=202 if result.outcome is ActionOutcome.ACCEPTED else 200)
 
 
 class AuditView(AdministrationView):
@@ -128,7 +128,7 @@ class AuditView(AdministrationView):
     @extend_schema(
         operation_id="ringAudit",
         parameters=[shapes.LinesQuery],
-        responses={200: shapes.AuditAnswer, 401: ErrorAnswer, 403: ErrorAnswer},
+        responses={200: shapes.AuditResponse, 401: ErrorResponse, 403: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List what operators did, newest first. For administrators, because it holds addresses."""
@@ -143,17 +143,17 @@ class AuditView(AdministrationView):
 class ReadOnlyView(AdministrationView):
     """Read-only instances."""
 
-    @_action("getReadOnly", shapes.ReadOnlyAnswer)
+    @_action("getReadOnly", shapes.ReadOnlyResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
         """Return whether an instance is read-only, and since when."""
         return self.report(instance, get_ring_actions().read_only(instance))
 
-    @_action("setReadOnly", shapes.ReadOnlyAnswer)
+    @_action("setReadOnly", shapes.ReadOnlyResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:
         """Stop pushes to an instance that still answers queries. A repetition changes nothing, not even its time."""
         return self.report(instance, get_ring_actions().set_read_only(self.actor, instance, True))
 
-    @_action("unsetReadOnly", shapes.ReadOnlyAnswer)
+    @_action("unsetReadOnly", shapes.ReadOnlyResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
         """Let new series in again."""
         return self.report(instance, get_ring_actions().set_read_only(self.actor, instance, False))
@@ -162,7 +162,7 @@ class ReadOnlyView(AdministrationView):
 class FlushView(AdministrationView):
     """Flushing."""
 
-    @_action("flush", query=shapes.FlushQuery, **{"202": shapes.ActionAnswer})
+    @_action("flush", query=shapes.FlushQuery, **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
         """Have an ingester write its heads as blocks and upload them: 202 at once, or 200 when it has with `wait`."""
         wait = self.read_query(shapes.FlushQuery)["wait"]
@@ -172,12 +172,12 @@ class FlushView(AdministrationView):
 class PrepareShutdownView(AdministrationView):
     """Preparing the next stop."""
 
-    @_action("getPreparedShutdown", shapes.PreparedAnswer)
+    @_action("getPreparedShutdown", shapes.PreparedResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
         """Return whether the next stop of an ingester uploads everything."""
         return self.report(instance, get_ring_actions().prepared(instance))
 
-    @_action("prepareShutdown", shapes.PreparedAnswer)
+    @_action("prepareShutdown", shapes.PreparedResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:
         """Have the next stop upload everything, unregister and forget the tokens, whatever the settings say.
 
@@ -185,7 +185,7 @@ class PrepareShutdownView(AdministrationView):
         """
         return self.report(instance, get_ring_actions().prepare_shutdown(self.actor, instance))
 
-    @_action("cancelPreparedShutdown", shapes.PreparedAnswer)
+    @_action("cancelPreparedShutdown", shapes.PreparedResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
         """Have the next stop use the settings again."""
         return self.report(instance, get_ring_actions().cancel_shutdown(self.actor, instance))
@@ -194,18 +194,18 @@ class PrepareShutdownView(AdministrationView):
 class UnregisterView(AdministrationView):
     """Unregistering on shutdown."""
 
-    @_action("getUnregisterOnShutdown", shapes.UnregisterAnswer)
+    @_action("getUnregisterOnShutdown", shapes.UnregisterResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
         """Return whether an ingester will leave the ring when it stops."""
         return self.report(instance, get_ring_actions().unregister_on_shutdown(instance))
 
-    @_action("setUnregisterOnShutdown", shapes.UnregisterAnswer, shapes.UnregisterQuery)
+    @_action("setUnregisterOnShutdown", shapes.UnregisterResponse, shapes.UnregisterQuery)
     def put(self, request: Request, instance: str) -> HttpResponse:
         """Override the setting until the ingester's process ends."""
         value = self.read_query(shapes.UnregisterQuery)["value"]
         return self.report(instance, get_ring_actions().set_unregister_on_shutdown(self.actor, instance, value))
 
-    @_action("resetUnregisterOnShutdown", shapes.UnregisterAnswer)
+    @_action("resetUnregisterOnShutdown", shapes.UnregisterResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
         """Go by the setting again."""
         return self.report(instance, get_ring_actions().set_unregister_on_shutdown(self.actor, instance, None))
@@ -226,7 +226,7 @@ class ShutdownView(AdministrationView):
 class RestartView(AdministrationView):
     """Taking a shutdown back."""
 
-    @_action("restart", **{"202": shapes.ActionAnswer})
+    @_action("restart", **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
         """End the idle process of an ingester that was shut down: the one that its supervisor starts joins the ring.
 
@@ -238,7 +238,7 @@ class RestartView(AdministrationView):
 class ForgetView(AdministrationView):
     """Forgetting."""
 
-    @_action("forget", query=shapes.ForgetQuery, **{"409": ErrorAnswer})
+    @_action("forget", query=shapes.ForgetQuery, **{"409": ErrorResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
         """Delete the entry of an instance that will not come back, and settle what waits for it.
 

@@ -11,9 +11,9 @@ from rest_framework.request import Request
 
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.rest import ring_shapes as shapes
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.profiles.labels.labels import placement_string
@@ -24,7 +24,7 @@ from ingest.wiring import processes
 
 T = TypeVar("T")
 
-_ERRORS = {400: ErrorAnswer, 503: ErrorAnswer}
+_ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 
 
 @audience(Audience.STAFF)
@@ -34,7 +34,7 @@ class ShardView(ApiView):
     scope = None
 
     @extend_schema(
-        operation_id="ringShard", parameters=[shapes.ShardQuery], responses={200: shapes.ShardAnswer, **_ERRORS}
+        operation_id="ringShard", parameters=[shapes.ShardQuery], responses={200: shapes.ShardResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """Show the ingesters that store a tenant's profiles, and why these."""
@@ -48,7 +48,7 @@ class OwnersView(ApiView):
     scope = None
 
     @extend_schema(
-        operation_id="ringOwners", parameters=[shapes.OwnersQuery], responses={200: shapes.OwnersAnswer, **_ERRORS}
+        operation_id="ringOwners", parameters=[shapes.OwnersQuery], responses={200: shapes.OwnersResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
         """Show the position of one series on the ring, and the ingesters that would get a push of it now."""
@@ -78,12 +78,12 @@ def _tenant(query: dict[str, Any]) -> str:
 
 def _accepted(found: T | Rejection) -> T:
     if isinstance(found, Rejection):
-        raise Refused(found)
+        raise RequestRejectedError(found)
     return found
 
 
 def _shard(tenant: str) -> dict[str, Any]:
     report = processes.get_placement().shard(tenant)
     if isinstance(report, NoReplicaSet):
-        raise Refused(Rejection(Reason.INGESTER_UNAVAILABLE, report.message))
+        raise RequestRejectedError(Rejection(Reason.INGESTER_UNAVAILABLE, report.message))
     return asdict(report)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from rest_framework import serializers
 
-from ingest.administration.types import GOOD, Action, QueueAction
+from ingest.administration.types import GOOD, QueueAction, RingAction
 from ingest.api.rest.fields import CountField
-from ingest.api.rest.health_shapes import VerdictAnswer
+from ingest.api.rest.health_shapes import VerdictResponse
 from ingest.profiles.labels.selector import MAX_SELECTOR_CHARS
 from ingest.profiles.tenant import DEFAULT_TENANT
 
@@ -62,7 +62,7 @@ class ForgetQuery(serializers.Serializer):
 class ForecastQuery(serializers.Serializer):
     """The action to predict."""
 
-    action = serializers.ChoiceField(choices=[Action.SET_READ_ONLY.value, Action.SHUTDOWN.value])
+    action = serializers.ChoiceField(choices=[RingAction.SET_READ_ONLY.value, RingAction.SHUTDOWN.value])
 
 
 class UnregisterQuery(serializers.Serializer):
@@ -71,7 +71,7 @@ class UnregisterQuery(serializers.Serializer):
     value = serializers.BooleanField(help_text="Whether the ingester leaves the ring when it stops.")
 
 
-class InstanceAnswer(serializers.Serializer):
+class InstanceResponse(serializers.Serializer):
     """One instance of the ring."""
 
     id = serializers.CharField()
@@ -101,7 +101,7 @@ class InstanceAnswer(serializers.Serializer):
     status = serializers.DictField(help_text="Latest status reported by the ingester, e.g. `why_not_ready`.")
 
 
-class RingAnswer(serializers.Serializer):
+class RingResponse(serializers.Serializer):
     """The ring."""
 
     name = serializers.CharField()
@@ -120,19 +120,19 @@ class RingAnswer(serializers.Serializer):
     )
     writable_share = serializers.FloatField(help_text="Part of the series that can be pushed now, 0 to 1.")
     readable = serializers.BooleanField(help_text="Whether a query finds every acknowledged profile.")
-    instances = InstanceAnswer(many=True)
+    instances = InstanceResponse(many=True)
     shut_down = serializers.ListField(
         child=serializers.CharField(),
         help_text="Ingesters that have left the ring and can be restarted.",
     )
-    verdict = VerdictAnswer()
+    verdict = VerdictResponse()
     problems = serializers.ListField(
         child=serializers.CharField(), help_text="The problems of the health status, if any."
     )
     notices = serializers.ListField(child=serializers.CharField())
 
 
-class ChangeAnswer(serializers.Serializer):
+class ChangeResponse(serializers.Serializer):
     """One change of the ring."""
 
     at_ms = serializers.IntegerField(help_text="By the clock of the store.")
@@ -142,13 +142,13 @@ class ChangeAnswer(serializers.Serializer):
     reason = serializers.CharField()
 
 
-class RingHistoryAnswer(serializers.Serializer):
+class RingHistoryResponse(serializers.Serializer):
     """The latest changes, newest first."""
 
-    changes = ChangeAnswer(many=True)
+    changes = ChangeResponse(many=True)
 
 
-class AuditLineAnswer(serializers.Serializer):
+class AuditLineResponse(serializers.Serializer):
     """One action."""
 
     at = serializers.DateTimeField()
@@ -160,13 +160,13 @@ class AuditLineAnswer(serializers.Serializer):
     source = serializers.CharField()
 
 
-class AuditAnswer(serializers.Serializer):
+class AuditResponse(serializers.Serializer):
     """The latest actions, newest first."""
 
-    entries = AuditLineAnswer(many=True)
+    entries = AuditLineResponse(many=True)
 
 
-class ShardAnswer(serializers.Serializer):
+class ShardResponse(serializers.Serializer):
     """Ingesters that store a tenant's profiles."""
 
     tenant = serializers.CharField()
@@ -179,7 +179,7 @@ class ShardAnswer(serializers.Serializer):
     reasons = serializers.ListField(child=serializers.CharField(), help_text="Explanation of the choice.")
 
 
-class OwnersAnswer(serializers.Serializer):
+class OwnersResponse(serializers.Serializer):
     """Ingesters that would get a push of a series now."""
 
     series = serializers.CharField(help_text="The labels as they are hashed.")
@@ -190,10 +190,10 @@ class OwnersAnswer(serializers.Serializer):
         child=serializers.CharField(), help_text="Owners that are unavailable: the data waits in their queues."
     )
     why_not = serializers.CharField(help_text="Why a push would be rejected now; empty if it would be accepted.")
-    shard = ShardAnswer()
+    shard = ShardResponse()
 
 
-class ActionAnswer(serializers.Serializer):
+class ActionResponse(serializers.Serializer):
     """Result of an action."""
 
     instance = serializers.CharField()
@@ -201,20 +201,20 @@ class ActionAnswer(serializers.Serializer):
     message = serializers.CharField()
 
 
-class ReadOnlyAnswer(ActionAnswer):
+class ReadOnlyResponse(ActionResponse):
     """Read-only state of an instance."""
 
     read_only = serializers.BooleanField()
     timestamp = serializers.IntegerField(help_text="Unix seconds since when it is read-only; 0 while it is not.")
 
 
-class PreparedAnswer(ActionAnswer):
+class PreparedResponse(ActionResponse):
     """State of a prepared shutdown."""
 
     state = serializers.ChoiceField(choices=["set", "unset"])
 
 
-class UnregisterAnswer(ActionAnswer):
+class UnregisterResponse(ActionResponse):
     """Setting for the next stop: leave the ring or not."""
 
     unregister = serializers.BooleanField()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
 from django.conf import settings
@@ -49,6 +50,12 @@ class ApiSchema(AutoSchema):
             {name: []} for name in SECURITY_SCHEMES if name != "token" or whom is not Audience.STAFF
         ]
         return schemes if settings.ACCESS_ENABLED or self.view.always_asks else [*schemes, {}]
+
+    def get_serializer_name(self, serializer: Any, direction: Any) -> str:
+        """Return the schema name. Response schemas end in ``Answer``: generated clients depend on the
+        released names.
+        """
+        return re.sub(r"Response$", "Answer", super().get_serializer_name(serializer, direction))
 
     def _get_response_bodies(self, direction: Any = "response") -> Any:
         answers = super()._get_response_bodies(direction)

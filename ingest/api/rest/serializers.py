@@ -13,8 +13,8 @@ from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeF
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
-from ingest.profiles.stacks.frame_choice import FrameChoice, OriginKind
+from ingest.profiles.sample_choice import Band, ExemplarKind, SampleFilter
+from ingest.profiles.stacks.frame_choice import FrameOptions, OriginKind
 from ingest.profiles.units import format_duration
 
 _RANGE_HELP = (
@@ -147,7 +147,7 @@ class SampleQuery(ProfileQuery):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
-        attrs["choice"] = SampleChoice(
+        attrs["choice"] = SampleFilter(
             profile_ids=tuple(sorted({bytes.fromhex(text.replace("-", "")) for text in attrs["profile_id"]})),
             spans=tuple(sorted({int(text, 16) for text in attrs["span"]})),
             call_site=tuple(attrs["call_site"]),
@@ -184,7 +184,7 @@ class FramesQuery(serializers.Serializer):
             for field in ("hide", "focus")
         )
         grouped_by = None if attrs["frames"] == "function" else OriginKind(attrs["frames"])
-        attrs["frame_choice"] = FrameChoice(hidden, focused, grouped_by)
+        attrs["frame_choice"] = FrameOptions(hidden, focused, grouped_by)
         return attrs
 
 
@@ -235,7 +235,7 @@ class TimelineQuery(StepQuery):
     limit = CountField(required=False, default=0, min_value=0, max_value=10_000)
 
 
-class ErrorAnswer(serializers.Serializer):
+class ErrorResponse(serializers.Serializer):
     """Every error of every route."""
 
     code = serializers.CharField(help_text="Connect code, e.g. `invalid_argument`.")
@@ -245,18 +245,18 @@ class ErrorAnswer(serializers.Serializer):
     retry_after_seconds = serializers.IntegerField(required=False, help_text="Of a push: when to try again.")
 
 
-class MissingSourceAnswer(serializers.Serializer):
+class MissingSourceResponse(serializers.Serializer):
     """A source that did not respond."""
 
     name = serializers.CharField()
     reason = serializers.CharField()
 
 
-class SourcesAnswer(serializers.Serializer):
+class SourcesResponse(serializers.Serializer):
     """Sources that were asked for an answer, and those that are missing from it."""
 
     asked = serializers.ListField(child=serializers.CharField())
-    missing = MissingSourceAnswer(many=True)
+    missing = MissingSourceResponse(many=True)
     complete = serializers.BooleanField(
         help_text="Whether the result is guaranteed to contain every acknowledged profile."
     )
@@ -268,7 +268,7 @@ class SourcesAnswer(serializers.Serializer):
     )
 
 
-class ShownAnswer(serializers.Serializer):
+class ShownResponse(serializers.Serializer):
     """Part of an answer that describes the request."""
 
     unread_parameters = serializers.ListField(
@@ -276,24 +276,24 @@ class ShownAnswer(serializers.Serializer):
     )
 
 
-class QueryAnswer(ShownAnswer):
+class QueryResponse(ShownResponse):
     """Part of every answer to a query that describes its data."""
 
-    sources = SourcesAnswer()
+    sources = SourcesResponse()
     profiles = serializers.IntegerField(help_text="Profiles merged, each counted once.")
     unread_parameters = serializers.ListField(
         child=serializers.CharField(), required=False, help_text="Unknown parameters in the query string."
     )
 
 
-class ProgressAnswer(serializers.Serializer):
+class ProgressResponse(serializers.Serializer):
     """Progress of a query."""
 
     blocks_read = serializers.IntegerField(help_text="Blocks of the bucket whose profiles were read.")
     blocks = serializers.IntegerField(help_text="Blocks that it reads; 0 in its first second, or when it is unknown.")
 
 
-class StoredAnswer(serializers.Serializer):
+class StoredResponse(serializers.Serializer):
     """One stored profile."""
 
     profile_ids = serializers.ListField(child=serializers.CharField())
@@ -301,7 +301,7 @@ class StoredAnswer(serializers.Serializer):
     series = serializers.IntegerField()
 
 
-class RejectedAnswer(serializers.Serializer):
+class RejectedResponse(serializers.Serializer):
     """One refusal."""
 
     reason = serializers.CharField()
@@ -311,12 +311,12 @@ class RejectedAnswer(serializers.Serializer):
 NOTES_HELP = "Messages about figures that are estimated, incomplete or easy to misread."
 
 
-class PushAnswer(serializers.Serializer):
+class PushResponse(serializers.Serializer):
     """Result of a push."""
 
     push_id = serializers.CharField()
-    stored = StoredAnswer(many=True)
-    rejected = RejectedAnswer(many=True, help_text="Parts that were rejected while the rest was stored.")
+    stored = StoredResponse(many=True)
+    rejected = RejectedResponse(many=True, help_text="Parts that were rejected while the rest was stored.")
     empty = serializers.BooleanField(help_text="Accepted, but no sample had a value, so nothing was stored.")
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="Counts of what was skipped or truncated, by kind."
@@ -324,7 +324,7 @@ class PushAnswer(serializers.Serializer):
     notes = serializers.ListField(child=serializers.CharField(), help_text=NOTES_HELP)
 
 
-class ProfileTypeAnswer(serializers.Serializer):
+class ProfileTypeResponse(serializers.Serializer):
     """One profile type, as a whole and in its parts."""
 
     id = serializers.CharField(help_text="What queries take as `profile_type`.")
@@ -335,25 +335,25 @@ class ProfileTypeAnswer(serializers.Serializer):
     period_unit = serializers.CharField()
 
 
-class ProfileTypesAnswer(QueryAnswer):
+class ProfileTypesResponse(QueryResponse):
     """Profile types with data in the range."""
 
-    profile_types = ProfileTypeAnswer(many=True)
+    profile_types = ProfileTypeResponse(many=True)
 
 
-class NamesAnswer(QueryAnswer):
+class NamesResponse(QueryResponse):
     """Label names or label values."""
 
     names = serializers.ListField(child=serializers.CharField())
 
 
-class SeriesAnswer(QueryAnswer):
+class SeriesResponse(QueryResponse):
     """Distinct label sets."""
 
     series = serializers.ListField(child=serializers.DictField(child=serializers.CharField()))
 
 
-class ValuesAnswer(QueryAnswer):
+class ValuesResponse(QueryResponse):
     """An answer with values of one profile type."""
 
     unit = serializers.CharField()
@@ -362,7 +362,7 @@ class ValuesAnswer(QueryAnswer):
     )
 
 
-class FlameGraphAnswer(ValuesAnswer):
+class FlameGraphResponse(ValuesResponse):
     """A flame graph."""
 
     names = serializers.ListField(child=serializers.CharField())
@@ -376,7 +376,7 @@ class FlameGraphAnswer(ValuesAnswer):
     hidden = serializers.IntegerField(help_text='Sum of their values, included in the nodes named "other".')
 
 
-class LineAnswer(serializers.Serializer):
+class LineResponse(serializers.Serializer):
     """One line of a timeline."""
 
     labels = serializers.DictField(child=serializers.CharField())
@@ -384,11 +384,11 @@ class LineAnswer(serializers.Serializer):
     values = serializers.ListField(child=serializers.FloatField())
 
 
-class TimelineAnswer(ValuesAnswer):
+class TimelineResponse(ValuesResponse):
     """Totals over time; steps without data are left out."""
 
     step_ms = serializers.IntegerField()
-    series = LineAnswer(many=True)
+    series = LineResponse(many=True)
 
 
 class HeatmapQuery(StepQuery):
@@ -397,7 +397,7 @@ class HeatmapQuery(StepQuery):
     counted = _counted_field("What is counted: profiles (`individual`), or spans of them.")
 
 
-class ExemplarAnswer(serializers.Serializer):
+class ExemplarResponse(serializers.Serializer):
     """The profile, or span, with the largest value of a bucket."""
 
     time_ms = serializers.IntegerField()
@@ -407,24 +407,24 @@ class ExemplarAnswer(serializers.Serializer):
     labels = serializers.DictField(child=serializers.CharField())
 
 
-class SlotAnswer(serializers.Serializer):
+class SlotResponse(serializers.Serializer):
     """One step of a heatmap."""
 
     timestamp_ms = serializers.IntegerField(help_text="Right edge, inclusive.")
     counts = serializers.ListField(child=serializers.IntegerField(), help_text="By bucket.")
-    exemplars = ExemplarAnswer(many=True, help_text="At most one per non-empty bucket, by bucket.")
+    exemplars = ExemplarResponse(many=True, help_text="At most one per non-empty bucket, by bucket.")
 
 
-class HeatmapAnswer(QueryAnswer):
+class HeatmapResponse(QueryResponse):
     """Values over time, counted in buckets; steps without data are left out."""
 
     unit = serializers.CharField()
     step_ms = serializers.IntegerField()
     floors = serializers.ListField(child=serializers.IntegerField(), help_text="Least value of each bucket.")
-    slots = SlotAnswer(many=True)
+    slots = SlotResponse(many=True)
 
 
-class LimitAnswer(serializers.Serializer):
+class LimitResponse(serializers.Serializer):
     """One limit."""
 
     name = serializers.CharField()
@@ -440,14 +440,14 @@ class LimitAnswer(serializers.Serializer):
     used = serializers.FloatField(allow_null=True, help_text="Current usage; null if it is not counted or unknown.")
 
 
-class LimitsAnswer(serializers.Serializer):
+class LimitsResponse(serializers.Serializer):
     """The limits of a tenant."""
 
     tenant = serializers.CharField()
-    limits = LimitAnswer(many=True)
+    limits = LimitResponse(many=True)
 
 
-class TenantLimitsAnswer(serializers.Serializer):
+class TenantLimitsResponse(serializers.Serializer):
     """The limits that tools of Pyroscope ask for; 0 is no limit."""
 
     ingestion_rate = serializers.FloatField(help_text="MiB per second.")

@@ -10,14 +10,14 @@ from rest_framework.request import Request
 from ingest.administration.health import Health
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_answers import json_response
-from ingest.api.rest.health_shapes import VerdictAnswer
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.health_shapes import VerdictResponse
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
 from ingest.wiring.verdict import get_health_watch
 
 
-class ComponentAnswer(serializers.Serializer):
+class ComponentResponse(serializers.Serializer):
     """One part."""
 
     name = serializers.CharField()
@@ -27,7 +27,7 @@ class ComponentAnswer(serializers.Serializer):
     detail = serializers.CharField()
 
 
-class SettingAnswer(serializers.Serializer):
+class SettingResponse(serializers.Serializer):
     """One setting of the web process; of a secret only whether it is set."""
 
     name = serializers.CharField()
@@ -36,7 +36,7 @@ class SettingAnswer(serializers.Serializer):
     is_set = serializers.BooleanField()
 
 
-class StatusAnswer(serializers.Serializer):
+class StatusResponse(serializers.Serializer):
     """The installation."""
 
     version = serializers.CharField()
@@ -46,10 +46,10 @@ class StatusAnswer(serializers.Serializer):
     health = serializers.ChoiceField(
         choices=[one.value for one in Health], help_text="The worst health of all parts and of the whole."
     )
-    verdict = VerdictAnswer()
-    components = ComponentAnswer(many=True)
+    verdict = VerdictResponse()
+    components = ComponentResponse(many=True)
     own_metrics_tenant = serializers.CharField(help_text="Tenant that has the server's own metrics; empty without one.")
-    configuration = SettingAnswer(many=True)
+    configuration = SettingResponse(many=True)
 
 
 @audience(Audience.EVERYBODY)
@@ -58,7 +58,7 @@ class HealthView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="health", responses={200: VerdictAnswer})
+    @extend_schema(operation_id="health", responses={200: VerdictResponse})
     def get(self, request: Request) -> HttpResponse:
         """Answer whether pushes are accepted and queries answered, since when, why not, and what to do.
 
@@ -75,7 +75,7 @@ class StatusView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="status", responses={200: StatusAnswer, 401: ErrorAnswer, 403: ErrorAnswer})
+    @extend_schema(operation_id="status", responses={200: StatusResponse, 401: ErrorResponse, 403: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """Answer how every part does and how fast it answers. Takes three seconds at most."""
         response = json_response(status_document())

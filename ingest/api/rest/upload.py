@@ -17,9 +17,9 @@ from rest_framework.request import Request
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import compress
-from ingest.api.http.form import Part, is_form, read_parts
+from ingest.api.http.form import FormPart, is_form, read_parts
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused
+from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
@@ -34,14 +34,14 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import InspectedGraph, inspect_file
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
-from ingest.profiles.formats.time_order import MAX_BARS, ThreadChart, TimeOrder, time_order_of_file
+from ingest.profiles.formats.time_order import MAX_BARS, FlameChart, ThreadChart, time_order_of_file
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import no_time, parse_time_ns
 from ingest.wiring import processes
 from ingest.wiring.files import UNANNOUNCED_BYTES, read_file, room_for
 
-_ERRORS = {400: shapes.ErrorAnswer, 413: shapes.ErrorAnswer}
+_ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"
 
 
@@ -95,13 +95,13 @@ class InspectQuery(FileQuery):
     )
 
 
-class UploadAnswer(shapes.PushAnswer):
+class UploadResponse(shapes.PushResponse):
     """Result of an upload."""
 
     format = serializers.CharField(help_text="The format the file was read as.")
 
 
-class InspectedGraphAnswer(serializers.Serializer):
+class InspectedGraphResponse(serializers.Serializer):
     """One sample type of one profile."""
 
     labels = serializers.DictField(child=serializers.CharField())
@@ -114,12 +114,12 @@ class InspectedGraphAnswer(serializers.Serializer):
     max_self = serializers.IntegerField()
 
 
-class InspectAnswer(serializers.Serializer):
+class InspectResponse(serializers.Serializer):
     """Content of a file."""
 
     format = serializers.CharField(help_text="The format the file was read as.")
     may_have_times = serializers.BooleanField(help_text="Whether `inspect/time-order` may find times in it.")
-    profiles = InspectedGraphAnswer(many=True)
+    profiles = InspectedGraphResponse(many=True)
     left_out = serializers.IntegerField(help_text="Flame graphs not returned because the file has too many.")
     dropped = serializers.DictField(
         child=serializers.IntegerField(), help_text="How much was dropped, by reason or what it is."
@@ -127,7 +127,7 @@ class InspectAnswer(serializers.Serializer):
     notes = serializers.ListField(child=serializers.CharField(), help_text=shapes.NOTES_HELP)
 
 
-class ThreadAnswer(serializers.Serializer):
+class ThreadResponse(serializers.Serializer):
     """The calls of one thread."""
 
     name = serializers.CharField(help_text="Empty if the file has one thread and does not name it.")
@@ -138,11 +138,11 @@ class ThreadAnswer(serializers.Serializer):
     )
 
 
-class TimeOrderAnswer(serializers.Serializer):
+class TimeOrderResponse(serializers.Serializer):
     """The calls of a file in the order of time."""
 
     names = serializers.ListField(child=serializers.CharField())
-    threads = ThreadAnswer(many=True, help_text="The busiest first; none if the file has no times.")
+    threads = ThreadResponse(many=True, help_text="The busiest first; none if the file has no times.")
     duration_ns = serializers.IntegerField()
     has_pauses = serializers.BooleanField(help_text="False: the file has the order of samples, and not their times.")
     left_out_threads = serializers.IntegerField(help_text="Threads not returned because the file has too many.")
@@ -150,7 +150,7 @@ class TimeOrderAnswer(serializers.Serializer):
 
 
 @dataclass(frozen=True, slots=True)
-class _Brought:
+class _UploadedFile:
     """A file, what was said beside it, and for whom it is."""
 
     tenant: str
@@ -166,14 +166,14 @@ class _FileView(ApiView):
     """Reads the file of a request."""
 
     @contextmanager
-    def brought(self, request: Request, serializer: type[serializers.Serializer]) -> Iterator[_Brought]:
+    def brought(self, request: Request, serializer: type[serializers.Serializer]) -> Iterator[_UploadedFile]:
         """Return the file once there is room for it; the room is taken until the end of the block."""
         with room_for(content_length(request.META) or UNANNOUNCED_BYTES) as refusal:
             if refusal is not None:
                 self.refuse(self.tenant(), refusal)
             yield self.bring(request, serializer)
 
-    def bring(self, request: Request, serializer: type[serializers.Serializer]) -> _Brought:
+    def bring(self, request: Request, serializer: type[serializers.Serializer]) -> _UploadedFile:
         """Return the file; of a form the part ``file``, else the one that is a file. Other fields are parameters."""
         tenant = self.tenant()
         limits = processes.get_limits(tenant)
@@ -200,7 +200,7 @@ class _FileView(ApiView):
             self.refuse(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
         hints = ImportHints(query["type"], query["sample_rate"], moment_ns, now_ns)
         labels = {name: value for name, value in said.items() if name not in checked.fields}
-        return _Brought(tenant, limits, data, hints, query, labels, notes)
+        return _UploadedFile(tenant, limits, data, hints, query, labels, notes)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
         """Return the time that stands for "now" in this request."""
@@ -208,7 +208,7 @@ class _FileView(ApiView):
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
         """End the request."""
-        raise Refused(rejection)
+        raise RequestRejectedError(rejection)
 
 
 class UploadView(_FileView):
@@ -236,7 +236,7 @@ class UploadView(_FileView):
             ),
         ],
         request={"application/octet-stream": OpenApiTypes.BINARY},
-        responses={200: UploadAnswer, **_ERRORS, 503: shapes.ErrorAnswer},
+        responses={200: UploadResponse, **_ERRORS, 503: shapes.ErrorResponse},
     )
     def post(self, request: Request) -> HttpResponse:
         """Store the profiles of a file in any known format, gzipped or not, as the body or as a form's part `file`.
@@ -254,7 +254,7 @@ class UploadView(_FileView):
         with self.brought(request, FileQuery) as brought:
             return self._keep(brought)
 
-    def _keep(self, brought: _Brought) -> HttpResponse:
+    def _keep(self, brought: _UploadedFile) -> HttpResponse:
         imported = read_file(import_file, brought.data, brought.hints, brought.limits, brought.query["format"])
         if isinstance(imported, Rejection):
             self.refuse(brought.tenant, imported)
@@ -274,7 +274,7 @@ class UploadView(_FileView):
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Record the refusal like that of a push, and end the request."""
         refuse_unread(self._origin(tenant), rejection)
-        raise Refused(rejection)
+        raise RequestRejectedError(rejection)
 
     def _origin(self, tenant: str) -> PushOrigin:
         environ = self.request.META
@@ -288,7 +288,7 @@ class InspectView(_FileView):
         operation_id="inspect",
         parameters=[InspectQuery],
         request={"application/octet-stream": OpenApiTypes.BINARY},
-        responses={200: InspectAnswer, **_ERRORS},
+        responses={200: InspectResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
         """Draw the profiles of a file in any known format as flame graphs, and keep nothing."""
@@ -303,32 +303,32 @@ class TimeOrderView(_FileView):
         operation_id="inspectTimeOrder",
         parameters=[FormatQuery],
         request={"application/octet-stream": OpenApiTypes.BINARY},
-        responses={200: TimeOrderAnswer, **_ERRORS},
+        responses={200: TimeOrderResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
         """Return the calls of each thread of a file in the order of time, and keep nothing."""
         with self.brought(request, FileQuery) as brought:
             found = read_file(time_order_of_file, brought.data, brought.limits, brought.query["format"], MAX_BARS)
             if isinstance(found, Rejection):
-                raise Refused(found)
+                raise RequestRejectedError(found)
             document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
             return compress(json_response(document), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
-def _fields(value: ThreadChart | TimeOrder) -> dict[str, Any]:
+def _fields(value: ThreadChart | FlameChart) -> dict[str, Any]:
     """Return the fields by name; ``asdict`` would copy each of a million numbers."""
     return {name: getattr(value, name) for name in value.__slots__}
 
 
-def _inspected(brought: _Brought) -> HttpResponse:
+def _inspected(brought: _UploadedFile) -> HttpResponse:
     limits = brought.limits
     max_nodes = brought.query["max_nodes"] or limits.max_flamegraph_nodes_default
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
         message = f"max_nodes is {max_nodes}; max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
-        raise Refused(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
+        raise RequestRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
     inspected = read_file(inspect_file, brought.data, brought.hints, limits, max_nodes, brought.query["format"])
     if isinstance(inspected, Rejection):
-        raise Refused(inspected)
+        raise RequestRejectedError(inspected)
     document = {
         "format": inspected.format.value,
         "may_have_times": inspected.may_have_times,
@@ -340,7 +340,7 @@ def _inspected(brought: _Brought) -> HttpResponse:
     return json_response(document)
 
 
-def _taken_apart(parts: list[Part] | Rejection) -> tuple[bytes | Rejection, dict[str, str]]:
+def _taken_apart(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, dict[str, str]]:
     """Return the file of a form, and what its other fields say."""
     if isinstance(parts, Rejection):
         return parts, {}

@@ -16,14 +16,14 @@ from rest_framework.views import APIView
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.compression import compress
 from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import Refused, handle
+from ingest.api.http.refusals import RequestRejectedError, handle
 from ingest.api.metrics import observe_request
 from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
-from ingest.api.rest.serializers import ErrorAnswer
+from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
 from ingest.profiles.reasons import Rejection
-from ingest.querier.types import Answer
+from ingest.querier.types import QueryResult
 from ingest.wiring.named_queries import answering
 
 
@@ -36,7 +36,7 @@ class ApiView(APIView):
     parser_classes: list[type] = []
     renderer_classes = [JSONRenderer]
     schema: Any = ApiSchema()
-    error_answer: Any = ErrorAnswer  #: the form of its errors
+    error_answer: Any = ErrorResponse  #: the form of its errors
     always_asks = False  #: whether it takes credentials while access control is off, too
     takes_partial = True  #: whether its answers have a place for what is missing from them
     scope: Scope | None = Scope.QUERY  #: what it wants to do with the data of tenants; None = it is about none
@@ -77,7 +77,7 @@ class ApiView(APIView):
         if self._tenants is None:
             found = tenants_of(self.request._request, self.scope or Scope.QUERY)
             if isinstance(found, Rejection):
-                raise Refused(found)
+                raise RequestRejectedError(found)
             self._tenants = found
         return self._tenants
 
@@ -85,7 +85,7 @@ class ApiView(APIView):
         """Return the tenant of a request that cannot be about several."""
         tenant = only_one(self.tenants())
         if isinstance(tenant, Rejection):
-            raise Refused(tenant)
+            raise RequestRejectedError(tenant)
         return tenant
 
     def read_query(self, serializer: type[Serializer], *, refuse_others: bool = False) -> dict[str, Any]:
@@ -98,15 +98,15 @@ class ApiView(APIView):
         checked: dict[str, Any] = query.validated_data
         return checked
 
-    def check(self, answer: Answer[Any]) -> None:
-        """Raise Unavailable when a part of ``answer`` is missing, unless the caller takes ``partial`` answers and there
-        is something in this one: it could not be told from one that says that there are no data.
+    def check(self, answer: QueryResult[Any]) -> None:
+        """Raise UnavailableError when a part of ``answer`` is missing, unless the caller takes ``partial`` answers and
+        there is something in this one: it could not be told from one that says that there are no data.
         """
         found = answer.value if isinstance(answer.value, tuple) else answer.profiles
         wants_partial = self.takes_partial and self.request.query_params.get("partial") in BooleanField.TRUE_VALUES
         check_complete(answer.sources, wants_partial and bool(found))
 
-    def told(self, answer: Answer[Any], response: HttpResponse) -> HttpResponse:
+    def told(self, answer: QueryResult[Any], response: HttpResponse) -> HttpResponse:
         """Return ``response``, which has no place for it, with what ``answer`` says about itself in its headers."""
         self.check(answer)
         response["Phlare-Profiles"] = str(answer.profiles)
@@ -114,7 +114,7 @@ class ApiView(APIView):
             response[name] = value
         return response
 
-    def answer(self, answer: Answer[Any], **document: Any) -> HttpResponse:
+    def answer(self, answer: QueryResult[Any], **document: Any) -> HttpResponse:
         """Return ``document`` with what ``answer`` says about itself."""
         self.check(answer)
         return self.shown({**document, "sources": source_document(answer.sources), "profiles": answer.profiles})

@@ -17,7 +17,7 @@ from ingest.api.sources import check_complete
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import ConnectCode, Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.querier.types import QueryRefused, SourceReport, Unavailable
+from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
 from ingest.wiring import processes
 
 logger = logging.getLogger(__name__)
@@ -28,7 +28,7 @@ QUERY_BODY_BYTES = 1 << 20
 RequestT = TypeVar("RequestT", bound=Message)
 
 
-class Call(NamedTuple):
+class RpcCall(NamedTuple):
     """The request without its message, for a handler."""
 
     tenants: tuple[str, ...]  #: sorted; several only where the scope is to query
@@ -47,7 +47,7 @@ class Call(NamedTuple):
         return tenant
 
 
-class Reply(NamedTuple):
+class RpcResponse(NamedTuple):
     """A successful answer."""
 
     body: Body
@@ -62,17 +62,17 @@ class Rpc(Generic[RequestT]):
 
     path: str  #: without the leading slash, as ``package.Service/Method``
     request_type: type[RequestT]
-    handler: Callable[[Call, RequestT], Reply]
+    handler: Callable[[RpcCall, RequestT], RpcResponse]
     max_body_bytes: Callable[[Limits], int] = lambda _: QUERY_BODY_BYTES
     #: Hears of a body that was refused before the handler saw it, and of whose it was.
-    on_unread: Callable[[Call, Rejection], None] = lambda _call, _rejection: None
+    on_unread: Callable[[RpcCall, Rejection], None] = lambda _call, _rejection: None
     scope: Scope = Scope.QUERY
     needs_tenant: bool = True
     #: Reads a message in place of the protobuf runtime; raises ConnectError for anything that is not one.
     parse: Callable[[Codec, bytes], RequestT] | None = None
 
 
-class Incoming(NamedTuple):
+class IncomingCall(NamedTuple):
     """A call as its transport hands it over."""
 
     request: Request
@@ -85,7 +85,7 @@ class Incoming(NamedTuple):
     is_connected: Callable[[], bool] = lambda: True  #: whether the client is still there, as far as one can know
 
 
-def perform(rpc: Rpc[RequestT], incoming: Incoming) -> Reply:
+def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     """Carry out a call. Whatever it raises, :func:`as_connect_error` tells the client.
 
     A query ends when its client is gone or has stopped waiting. For a push this is checked once, before the work
@@ -96,7 +96,7 @@ def perform(rpc: Rpc[RequestT], incoming: Incoming) -> Reply:
     if isinstance(tenants, Rejection):
         raise refused(tenants)
     headers = request.META
-    call = Call(tenants, headers.get("HTTP_ACCEPT", ""), headers.get("HTTP_USER_AGENT", ""), incoming.body_bytes)
+    call = RpcCall(tenants, headers.get("HTTP_ACCEPT", ""), headers.get("HTTP_USER_AGENT", ""), incoming.body_bytes)
     limits = processes.get_tenant_settings().strictest(tenants or (DEFAULT_TENANT,))
     body = incoming.read(rpc.max_body_bytes(limits), limits.max_decompression_ratio)
     if isinstance(body, Rejection):
@@ -120,9 +120,9 @@ def as_connect_error(error: Exception, path: str) -> ConnectError:
     match error:
         case ConnectError():
             return error
-        case QueryRefused():
+        case QueryRejectedError():
             return refused(error.rejection)
-        case Unavailable():
+        case UnavailableError():
             told = refused(Rejection(Reason.INGESTER_UNAVAILABLE, str(error)))
             told.headers["Retry-After"] = "2"
             return told

@@ -18,7 +18,7 @@ from ingest.cli.attach.cpu_sampler import CpuSampler, can_sample
 from ingest.cli.attach.outbox import Outbox
 from ingest.cli.attach.permission import circumstances, may_look_into, what_it_needs
 from ingest.cli.attach.pprof import encode
-from ingest.cli.attach.sampler import Sampler, SamplerFailed, find_program
+from ingest.cli.attach.sampler import Sampler, SamplerError, find_program
 from ingest.cli.attach.windows import Window, windows
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, printable, say_json
@@ -83,7 +83,7 @@ def attach(
                     if window.times:
                         outbox.add(encode(window, time_type, _SECOND_NS // rate))
                     _show(window, time_type, outbox.delay, context.as_json)
-            except SamplerFailed as error:
+            except SamplerError as error:
                 raise click.ClickException(_why(one, str(error), children)) from error
     if outbox.delay:
         raise click.ClickException(f"The last profiles were not sent. {outbox.delay}")

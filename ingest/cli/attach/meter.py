@@ -5,49 +5,49 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from ingest.cli.attach.processes import Spent
+from ingest.cli.attach.processes import CpuTimes
 
 
 @dataclass(frozen=True, slots=True)
-class Spell:
+class CpuInterval:
     """The measurements of one interval."""
 
-    spent: Mapping[int, Spent]  #: by process; those that ended as far as they were last seen
+    spent: Mapping[int, CpuTimes]  #: by process; those that ended as far as they were last seen
     lasting: frozenset[tuple[int, int]]  #: processes and threads that were there all the time
 
 
 class Meter:
     """Polls the counters, because those of a thread disappear when it ends."""
 
-    def __init__(self, pids: Callable[[], Iterable[int]], spent_by: Callable[[int], Spent | None]) -> None:
+    def __init__(self, pids: Callable[[], Iterable[int]], spent_by: Callable[[int], CpuTimes | None]) -> None:
         self._pids, self._spent_by = pids, spent_by
         self._before = self._now()
         self._last = dict(self._before)
 
-    def look(self) -> dict[int, Spent]:
+    def look(self) -> dict[int, CpuTimes]:
         """Poll the counters; return those of the live processes."""
         now = self._now()
         for pid, spent in now.items():
-            former = self._last.get(pid, Spent())
-            self._last[pid] = Spent(spent.total_ns, {**former.threads, **spent.threads})
+            former = self._last.get(pid, CpuTimes())
+            self._last[pid] = CpuTimes(spent.total_ns, {**former.threads, **spent.threads})
         return now
 
-    def take(self) -> Spell:
+    def take(self) -> CpuInterval:
         """Return what was measured since the last call, or since the beginning."""
         now = self.look()
-        spent = {pid: _since(self._before.get(pid, Spent()), last) for pid, last in self._last.items()}
+        spent = {pid: _since(self._before.get(pid, CpuTimes()), last) for pid, last in self._last.items()}
         lasting = _threads(self._before) & _threads(now)
         self._before, self._last = now, dict(now)
-        return Spell(spent, lasting)
+        return CpuInterval(spent, lasting)
 
-    def _now(self) -> dict[int, Spent]:
+    def _now(self) -> dict[int, CpuTimes]:
         return {pid: spent for pid in self._pids() if (spent := self._spent_by(pid)) is not None}
 
 
-def _since(before: Spent, last: Spent) -> Spent:
+def _since(before: CpuTimes, last: CpuTimes) -> CpuTimes:
     threads = {number: had_ns - before.threads.get(number, 0) for number, had_ns in last.threads.items()}
-    return Spent(last.total_ns - before.total_ns, threads)
+    return CpuTimes(last.total_ns - before.total_ns, threads)
 
 
-def _threads(spent: Mapping[int, Spent]) -> frozenset[tuple[int, int]]:
+def _threads(spent: Mapping[int, CpuTimes]) -> frozenset[tuple[int, int]]:
     return frozenset((pid, number) for pid, one in spent.items() for number in one.threads)

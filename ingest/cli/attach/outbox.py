@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
-from ingest.cli.server import Server, Unreachable, repeated
+from ingest.cli.server import Server, ServerUnreachableError, repeated
 
 #: The oldest profiles beyond this number are dropped: ten minutes at the default interval.
 MAX_WAITING = 60
@@ -56,7 +56,7 @@ class Outbox:
             pprof = self._waiting[0]
             try:
                 response = repeated(partial(self._server.request, "POST", "/api/v1/profiles", self._labels, pprof))
-            except Unreachable as error:
+            except ServerUnreachableError as error:
                 return error.message
             if response.status == 429 or response.status >= 500:
                 return response.refusal.message

@@ -12,7 +12,7 @@ _TICK_NS = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 
 
 @dataclass(frozen=True, slots=True)
-class Spent:
+class CpuTimes:
     """CPU time of a process since it started, in nanoseconds."""
 
     total_ns: int = 0  #: threads that ended included
@@ -71,7 +71,7 @@ def running(command: tuple[str, ...], owner: int | None) -> set[int]:
     return {pid for pid in all_pids() if command_of(pid) == command and owner_of(pid) == owner}
 
 
-def spent_by(pid: int) -> Spent | None:
+def spent_by(pid: int) -> CpuTimes | None:
     """Return the CPU time of a process, or None when it is gone."""
     total = _stat(_PROC / str(pid) / "stat")
     if not total or total[0] == "Z":
@@ -84,7 +84,7 @@ def spent_by(pid: int) -> Spent | None:
     for task in tasks:
         if fields := _stat(_PROC / str(pid) / "task" / task / "stat"):
             threads[int(task)] = _time_ns(fields)
-    return Spent(_time_ns(total), threads)
+    return CpuTimes(_time_ns(total), threads)
 
 
 def is_running(pid: int) -> bool:

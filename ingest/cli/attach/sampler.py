@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 _END_SECONDS = 30
 
 
-class SamplerFailed(Exception):
+class SamplerError(Exception):
     """py-spy wrote no output. The message is py-spy's own."""
 
 
@@ -77,7 +77,7 @@ class Recording:
             self._process.send_signal(signal.SIGINT)
 
     def read(self) -> bytes:
-        """Return the output, a speedscope file. Raises SamplerFailed."""
+        """Return the output, a speedscope file. Raises SamplerError."""
         with self._folder:
             try:
                 self._process.wait(_END_SECONDS)
@@ -89,4 +89,4 @@ class Recording:
             except OSError:
                 said = self._errors.read_text(encoding="utf-8", errors="replace")
                 lines = [line.removeprefix("Error: ") for line in said.splitlines() if line.startswith("Error: ")]
-                raise SamplerFailed(" ".join(lines) or said.strip() or "it gave no reason") from None
+                raise SamplerError(" ".join(lines) or said.strip() or "it gave no reason") from None

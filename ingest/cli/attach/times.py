@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Container, Mapping
 
-from ingest.cli.attach.processes import Spent
+from ingest.cli.attach.processes import CpuTimes
 from ingest.cli.attach.samples import Frame, Samples, Stack
 
 #: The stack of CPU time without a sample: programs without Python, and short work.
 UNSEEN: Stack = (Frame("(threads without samples)"),)
 
 
-def processor_time(samples: Samples, spent: Mapping[int, Spent], period_ns: int) -> Counter[Stack]:
+def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: int) -> Counter[Stack]:
     """Return the CPU time of each stack. The sum is the CPU time of the processes in ``spent``.
 
     Threads and processes that ended before their counters were read get one period per sample.

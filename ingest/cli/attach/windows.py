@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from ingest.cli.attach.meter import Meter, Spell
+from ingest.cli.attach.meter import CpuInterval, Meter
 from ingest.cli.attach.processes import family_of, spent_by
-from ingest.cli.attach.sampler import Recording, Sampler, SamplerFailed
+from ingest.cli.attach.sampler import Recording, Sampler, SamplerError
 from ingest.cli.attach.samples import Samples, Stack, read_samples
 from ingest.cli.attach.times import processor_time, wall_time
 
@@ -30,7 +30,7 @@ class Window:
 
 
 def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[Window]:
-    """Yield a window every ``seconds``, the last one when the process ends or ``stop`` is set. Raises SamplerFailed."""
+    """Yield a window every ``seconds``, the last one when the process ends or ``stop`` is set. Raises SamplerError."""
     meter = Meter(lambda: family_of(sampler.pid) if sampler.with_children else [sampler.pid], spent_by)
     recording: Recording | None = Recording(sampler, seconds)
     began_ns = time.time_ns()
@@ -51,20 +51,20 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
     finally:
         if recording is not None:
             recording.end()
-            with suppress(SamplerFailed):
+            with suppress(SamplerError):
                 recording.read()  # waits for py-spy and deletes its files
 
 
 def _samples(recording: Recording, pid: int, has_ended: bool) -> Samples:
     try:
         return read_samples(recording.read(), pid)
-    except SamplerFailed:
+    except SamplerError:
         if has_ended:
             return {}  # before the first sample
         raise
 
 
-def _times(sampler: Sampler, samples: Samples, spell: Spell, elapsed_ns: int) -> Counter[Stack]:
+def _times(sampler: Sampler, samples: Samples, spell: CpuInterval, elapsed_ns: int) -> Counter[Stack]:
     period_ns = _SECOND_NS // sampler.rate_hz
     if sampler.with_waiting:
         return wall_time(samples, spell.lasting, elapsed_ns, period_ns)

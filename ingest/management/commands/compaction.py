@@ -10,7 +10,7 @@ from django.db import DatabaseError
 
 from ingest.adapters.orm_compaction import OrmCompaction
 from ingest.administration.identity import IncidentError
-from ingest.compaction.ports import Unreadable
+from ingest.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
 from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
@@ -40,7 +40,7 @@ class Command(BaseCommand):
                 case "retry":
                     count = OrmCompaction().retry(options["job"])
                     self.stdout.write(f"{counted(count, 'job')} will be planned again")
-        except (Unreadable, IncidentError, StorageError, DatabaseError) as error:
+        except (CompactionDatabaseError, IncidentError, StorageError, DatabaseError) as error:
             raise CommandError(str(error)) from error
 
     def _status(self) -> None:

@@ -18,11 +18,11 @@ from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import names_metrics, parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.units import no_time, parse_time_ns, shown_ns
-from ingest.querier.types import QueryRefused, Selection, Unavailable
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.wiring.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.wiring.metrics import count_deletable
 from ingest.wiring.processes import get_querier, get_ring
-from ring.errors import NotReady
+from ring.errors import NotReadyError
 
 _MS_NS = 1_000_000
 _EXAMPLES = """
@@ -78,7 +78,7 @@ class Command(CommandWithExamples):
                 selection = Selection((options["tenant"],), matchers, None, start_ms, end_ms)
                 counted = get_querier().count(selection)
                 samples, are_all = count_deletable(selection)
-            except (NotReady, QueryRefused, Unavailable) as error:
+            except (NotReadyError, QueryRejectedError, UnavailableError) as error:
                 raise CommandError(str(error)) from error
             note = "" if counted.sources.complete else " at least; some sources did not respond"
             self.stdout.write(f"{counted.value} profiles, each counted once per sample type{note}")

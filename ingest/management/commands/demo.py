@@ -14,15 +14,15 @@ import click
 from django.core.management.base import BaseCommand, CommandError
 from tqdm import tqdm
 
-from ingest.addresses import BadAddress
+from ingest.addresses import InvalidUrlError
 from ingest.cli.context import WHICH_SERVER, found_url
 from ingest.cli.starting import wait_while_it_starts
 from ingest.cli.stopping import stopped_by_ctrl_c
-from ingest.demo.client import PushClient, Verdict
+from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
 from ingest.demo.schedule import SECOND_NS, STREAMS, Push, schedule
-from ingest.demo.sending import Tally, send_all
+from ingest.demo.sending import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
 from ingest.token_text import clean_token, header_problem
 
@@ -59,7 +59,7 @@ class Command(BaseCommand):
                 raise CommandError(f"--{name} must be at least {least}")
         stop = threading.Event()
         client = self._client(options, stop)
-        tally = Tally()
+        tally = PushTally()
         started = time.monotonic()
         with closing(client), stopped_by_ctrl_c(stop):
             end_ns = self._fill(client, options, stop, tally)
@@ -78,7 +78,7 @@ class Command(BaseCommand):
             client = PushClient(options["url"] or found_url(), options["tenant"], stop.wait, token)
         except click.UsageError as error:
             raise CommandError(error.message) from error
-        except BadAddress as error:
+        except InvalidUrlError as error:
             raise CommandError(str(error)) from error
         wait_while_it_starts(client.url)
         ready, why = client.is_ready()
@@ -87,14 +87,14 @@ class Command(BaseCommand):
             raise CommandError(f"{client.url} does not accept pushes ({why}); start it with: make up or phlareweb up")
         return client
 
-    def _fill(self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: Tally) -> int:
+    def _fill(self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally) -> int:
         """Push the past; return the end of what was pushed."""
         now_ns = time.time_ns()
         start_ns = now_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * SECOND_NS
         pushes = list(schedule(load_recordings(), start_ns, now_ns, options["interval"]))
         with tqdm(total=len(pushes), unit=" profiles", file=sys.stderr, disable=None) as bar:
 
-            def on_done(push: Push, verdict: Verdict) -> None:
+            def on_done(push: Push, verdict: DemoPushResult) -> None:
                 tally.add(push, verdict)
                 bar.update()
 
@@ -102,7 +102,7 @@ class Command(BaseCommand):
         return now_ns
 
     def _follow(
-        self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: Tally, start_ns: int
+        self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally, start_ns: int
     ) -> int:
         """Push what became due since ``start_ns``, after a pause; return the end of what was pushed."""
         stop.wait(max(options["interval"] / len(STREAMS), 0.5))
@@ -116,7 +116,7 @@ class Command(BaseCommand):
         )
         return now_ns
 
-    def _report(self, tally: Tally, seconds: float, url: str, interrupted: bool) -> None:
+    def _report(self, tally: PushTally, seconds: float, url: str, interrupted: bool) -> None:
         """Print what became of the pushes; exits with 130 when interrupted and 1 when something was not stored."""
         stored, not_stored = tally.stored.total(), tally.not_stored.total()
         failed = f", {not_stored} not stored" if not_stored else ""

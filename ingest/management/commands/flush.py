@@ -10,7 +10,7 @@ from django.core.management.base import BaseCommand, CommandError
 from ingest.administration.types import Actor
 from ingest.management.operator_name import operator_name
 from ingest.wiring.administration import flush_all
-from ring.errors import NotReady
+from ring.errors import NotReadyError
 
 
 class Command(BaseCommand):
@@ -33,7 +33,7 @@ class Command(BaseCommand):
         wait = not options["no_wait"]
         try:
             flushed = flush_all(Actor(operator_name(), "manage.py"), wait)
-        except NotReady as error:
+        except NotReadyError as error:
             raise CommandError(f"No ingester could be reached: {error}") from error
         for result in flushed.results:
             self.stdout.write(result.message)

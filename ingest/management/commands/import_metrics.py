@@ -14,9 +14,9 @@ from django.db import DatabaseError
 from tqdm import tqdm
 
 from ingest.cli.output import printable
-from ingest.importing.finding import Found
+from ingest.importing.finding import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
-from ingest.importing.source import Unreadable
+from ingest.importing.source import UnreadableSourceError
 from ingest.management.examples import CommandWithExamples
 from ingest.management.tenant_question import add_yes, ask_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -65,7 +65,7 @@ class Command(CommandWithExamples):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Import all that can be read, and fail at the end if something could not."""
-        tenant, found = options["tenant"], Found()
+        tenant, found = options["tenant"], DiscoveredSources()
         if tenant != DEFAULT_TENANT and not settings.INGEST.multitenancy_enabled:
             raise CommandError(f"Multi-tenancy is off, so queries read the tenant {DEFAULT_TENANT} alone.")
         for path in options["paths"]:
@@ -83,7 +83,7 @@ class Command(CommandWithExamples):
         if found.faults:
             raise CommandError("\n".join(["Nothing was imported from these:", *map(printable, found.faults)]))
 
-    def _import(self, importing: Importer, found: Found, again: bool) -> None:
+    def _import(self, importing: Importer, found: DiscoveredSources, again: bool) -> None:
         samples, left_out = 0, Counter[str]()
         total = sum(source.size_bytes for source in found.sources)
         with tqdm(total=total, unit="B", unit_scale=True, disable=None, leave=False) as bar:
@@ -92,7 +92,7 @@ class Command(CommandWithExamples):
                 try:
                     earlier = None if again else importing.receipt(source)
                     receipt = earlier or importing.run(source, bar.update)
-                except (Unreadable, PermissionError) as error:
+                except (UnreadableSourceError, PermissionError) as error:
                     found.faults.append(str(error))
                     result = "cannot be read"
                 else:

@@ -9,7 +9,7 @@ import redis
 from django.core.management.base import CommandError
 
 from ingest.adapters.redis_queues import QueueInfo
-from ingest.distributor.reroute import QueueOutcome, QueuesUnreachable
+from ingest.distributor.reroute import QueueOutcome, QueuesUnreachableError
 from ingest.management.examples import CommandWithExamples
 from ingest.wiring import processes, queues
 from ring.core.desc import MAIN_REDIS, Instance
@@ -66,7 +66,7 @@ class Command(CommandWithExamples):
         for name, waiting in everywhere.items():
             try:
                 infos = waiting.infos({one.id for one in members if one.queue_redis == name} | waiting.instances())
-            except QueuesUnreachable as error:
+            except QueuesUnreachableError as error:
                 problems.append(f"Redis {name} is unavailable: {error}")
                 continue
             rows += [_cells(info, members.get(info.instance), name) for info in infos]

@@ -16,7 +16,7 @@ from ingest.adapters.rule_shares import rule_shares
 from ingest.adapters.storages_bucket import blocks_bucket
 from ingest.management.examples import CommandWithExamples
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
-from ingest.profiles.tenant_limits.limit_table import LimitInfo, NotALimit, format_limit, parse_limit
+from ingest.profiles.tenant_limits.limit_table import InvalidLimit, LimitInfo, format_limit, parse_limit
 from ingest.retention.preview import PERIOD, RULES, sentences
 from ingest.storage.files.errors import StorageError
 
@@ -62,7 +62,7 @@ class Command(CommandWithExamples):
         for info, text in tried.items():
             if text is not None:
                 parsed = parse_limit(info, text)
-                if isinstance(parsed, NotALimit):
+                if isinstance(parsed, InvalidLimit):
                     raise CommandError(parsed.message)
                 changed: dict[str, Any] = {info.name: parsed}
                 limits = replace(limits, **changed)

@@ -22,12 +22,12 @@ from django.utils.module_loading import import_string
 from ingest.adapters.ingester_words import parsed, why_not_ready
 from ingest.adapters.keys import ingester_status_key
 from ingest.adapters.redis_connections import redis_client
-from ingest.administration.types import Actor, QueueAction, Result
-from ingest.administration.verdict import Verdict
+from ingest.administration.types import ActionResult, Actor, QueueAction
+from ingest.administration.verdict import HealthStatus
 from ingest.management.operator_name import operator_name
 from ingest.management.typed_options import whole_number
 from ring.config import RingConfig
-from ring.core.availability import Extent
+from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.redis_store import HISTORY_ENTRIES, RedisRingStore
 from ring.status import InstanceStatus, RingStatus, ring_status
@@ -125,11 +125,11 @@ class Command(BaseCommand):
             case _:
                 result = actions.prepare_shutdown(actor, instance)
         self._tell(result)
-        if options["action"] in ("read-only", "shutdown") and (verdict := _verdict()).pushes is not Extent.ALL:
+        if options["action"] in ("read-only", "shutdown") and (verdict := _verdict()).pushes is not Coverage.ALL:
             for line in verdict.lines:
                 self.stdout.write(self.style.WARNING(line))
 
-    def _tell(self, result: Result) -> None:
+    def _tell(self, result: ActionResult) -> None:
         if not result.is_good:
             raise CommandError(result.message)
         self.stdout.write(result.message)
@@ -187,9 +187,9 @@ class Command(BaseCommand):
             self.stdout.write(f"{_time(entry.at_ms / 1000)}  {entry.instance_id}  {change}  {entry.reason}")
 
 
-def _verdict() -> Verdict:
+def _verdict() -> HealthStatus:
     """Return the verdict. It loads modules for which the probe has no time."""
-    found: Verdict = import_string("ingest.wiring.verdict.look_once")()
+    found: HealthStatus = import_string("ingest.wiring.verdict.look_once")()
     return found
 
 

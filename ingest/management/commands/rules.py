@@ -13,7 +13,7 @@ import click
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
-from ingest.adapters.receiver_records import Record
+from ingest.adapters.receiver_records import ReceiverState
 from ingest.administration.types import Actor
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
@@ -21,8 +21,8 @@ from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.profiles.units import counted
-from ingest.querier.types import Unavailable
-from ingest.rules.groups import BadRules, group_document, parse_file, yaml_text
+from ingest.querier.types import UnavailableError
+from ingest.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
 from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 
@@ -76,7 +76,7 @@ class Command(CommandWithExamples):
             else:
                 for kept in groups_of((tenant,)):
                     self.stdout.write(f"# {kept.namespace}\n{yaml_text([group_document(kept.group)])}")
-        except (BadRules, Unavailable) as error:
+        except (InvalidRulesError, UnavailableError) as error:
             raise CommandError(str(error)) from error
         except ValidationError as error:
             raise CommandError(" ".join(error.messages)) from error
@@ -130,7 +130,7 @@ def _confirm(warning: str) -> None:
     raise CommandError("Nothing was changed.")
 
 
-def _fared(record: Record) -> str:
+def _fared(record: ReceiverState) -> str:
     """Return the state of a receiver in a sentence."""
     state, message = record.state({one.tenant for one in record.refused})
     told = f"{datetime.fromtimestamp(record.told_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC" if record.told_ms else "never"

@@ -23,7 +23,7 @@ from ingest.profiles.tenant_limits.limit_table import (
     BY_COLUMN,
     BY_OPTION,
     LIMIT_TABLE,
-    NotALimit,
+    InvalidLimit,
     format_limit,
     parse_limit,
 )
@@ -140,7 +140,7 @@ class Command(CommandWithExamples):
         tenant = Tenant.objects.filter(name=name).first() or Tenant(name=name)
         info = BY_OPTION[setting]
         value = None if text == _DEFAULT else parse_limit(info, text)
-        if isinstance(value, NotALimit):
+        if isinstance(value, InvalidLimit):
             raise CommandError(value.message)
         setattr(tenant, info.column, column_value(info, value))
         ask_if_new(name, options)

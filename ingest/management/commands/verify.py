@@ -11,9 +11,9 @@ from django.db import DatabaseError
 from ingest.administration.identity import IncidentError
 from ingest.cli.output import json_text, printable
 from ingest.profiles.units import counted, quantity
-from ingest.retention.service import Unreadable
+from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.files.errors import StorageError
-from ingest.verification.findings import Finding, Kind
+from ingest.verification.findings import BlockProblem, BlockProblemKind
 from ingest.wiring.verification import get_verifier, report_damage
 
 #: Exit codes, beside 0.
@@ -36,7 +36,7 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Print each finding with what to do about it."""
-        found: list[Finding] = []
+        found: list[BlockProblem] = []
         try:
             verifier = get_verifier(is_thorough=not options["quick"])
             for finding in verifier.findings():
@@ -45,9 +45,11 @@ class Command(BaseCommand):
                     self.stdout.write(
                         f"{finding.kind}  {printable(finding.folder)}: {printable(finding.detail)}. {finding.advice}"
                     )
-        except (IncidentError, StorageError, Unreadable, DatabaseError) as error:
+        except (IncidentError, StorageError, RetentionDatabaseError, DatabaseError) as error:
             raise CommandError(f"Not all could be verified: {printable(str(error))}", returncode=_NOT_DONE) from error
-        report_damage({one.folder: one.detail for one in found if one.kind in (Kind.LOST, Kind.DAMAGED)})
+        report_damage(
+            {one.folder: one.detail for one in found if one.kind in (BlockProblemKind.LOST, BlockProblemKind.DAMAGED)}
+        )
         looked = verifier.looked
         if options["json"]:
             rows = [

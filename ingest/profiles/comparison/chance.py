@@ -32,7 +32,7 @@ _NOTHING: Final = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class SideObservations:
     """Observations of one side: n observations of F functions."""
 
     totals: F64  #: float64[n, F], value of each function with what it calls
@@ -57,7 +57,7 @@ class Shares:
 
 
 def chances(
-    left: Observed, right: Observed, shares: Shares, smallest_change: float, rng: np.random.Generator
+    left: SideObservations, right: SideObservations, shares: Shares, smallest_change: float, rng: np.random.Generator
 ) -> tuple[F64, F64]:
     """Return the probability that chance alone makes any share differ as clearly as each, and the size of each
     difference, float64[m].

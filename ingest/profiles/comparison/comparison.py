@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.comparison.causes import ABSENT, Calls, calls_of, causes, contexts
-from ingest.profiles.comparison.chance import Observed, Shares, chances, least_chance
+from ingest.profiles.comparison.chance import Shares, SideObservations, chances, least_chance
 from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step, in_stretches
 from ingest.profiles.stacks.columns import StackProfile
 
@@ -32,7 +32,7 @@ _SAME_COST: Final = 0.2
 _SEED: Final = 1
 
 
-class Verdict(StrEnum):
+class ComparisonVerdict(StrEnum):
     """Result for the second side."""
 
     SLOWER = "slower"
@@ -42,7 +42,7 @@ class Verdict(StrEnum):
     UNSURE = "unsure"
 
 
-class Change(StrEnum):
+class ChangeKind(StrEnum):
     """Kind of change of a function."""
 
     NEW = "new"
@@ -66,13 +66,13 @@ class Side:
         return int(self.merged.node_self.sum())
 
     @property
-    def size(self) -> Size:
+    def size(self) -> SideSize:
         """Size of this side."""
-        return Size(self.profiles, self.whole if self.unit == 1 else round(self.whole * self.unit))
+        return SideSize(self.profiles, self.whole if self.unit == 1 else round(self.whole * self.unit))
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class SideSize:
     """Size of a side."""
 
     profiles: int
@@ -80,11 +80,11 @@ class Size:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class FunctionChange:
     """One function that changed. Shares are of its total in all of a side."""
 
     function: str
-    change: Change
+    change: ChangeKind
     left_share: float
     right_share: float
     callers: tuple[str, ...]  #: where it costs most, the largest part first
@@ -101,10 +101,10 @@ class Finding:
 class Comparison:
     """The answer: the causes come first, then the largest changes."""
 
-    left: Size
-    right: Size
-    verdict: Verdict
-    findings: tuple[Finding, ...] = ()
+    left: SideSize
+    right: SideSize
+    verdict: ComparisonVerdict
+    findings: tuple[FunctionChange, ...] = ()
     why_unsure: str = ""
     moved: tuple[tuple[str, str], ...] = ()  #: functions that took the place of others, which come first
 
@@ -114,7 +114,7 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
     sizes = left.size, right.size
     for size, name in zip(sizes, ("first", "second"), strict=True):
         if not size.total:
-            return Comparison(*sizes, Verdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
+            return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
     calls = calls_of(left.merged, right.merged)
     columns = {name: at for at, name in enumerate(dict.fromkeys(
         name for side in (left, right) for one in side.sums for name in one.names
@@ -124,7 +124,7 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
     certain = {} if why_unsure else _certain((left, right), steps, columns, calls, smallest_change)
     findings = _findings(calls, certain, smallest_change)
     if why_unsure:
-        return Comparison(*sizes, Verdict.UNSURE, findings[:MAX_FINDINGS], why_unsure)
+        return Comparison(*sizes, ComparisonVerdict.UNSURE, findings[:MAX_FINDINGS], why_unsure)
     sure = {one.function: one.points for one in findings if one.is_certain}
     grew, shrank = causes(calls, sure, smallest_change)
     # In proportion to unchanged code a function may have grown although its share did not.
@@ -137,7 +137,7 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
     return Comparison(*sizes, verdict, tuple(marked[:MAX_FINDINGS]), moved=moved)
 
 
-def _why_unsure(sides: Sequence[Side], steps: Sequence[Observed]) -> str:
+def _why_unsure(sides: Sequence[Side], steps: Sequence[SideObservations]) -> str:
     """Return why these observations tell nothing, or nothing."""
     for side, one in zip(sides, steps, strict=True):
         if not np.isclose(one.wholes.sum(), side.whole):
@@ -151,7 +151,11 @@ def _why_unsure(sides: Sequence[Side], steps: Sequence[Observed]) -> str:
 
 
 def _certain(
-    sides: Sequence[Side], steps: Sequence[Observed], columns: dict[str, int], calls: Calls, smallest_change: float
+    sides: Sequence[Side],
+    steps: Sequence[SideObservations],
+    columns: dict[str, int],
+    calls: Calls,
+    smallest_change: float,
 ) -> dict[str, int]:
     """Return the functions whose difference is neither one of the moment nor one of the instances, with its sign."""
     named = [
@@ -177,7 +181,7 @@ def _certain(
     return certain
 
 
-def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) -> tuple[Finding, ...]:
+def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) -> tuple[FunctionChange, ...]:
     """Return the functions with a change of interest, the largest first."""
     before, after = (calls.of_functions(totals) for totals in calls.totals)
     change = after - before
@@ -186,21 +190,21 @@ def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) 
         if abs(change[at]) < smallest_change:
             break
         name, was, now = calls.names[at], float(before[at]), float(after[at])
-        kind = (Change.NEW if was < ABSENT else Change.GREW) if now > was else (
-            Change.GONE if now < ABSENT else Change.SHRANK
+        kind = (ChangeKind.NEW if was < ABSENT else ChangeKind.GREW) if now > was else (
+            ChangeKind.GONE if now < ABSENT else ChangeKind.SHRANK
         )  # fmt: skip
-        callers = tuple(calls.callers(at, int(kind is not Change.GONE))[:_MAX_CALLERS])
+        callers = tuple(calls.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
         # What shrank within its caller, and grew with the load, did neither for certain.
         is_certain = certain.get(name) == np.sign(change[at])
-        found.append(Finding(name, kind, was, now, callers, bool(is_certain), False))
+        found.append(FunctionChange(name, kind, was, now, callers, bool(is_certain), False))
     return tuple(found)
 
 
-def _moved(changed: Sequence[Finding]) -> tuple[tuple[str, str], ...]:
+def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
     """Return pairs of a function that is gone and a new one that costs as much in its place."""
     pairs = []
-    gone = [one for one in changed if one.change is Change.GONE]
-    for new in (one for one in changed if one.change is Change.NEW):
+    gone = [one for one in changed if one.change is ChangeKind.GONE]
+    for new in (one for one in changed if one.change is ChangeKind.NEW):
         for old in gone:
             is_alike = abs(new.right_share - old.left_share) <= _SAME_COST * old.left_share
             if is_alike and new.callers[:1] == old.callers[:1]:
@@ -210,9 +214,9 @@ def _moved(changed: Sequence[Finding]) -> tuple[tuple[str, str], ...]:
     return tuple(pairs)
 
 
-def _verdict(certain: Collection[str], grew: set[str], shrank: set[str]) -> Verdict:
+def _verdict(certain: Collection[str], grew: set[str], shrank: set[str]) -> ComparisonVerdict:
     if not certain:
-        return Verdict.EQUAL
+        return ComparisonVerdict.EQUAL
     if bool(grew) == bool(shrank):
-        return Verdict.CHANGED
-    return Verdict.SLOWER if grew else Verdict.FASTER
+        return ComparisonVerdict.CHANGED
+    return ComparisonVerdict.SLOWER if grew else ComparisonVerdict.FASTER

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.comparison.chance import Observed
+from ingest.profiles.comparison.chance import SideObservations
 from ingest.profiles.stacks.columns import I64
 
 
@@ -24,25 +24,25 @@ class FunctionSums:
     total: I64  #: with what the function calls; recursion counts once
 
 
-def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> Observed:
+def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> SideObservations:
     """Return an observation for each step that has profiles, by time; ``columns`` are numbers of functions."""
     return _observed(sums, columns, of_instances=False)
 
 
-def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> Observed:
+def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> SideObservations:
     """Return an observation for each instance that has profiles."""
     return _observed(sums, columns, of_instances=True)
 
 
-def in_stretches(steps: Observed, most: int) -> Observed:
+def in_stretches(steps: SideObservations, most: int) -> SideObservations:
     """Join neighbouring steps to at most ``most`` stretches, of as many steps each as can be."""
     if len(steps) <= most:
         return steps
     starts = np.linspace(0, len(steps), most, endpoint=False).astype(np.int64)
-    return Observed(np.add.reduceat(steps.totals, starts), np.add.reduceat(steps.wholes, starts))
+    return SideObservations(np.add.reduceat(steps.totals, starts), np.add.reduceat(steps.wholes, starts))
 
 
-def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> Observed:
+def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> SideObservations:
     chosen = [(one, (one.cell < 0) == of_instances) for one in sums]
     cells = np.unique(np.concatenate([np.zeros(0, np.int64), *(one.cell[mine] for one, mine in chosen)]))
     # The last column is that of the profiles as a whole.
@@ -50,4 +50,4 @@ def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_insta
     for one, mine in chosen:
         column = np.array([*(columns[name] for name in one.names), len(columns)], np.int64)
         np.add.at(values, (np.searchsorted(cells, one.cell[mine]), column[one.function[mine]]), one.total[mine])
-    return Observed(values[:, :-1], values[:, -1])
+    return SideObservations(values[:, :-1], values[:, -1])

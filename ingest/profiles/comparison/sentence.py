@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ingest.profiles.comparison.comparison import Change, Comparison, Finding, Verdict
+from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.profiles.labels.profile_type import ProfileType
 
 #: What sample types count, in words that follow "44 % of".
@@ -22,9 +22,9 @@ _RESOURCES: Final = {
 def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float) -> str:
     """Return a sentence about the largest change that is a cause, or that there is none."""
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
-    if comparison.verdict is Verdict.UNSURE:
+    if comparison.verdict is ComparisonVerdict.UNSURE:
         return "There is too little to compare."
-    if comparison.verdict is Verdict.EQUAL:
+    if comparison.verdict is ComparisonVerdict.EQUAL:
         return f"No function certainly changed by {_percent(smallest_change)} of {resource} or more."
     causes = [one for one in comparison.findings if one.is_cause]
     if not causes and comparison.moved:
@@ -39,7 +39,7 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
 
 def functions_named(comparison: Comparison) -> list[str]:
     """Return the functions that :func:`sentence` names, in its order."""
-    if comparison.verdict in (Verdict.UNSURE, Verdict.EQUAL):
+    if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
         return []
     causes = [one for one in comparison.findings if one.is_cause]
     if not causes and comparison.moved:
@@ -49,13 +49,13 @@ def functions_named(comparison: Comparison) -> list[str]:
     return [first.function, *first.callers[:1]]
 
 
-def _told(one: Finding, resource: str) -> str:
+def _told(one: FunctionChange, resource: str) -> str:
     before, after = _percent(one.left_share), _percent(one.right_share)
     called = f", called from {one.callers[0]}" if one.callers else ""
     match one.change:
-        case Change.NEW:
+        case ChangeKind.NEW:
             return f"{one.function} is new: {after} of {resource}{called}"
-        case Change.GONE:
+        case ChangeKind.GONE:
             return f"{one.function} is gone: it had {before} of {resource}{called}"
         case _:
             return f"{one.function} {one.change} from {before} to {after} of {resource}{called}"

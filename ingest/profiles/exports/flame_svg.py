@@ -9,7 +9,7 @@ import re
 from datetime import UTC, datetime
 
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.frames import Frame, colour, frames
+from ingest.profiles.exports.frames import FrameBox, colour, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.units import quantity, share
 
@@ -48,7 +48,7 @@ def flame_svg(graph: FlameGraph, caption: Caption) -> str:
     )
 
 
-def _box(frame: Frame, scale: float, whole: int, unit: str) -> str:
+def _box(frame: FrameBox, scale: float, whole: int, unit: str) -> str:
     x, y, width = _MARGIN + frame.start * scale, _HEADER + _ROW * frame.depth, frame.total * scale
     sums = f"{quantity(frame.total, unit)} ({share(frame.total, whole)}), self {quantity(frame.own, unit)}"
     label = _cut(frame.name, width - 6, _CHARACTER)

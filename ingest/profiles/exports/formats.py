@@ -35,7 +35,7 @@ class ExportFormat(StrEnum):
     TREE = "tree"
 
 
-class Reads(StrEnum):
+class ExportInput(StrEnum):
     """Form of the profile that a format is made from, which decides the meaning of ``max_nodes``."""
 
     WHOLE = "whole"  #: all stacks by name; ``max_nodes`` bounds them
@@ -50,57 +50,57 @@ class Exporter:
 
     content_type: str
     extension: str
-    reads: Reads
+    reads: ExportInput
     #: Takes a profile, its caption and ``max_nodes`` (0: not given).
     encode: Callable[[StackProfile, Caption, int], bytes | Rejection] | None = None
 
 
 EXPORTERS: dict[ExportFormat, Exporter] = {
-    ExportFormat.PPROF: Exporter("application/octet-stream", "pb.gz", Reads.LOCATIONS),
-    ExportFormat.OTLP: Exporter("application/x-protobuf", "otlp.pb", Reads.LOCATIONS),
+    ExportFormat.PPROF: Exporter("application/octet-stream", "pb.gz", ExportInput.LOCATIONS),
+    ExportFormat.OTLP: Exporter("application/x-protobuf", "otlp.pb", ExportInput.LOCATIONS),
     ExportFormat.COLLAPSED: Exporter(
         "text/plain; charset=utf-8",
         "collapsed.txt",
-        Reads.WHOLE,
+        ExportInput.WHOLE,
         lambda profile, _caption, _nodes: collapsed_text(profile),
     ),
     ExportFormat.SPEEDSCOPE: Exporter(
         "application/json",
         "speedscope.json",
-        Reads.WHOLE,
+        ExportInput.WHOLE,
         lambda profile, caption, _nodes: speedscope_json(profile, caption),
     ),
     ExportFormat.CSV: Exporter(
         "text/csv; charset=utf-8",
         "csv",
-        Reads.WHOLE,
+        ExportInput.WHOLE,
         lambda profile, caption, _nodes: top_csv(profile, caption.profile_type.sample_unit).encode(),
     ),
     ExportFormat.PARQUET: Exporter(
         "application/vnd.apache.parquet",
         "parquet",
-        Reads.WHOLE,
+        ExportInput.WHOLE,
         lambda profile, caption, _nodes: stacks_parquet(profile, caption),
     ),
     ExportFormat.TREE: Exporter(
-        "application/octet-stream", "tree", Reads.WHOLE, lambda profile, _caption, _nodes: encode_tree(profile, 0)
+        "application/octet-stream", "tree", ExportInput.WHOLE, lambda profile, _caption, _nodes: encode_tree(profile, 0)
     ),
     ExportFormat.SVG: Exporter(
         "image/svg+xml",
         "svg",
-        Reads.DRAWN,
+        ExportInput.DRAWN,
         lambda profile, caption, _nodes: flame_svg(build_flamegraph(profile, 0), caption).encode(),
     ),
     ExportFormat.HTML: Exporter(
         "text/html; charset=utf-8",
         "html",
-        Reads.DRAWN,
+        ExportInput.DRAWN,
         lambda profile, caption, _nodes: flame_page(build_flamegraph(profile, 0), caption).encode(),
     ),
     ExportFormat.DOT: Exporter(
         "text/vnd.graphviz; charset=utf-8",
         "dot",
-        Reads.FUNCTIONS,
+        ExportInput.FUNCTIONS,
         lambda profile, caption, nodes: dot_graph(
             profile, caption.profile_type.sample_unit, nodes, caption.title
         ).encode(),

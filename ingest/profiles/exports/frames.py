@@ -12,7 +12,7 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 
 
 @dataclass(frozen=True, slots=True)
-class Frame:
+class FrameBox:
     """One frame; positions are in the unit of the values."""
 
     name: str
@@ -27,7 +27,7 @@ _HUES = (24, 34, 47, 70, 95, 140, 163, 180, 194, 211, 230, 246, 265, 290, 305, 3
 _FILE = re.compile(r"((?:[^ ]*/)?)([^/ ]+?\.(?:py|rb|php|jsx?|tsx?))\b")
 
 
-def frames(graph: FlameGraph) -> Iterator[Frame]:
+def frames(graph: FlameGraph) -> Iterator[FrameBox]:
     """Yield the frames level by level, each level from left to right."""
     for depth, level in enumerate(graph.levels):
         end = 0
@@ -35,7 +35,7 @@ def frames(graph: FlameGraph) -> Iterator[Frame]:
         for offset, total, own, name in zip(numbers[0::4], numbers[1::4], numbers[2::4], numbers[3::4], strict=True):
             start = end + offset
             end = start + total
-            yield Frame(graph.names[name], depth, start, total, own)
+            yield FrameBox(graph.names[name], depth, start, total, own)
 
 
 def colour(name: str) -> str:

@@ -22,7 +22,7 @@ MAX_BYTES = 1 << 28
 
 
 @dataclass(frozen=True, slots=True)
-class SpelledStacks:
+class ExpandedStacks:
     """N stacks with a value each; value that belongs to no function is the stack without frames."""
 
     names: list[str]
@@ -31,7 +31,7 @@ class SpelledStacks:
     values: I64  #: int64[N], not 0
 
 
-def spell(profile: StackProfile) -> SpelledStacks | Rejection:
+def spell(profile: StackProfile) -> ExpandedStacks | Rejection:
     """Return the stacks of ``profile``, or ``query_limit`` when there are more than :data:`MAX_FRAMES` frames."""
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self
@@ -40,7 +40,7 @@ def spell(profile: StackProfile) -> SpelledStacks | Rejection:
     if frame_count > MAX_FRAMES:
         return too_large(f"{frame_count} frames", f"{MAX_FRAMES}")
     nodes, offsets, frames = spell_stacks(symbols.node_parent, symbols.node_location, values, frame_count)
-    return SpelledStacks(function_names(symbols), offsets, frames, values[nodes])
+    return ExpandedStacks(function_names(symbols), offsets, frames, values[nodes])
 
 
 def too_large(size: str, most: str) -> Rejection:

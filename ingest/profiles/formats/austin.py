@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.frame_layouts import of_python
 from ingest.profiles.formats.hints import ImportHints
@@ -33,7 +33,7 @@ _NUMBERS = re.compile(rb"-?[0-9]{1,19}(?:,-?[0-9]{1,19}){0,2}")
 _MODES = _WALL, _CPU, _MEMORY, _FULL = "wall", "cpu", "memory", "full"
 
 
-def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profiles of what austin wrote: one, or in full mode wall time, CPU time and allocated memory."""
     comments = {name.strip(): value.strip() for name, value in _COMMENT.findall(data)}
     mode = comments.get(b"mode", _WALL.encode()).decode("utf-8", "replace")
@@ -86,9 +86,9 @@ def _lines(data: bytes) -> Iterator[tuple[bytes, list[int]]]:
         yield begin[0], [int(one) for one in numbers.split(b",")]
 
 
-def _converted(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_ns: int) -> Converted:
+def _converted(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_ns: int) -> ConvertedProfile:
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), duration_ns)
-    return Converted(((LABEL_NAME, meaning.metric_name),), pprof)
+    return ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)
 
 
 def _microseconds_ns(text: bytes) -> int:

@@ -62,7 +62,7 @@ class StepLimit:
         self._left = steps
 
     def charge(self, steps: int) -> None:
-        """Count steps; raises Refused beyond the limit."""
+        """Count steps; raises ConversionError beyond the limit."""
         self._left -= steps
         if self._left < 0:
             raise too_large("too many functions call each other to estimate stacks; profile a smaller part")

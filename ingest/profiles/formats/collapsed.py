@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.folded import counted_lines
 from ingest.profiles.formats.frame_layouts import as_written, layout_of
 from ingest.profiles.formats.hints import ImportHints
@@ -24,7 +24,7 @@ _WITHOUT_SEPARATORS = bytes.maketrans(b"\r\n;", b"  ,")
 _COUNTED = re.compile(rb"[^;]*;.*[ \t][0-9]+", re.DOTALL)
 
 
-def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of stacks that end in a count of samples."""
     if data.startswith(b"process "):
         data = _PROCESS.sub(_as_one_frame, data)
@@ -42,7 +42,7 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
     # What a name holds besides the function is seen by all of them together.
     tree.read_names(layout_of)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
-    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof)]
+    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 
 def _as_one_frame(process: re.Match[bytes]) -> bytes:

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from ingest.profiles.formats.binary_tree import read_tree, read_trie
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.folded import read_groups, read_lines
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.kinds import meaning_of
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.formats.pprof_upload import convert_pprof
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.speedscope import convert_speedscope
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.text import utf8_body
@@ -34,23 +34,25 @@ Parts = Mapping[str, bytes]
 
 def convert_body(
     body_format: BodyFormat, parts: Parts, parameters: IngestParameters, limits: Limits
-) -> list[Converted] | Rejection:
+) -> list[ConvertedProfile] | Rejection:
     """Return the profiles of a body, with every label of their series, or why it cannot be read."""
     try:
         converted = _convert(body_format, parts, parameters, limits)
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
     return [replace(one, labels=_series_labels(one, parameters)) for one in converted]
 
 
 def convert_text(
     body: bytes, body_format: BodyFormat, parameters: IngestParameters, limits: Limits
-) -> list[Converted] | Rejection:
+) -> list[ConvertedProfile] | Rejection:
     """Return the profiles of a body that is no form, as :func:`convert_body` does."""
     return convert_body(body_format, {"": body}, parameters, limits)
 
 
-def _convert(body_format: BodyFormat, parts: Parts, parameters: IngestParameters, limits: Limits) -> list[Converted]:
+def _convert(
+    body_format: BodyFormat, parts: Parts, parameters: IngestParameters, limits: Limits
+) -> list[ConvertedProfile]:
     body = parts.get("", b"")
     match body_format:
         case BodyFormat.FORM:
@@ -66,7 +68,7 @@ def _convert(body_format: BodyFormat, parts: Parts, parameters: IngestParameters
             return [_convert_stacks(body_format, body, parameters, limits)]
 
 
-def _convert_form(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[Converted]:
+def _convert_form(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[ConvertedProfile]:
     if _PREV_PROFILE in parts:
         raise malformed("the form has a prev_profile: update the agent, which leaves the difference to the server")
     if _PROFILE not in parts:
@@ -74,7 +76,7 @@ def _convert_form(parts: Parts, parameters: IngestParameters, limits: Limits) ->
     return convert_pprof(parts[_PROFILE], parts.get(_TYPE_CONFIG, b""), parameters.spy_name, parameters.from_ns, limits)
 
 
-def _convert_recording(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[Converted]:
+def _convert_recording(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[ConvertedProfile]:
     """A form has the labels beside the recording; a body that is no form is the recording."""
     recording = parts.get(_RECORDING, parts.get(""))
     if recording is None:
@@ -82,7 +84,9 @@ def _convert_recording(parts: Parts, parameters: IngestParameters, limits: Limit
     return convert_jfr(recording, parts.get(_LABELS, b""), parameters, limits)
 
 
-def _convert_stacks(body_format: BodyFormat, body: bytes, parameters: IngestParameters, limits: Limits) -> Converted:
+def _convert_stacks(
+    body_format: BodyFormat, body: bytes, parameters: IngestParameters, limits: Limits
+) -> ConvertedProfile:
     meaning = meaning_of(parameters.app.app, parameters.sample_rate)
     tree = StackTree((meaning.sample_type,), limits)
     text = read_text(body, limits)
@@ -96,18 +100,18 @@ def _convert_stacks(body_format: BodyFormat, body: bytes, parameters: IngestPara
         case _:
             read_groups(utf8_body(text), tree, meaning.factor)
     labels = ((LABEL_NAME, meaning.metric_name), (LABEL_SERVICE_NAME, meaning.service))
-    return Converted(labels, tree.pprof(meaning.period_type, meaning.period, parameters.from_ns))
+    return ConvertedProfile(labels, tree.pprof(meaning.period_type, meaning.period, parameters.from_ns))
 
 
 def read_text(body: bytes, limits: Limits) -> bytes:
     """Return a body that is no pprof, unpacked when it is gzip: nothing else begins with its two bytes."""
     plain = gunzip_bounded(body, TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
-        raise Refused(plain)
+        raise ConversionError(plain)
     return plain
 
 
-def _series_labels(converted: Converted, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:
+def _series_labels(converted: ConvertedProfile, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:
     """Return the labels of a series: what the file says, the server's own, and above them what the user chose."""
     own = dict(converted.labels)
     service = own.pop(LABEL_SERVICE_NAME, parameters.app.app)

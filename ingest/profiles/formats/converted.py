@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Converted:
+class ConvertedProfile:
     """One profile of a file, with the labels of its series."""
 
     labels: tuple[tuple[str, str], ...]  #: from the file; the client's labels override them

@@ -45,7 +45,9 @@ def is_flamebearer(data: bytes) -> bool:
 
 
 def read_flamebearer(data: bytes, limits: Limits) -> tuple[ProfileType, StackProfile]:
-    """Return the profile and what it counts. Raises Refused for anything that is no flame graph of one profile."""
+    """Return the profile and what it counts. Raises ConversionError for anything that is no flame graph of
+    one profile.
+    """
     document = decode_json(data, _Document)
     if document.metadata.format not in ("", "single"):
         raise malformed(f"a flame graph of the format {document.metadata.format[:40]!r} is not one profile")

@@ -23,11 +23,11 @@ from typing import TypeVar
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import Meaning
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.labels.labels import LABEL_NAME
@@ -122,11 +122,13 @@ class _Versioned(msgspec.Struct):
     meta: _VersionedMeta
 
 
-def convert_gecko(data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None) -> list[Converted]:
+def convert_gecko(
+    data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
+) -> list[ConvertedProfile]:
     """Return a profile for each kind of weight; threads are frames at the root when there are several."""
     try:
         return _profiles(decode_json(data, _Profile), hints, limits, tracks)
-    except Refused as refused:
+    except ConversionError as refused:
         if refused.rejection.reason is not Reason.MALFORMED_PROFILE:
             raise
         version = decode_json(data, _Versioned).meta.preprocessed_profile_version
@@ -136,7 +138,7 @@ def convert_gecko(data: bytes, hints: ImportHints, limits: Limits, tracks: Track
         raise malformed(f"{why}: {refused.rejection.message}") from None
 
 
-def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tracks | None) -> list[Converted]:
+def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tracks | None) -> list[ConvertedProfile]:
     if not 0 < profile.meta.interval < _MAX_INTERVAL_MS:
         raise malformed(f"the interval between samples is {profile.meta.interval} ms, which is out of range")
     interval_ns = round(profile.meta.interval * _MILLISECOND_NS)
@@ -158,7 +160,7 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
     # Threads that were not sampled say nothing of what the others count.
     full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
     return [
-        Converted(
+        ConvertedProfile(
             ((LABEL_NAME, meaning.metric_name),), tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
         )
         for meaning, tree in full

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from ingest.profiles.formats.austin import convert_austin
 from ingest.profiles.formats.collapsed import convert_collapsed
 from ingest.profiles.formats.convert import read_text
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.detect import FileFormat, detect
 from ingest.profiles.formats.gecko import convert_gecko
 from ingest.profiles.formats.hints import ImportHints
@@ -21,7 +21,7 @@ from ingest.profiles.formats.pprof_file import convert_pprof_file
 from ingest.profiles.formats.pstats_file import convert_pstats
 from ingest.profiles.formats.pyinstrument import convert_pyinstrument
 from ingest.profiles.formats.python_sampler import convert_python_binary, convert_python_jsonl
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.speedscope import convert_speedscope_file
 from ingest.profiles.formats.text import is_text, utf8_file
 from ingest.profiles.formats.v8.chrome_trace import convert_chrome_trace
@@ -37,7 +37,7 @@ class ImportedFile:
     """Profiles of a file."""
 
     format: FileFormat
-    profiles: list[Converted]
+    profiles: list[ConvertedProfile]
 
     @property
     def dropped(self) -> dict[str, int]:
@@ -63,12 +63,12 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
         taken_for = "" if named else chosen.value
         check_text(chosen, plain)
         return ImportedFile(chosen, _CONVERTERS[chosen](plain, hints, limits))
-    except Refused as refused:
+    except ConversionError as refused:
         return _told(refused.rejection, taken_for)
 
 
 def check_text(chosen: FileFormat, plain: bytes) -> None:
-    """Raise Refused for a binary file that is to be read as a format of text."""
+    """Raise ConversionError for a binary file that is to be read as a format of text."""
     if chosen not in _BINARY and not is_text(plain):
         raise malformed(f"{chosen.value} is a text format, but the file begins with binary data")
 
@@ -80,32 +80,32 @@ def _told(rejection: Rejection, taken_for: str) -> Rejection:
 
 
 def named_format(name: str) -> FileFormat:
-    """Return the format of this name; raises Refused."""
+    """Return the format of this name; raises ConversionError."""
     try:
         return FileFormat(name)
     except ValueError:
         raise malformed(f"the format {name[:50]!r} is not known; these are read: {', '.join(FileFormat)}") from None
 
 
-def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     one = convert_pprof_file(data, limits, hints.now_ns)
     return [replace(one, pprof=with_time(one.pprof, hints.time_ns)) if hints.time_ns else one]
 
 
-def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """A file is kept whole or not at all: nobody would be told of the profiles that are missing."""
     request = convert_otlp(data, limits.max_profile_size_bytes)
     if isinstance(request, Rejection):
-        raise Refused(request)
+        raise ConversionError(request)
     for _, rejection in request.rejected:
-        raise Refused(rejection)
+        raise ConversionError(rejection)
     if not hints.time_ns:
         return list(request.profiles)
-    return [Converted(one.labels, with_time(one.pprof, hints.time_ns)) for one in request.profiles]
+    return [ConvertedProfile(one.labels, with_time(one.pprof, hints.time_ns)) for one in request.profiles]
 
 
 _BINARY = frozenset({FileFormat.PPROF, FileFormat.PSTATS, FileFormat.PYTHON_BINARY, FileFormat.JFR, FileFormat.OTLP})
-_CONVERTERS: dict[FileFormat, Callable[[bytes, ImportHints, Limits], list[Converted]]] = {
+_CONVERTERS: dict[FileFormat, Callable[[bytes, ImportHints, Limits], list[ConvertedProfile]]] = {
     FileFormat.PPROF: _pprof,
     FileFormat.COLLAPSED: convert_collapsed,
     FileFormat.PERF_SCRIPT: convert_perf_script,

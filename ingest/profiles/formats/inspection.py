@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
@@ -16,7 +16,7 @@ from ingest.profiles.formats.time_order import may_have_times
 from ingest.profiles.labels.labels import LABEL_NAME, prepare_series_labels
 from ingest.profiles.labels.profile_type import profile_type_id
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
 
@@ -36,7 +36,7 @@ class InspectedGraph:
 
 
 @dataclass(frozen=True, slots=True)
-class Inspected:
+class InspectedFile:
     """Flame graphs of a file."""
 
     format: FileFormat
@@ -49,7 +49,7 @@ class Inspected:
 
 def inspect_file(
     data: bytes, hints: ImportHints, limits: Limits, max_nodes: int, named: str = ""
-) -> Inspected | Rejection:
+) -> InspectedFile | Rejection:
     """Return the flame graphs of a file, or the refusal that pushing it would meet; only its age does not matter."""
     limits = replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
     imported = import_file(data, hints, limits, named)
@@ -68,15 +68,15 @@ def inspect_file(
         graphs += drawn
         if prepared.groups:
             left_out += len(prepared.groups[0].sample_types) - len(drawn)
-    return Inspected(imported.format, graphs, left_out, dict(dropped), imported.notes, may_have_times(imported))
+    return InspectedFile(imported.format, graphs, left_out, dict(dropped), imported.notes, may_have_times(imported))
 
 
-def _prepare(converted: Converted, limits: Limits, now_ns: int) -> Prepared | Rejection:
+def _prepare(converted: ConvertedProfile, limits: Limits, now_ns: int) -> PreparedProfile | Rejection:
     labels = prepare_series_labels(converted.labels, limits)
     return labels if isinstance(labels, Rejection) else prepare_profile(converted.pprof, "", labels, limits, now_ns)
 
 
-def _draw(converted: Converted, prepared: Prepared, max_nodes: int, room: int) -> list[InspectedGraph]:
+def _draw(converted: ConvertedProfile, prepared: PreparedProfile, max_nodes: int, room: int) -> list[InspectedGraph]:
     """Return a graph for each sample type, whatever the labels of its samples are; at most ``room``."""
     if not prepared.groups:
         return []

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.limits import SECOND_NS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
@@ -18,7 +18,7 @@ _CPU_NS = SampleType("cpu", "nanoseconds")
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class ValueKind:
     """The name of a profile and the type of its only value."""
 
     metric_name: str
@@ -38,39 +38,39 @@ class Meaning:
     factor: int  #: each value is multiplied by this
 
 
-def _samples(metric_name: str, time: str) -> Kind:
-    return Kind(metric_name, SampleType("samples", "count"), time)
+def _samples(metric_name: str, time: str) -> ValueKind:
+    return ValueKind(metric_name, SampleType("samples", "count"), time)
 
 
-def _same(metric_name: str, suffix: str, unit: str) -> Kind:
-    return Kind(metric_name, SampleType(suffix, unit))
+def _same(metric_name: str, suffix: str, unit: str) -> ValueKind:
+    return ValueKind(metric_name, SampleType(suffix, unit))
 
 
 CPU = _samples("process_cpu", "cpu")
 WALL = _samples("wall", "wall")
 _CONTENTIONS, _DELAY = SampleType("contentions", "count"), SampleType("delay", "nanoseconds")
 
-KIND_OF_SUFFIX: dict[str, Kind] = {
+KIND_OF_SUFFIX: dict[str, ValueKind] = {
     "cpu": CPU,
     "itimer": CPU,
     "wall": WALL,
     **{name: _same("memory", name, "count") for name in ("inuse_objects", "alloc_objects")},
     **{name: _same("memory", name, "bytes") for name in ("inuse_space", "alloc_space")},
     "goroutines": _same("goroutine", "goroutines", "count"),
-    "mutex_count": Kind("mutex", _CONTENTIONS),
-    "mutex_duration": Kind("mutex", _DELAY),
-    **{name: Kind("block", _CONTENTIONS) for name in ("block_count", "lock_count")},
-    **{name: Kind("block", _DELAY) for name in ("block_duration", "lock_duration")},
+    "mutex_count": ValueKind("mutex", _CONTENTIONS),
+    "mutex_duration": ValueKind("mutex", _DELAY),
+    **{name: ValueKind("block", _CONTENTIONS) for name in ("block_count", "lock_count")},
+    **{name: ValueKind("block", _DELAY) for name in ("block_duration", "lock_duration")},
     **{name: _same("memory", name, "count") for name in ("alloc_in_new_tlab_objects", "alloc_outside_tlab_objects")},
     **{name: _same("memory", name, "bytes") for name in ("alloc_in_new_tlab_bytes", "alloc_outside_tlab_bytes")},
     "live": _same("memory", "live", "count"),
     "exceptions": _samples("exceptions", ""),
     **dict.fromkeys(("seconds", "milliseconds", "microseconds", "nanoseconds"), WALL),
-    "bytes": Kind("memory", SampleType("samples", "bytes")),
+    "bytes": ValueKind("memory", SampleType("samples", "bytes")),
 }
 
 
-def kind_of(app: str) -> tuple[str, Kind]:
+def kind_of(app: str) -> tuple[str, ValueKind]:
     """Return the service and the kind that an application's name says; refuses a suffix it does not know."""
     service, dot, suffix = app.rpartition(".")
     if not dot:
@@ -82,7 +82,7 @@ def kind_of(app: str) -> tuple[str, Kind]:
             f"The application name ends in .{suffix[:100]}, which says nothing about the values of the profile; "
             f"known are {known}."
         )
-        raise Refused(Rejection(Reason.BAD_REQUEST, message))
+        raise ConversionError(Rejection(Reason.BAD_REQUEST, message))
     return service, kind
 
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.refused import malformed
@@ -55,7 +55,7 @@ def is_memray_header(line: bytes) -> bool:
     return bool(_separator(line.decode("utf-8", "replace")))
 
 
-def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of allocations and their bytes."""
     text = data.decode()
     lines = text.split("\n", TITLE_LINES)
@@ -94,7 +94,7 @@ def _columns(row: Iterable[str]) -> list[str]:
     return [name.strip(' "\r').lower() for name in row]
 
 
-def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of bytes."""
     file = decode_json(data, _Gprof2dot)
     tree = StackTree((_SPACE,), limits)
@@ -111,8 +111,8 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
     return _converted(tree, hints)
 
 
-def _converted(tree: StackTree, hints: ImportHints) -> list[Converted]:
-    return [Converted(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]
+def _converted(tree: StackTree, hints: ImportHints) -> list[ConvertedProfile]:
+    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]
 
 
 def _frame(tree: StackTree, text: str) -> int:

@@ -34,11 +34,11 @@ _DAMAGES: Final = {
 }
 
 
-class Damaged(Exception):
+class MalformedMessageError(Exception):
     """The bytes are no message, or one of more fields than are read."""
 
 
-class TooManyFieldsError(Damaged):
+class TooManyFieldsError(MalformedMessageError):
     """Messages have more than ``limit`` fields or numbers at one depth."""
 
     def __init__(self, limit: int) -> None:
@@ -55,12 +55,14 @@ class Fields:
 
     @classmethod
     def of_message(cls, data: bytes, max_fields: int = MAX_FIELDS) -> Fields:
-        """Return the fields of one message. Raises Damaged."""
+        """Return the fields of one message. Raises MalformedMessageError."""
         return cls.inside(np.frombuffer(data, np.uint8), np.array([[0], [len(data)]]), max_fields)
 
     @classmethod
     def inside(cls, raw: U8, spans: I64, max_fields: int = MAX_FIELDS) -> Fields:
-        """Return the fields of the messages that begin and end at ``spans``: int64[2, n]. Raises Damaged."""
+        """Return the fields of the messages that begin and end at ``spans``: int64[2, n]. Raises
+        MalformedMessageError.
+        """
         starts, ends = spans
         count = kernels.read_fields(raw, starts, ends, np.zeros((kernels.TABLE_ROWS, 0), np.int64))
         _check(count, max_fields)
@@ -117,7 +119,7 @@ class Fields:
         return self.at(np.arange(0, len(self), max(1, -(-len(self) // most))))
 
     def inner(self, max_fields: int = MAX_FIELDS) -> Fields:
-        """Return the fields of the messages that these are. Raises Damaged."""
+        """Return the fields of the messages that these are. Raises MalformedMessageError."""
         return self.inside(self.raw, self.spans, max_fields)
 
     def offsets(self, messages: int) -> I64:
@@ -176,7 +178,7 @@ class Fields:
     def lists(self, messages: int) -> tuple[I64, I64]:
         """Return the numbers that these repeated varints hold, and where those of each of so many messages begin.
 
-        Raises Damaged.
+        Raises MalformedMessageError.
         """
         numbers = np.empty((self.end - self.begin).sum(), np.int64)
         offsets = np.zeros(len(self) + 1, np.int64)
@@ -186,9 +188,9 @@ class Fields:
 
 
 def _check(count: int, limit: int = MAX_FIELDS) -> None:
-    """Raise Damaged when a kernel returned a status, or counted too much."""
+    """Raise MalformedMessageError when a kernel returned a status, or counted too much."""
     if count < 0:
-        raise Damaged(_DAMAGES[-count])
+        raise MalformedMessageError(_DAMAGES[-count])
     if count > limit:
         raise TooManyFieldsError(limit)
 
@@ -209,7 +211,7 @@ def ranges(starts: NDArray[np.integer], sizes: NDArray[np.integer]) -> I64:
 
 def walk(data: bytes, position: int, end: int) -> Iterator[tuple[int, int, int, int]]:
     """Yield (field, wire type, start, end) of each field of one small message; of a number its value in place of the
-    start. Raises Damaged.
+    start. Raises MalformedMessageError.
     """
     while position < end:
         tag, position = _varint(data, position, end)
@@ -222,7 +224,7 @@ def walk(data: bytes, position: int, end: int) -> Iterator[tuple[int, int, int, 
         if kind == BYTES:
             size, position = _varint(data, position, end)
         if size < 0 or size > end - position:
-            raise Damaged
+            raise MalformedMessageError
         yield field, kind, position, position + size
         position += size
 
@@ -235,7 +237,7 @@ def _varint(data: bytes, position: int, end: int) -> tuple[int, int]:
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
             if value >> 64:
-                raise Damaged
+                raise MalformedMessageError
             return value, index + 1
         shift += 7
-    raise Damaged
+    raise MalformedMessageError

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.formats.refused import malformed
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 
 _DISPLAY_NAME = {
     "samples": "cpu",
@@ -41,7 +41,7 @@ def metric_name(sample_types: Sequence[str], display_names: Mapping[str, str] = 
     return sample_types[-1].replace(":", "_")
 
 
-def sample_types_of(decoded: Decoded) -> list[str]:
+def sample_types_of(decoded: DecodedProfile) -> list[str]:
     """Return the names of the sample types of a decoded profile; refuses one without any."""
     names = [decoded.string(index) for index in decoded.types[:, 0].tolist()]
     if not names:

@@ -19,7 +19,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.kinds import Meaning
@@ -62,7 +62,7 @@ class _Sample:
 
 def convert_perf_script(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
-) -> list[Converted]:
+) -> list[ConvertedProfile]:
     """Return a profile for each event, with the event's name as a label when there are several.
 
     Events other than CPU time get a type of their own, so that queries do not add them to it. ``hints`` apply to CPU
@@ -97,7 +97,7 @@ def convert_perf_script(
                 meaning.period_type, meaning.period, hints.moment_ns()
             )
             notes = (_periods_note(meaning.sample_type),) if column else ()
-            profiles.append(Converted(((LABEL_NAME, meaning.metric_name), *labels), pprof, notes=notes))
+            profiles.append(ConvertedProfile(((LABEL_NAME, meaning.metric_name), *labels), pprof, notes=notes))
     return profiles
 
 

@@ -13,16 +13,16 @@ import numpy as np
 import re2
 from numpy.typing import NDArray
 
-from ingest.profiles.formats.converted import Converted
-from ingest.profiles.formats.message_fields import Damaged, Fields
+from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
 from ingest.profiles.formats.metric_name import sample_types_of
 from ingest.profiles.formats.pprof_upload import lacks_time, profile_name, read_pprof
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_table import MAX_VALUE
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import HOUR_NS, MINUTE_NS, SECOND_NS, Limits
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,
@@ -64,13 +64,13 @@ def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] |
     try:
         decoded = _decoded(read_pprof(data, limits))
         name = profile_name(decoded, {})
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
     return name, _since_start_notes(decoded, name)
 
 
-def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> Converted:
-    """Return the profile of a pprof file, gzipped or not; one without a time gets `now_ns`. Raises Refused."""
+def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> ConvertedProfile:
+    """Return the profile of a pprof file, gzipped or not; one without a time gets `now_ns`. Raises ConversionError."""
     plain = read_pprof(data, limits)
     decoded = _decoded(plain)
     name = profile_name(decoded, {})
@@ -86,17 +86,19 @@ def convert_pprof_file(data: bytes, limits: Limits, now_ns: int) -> Converted:
         plain = encode_message(message)
     if lacks_time(decoded):
         plain = with_time(plain, now_ns)
-    return Converted(((LABEL_NAME, name),), plain, {"stack_ends_in_drop_frames": pruned} if pruned else {}, notes)
+    return ConvertedProfile(
+        ((LABEL_NAME, name),), plain, {"stack_ends_in_drop_frames": pruned} if pruned else {}, notes
+    )
 
 
-def _decoded(plain: bytes) -> Decoded:
+def _decoded(plain: bytes) -> DecodedProfile:
     decoded = decode_pprof(plain)
     if isinstance(decoded, Rejection):
-        raise Refused(decoded)
+        raise ConversionError(decoded)
     return decoded
 
 
-def _since_start_notes(decoded: Decoded, name: str) -> tuple[str, ...]:
+def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
     """Return a warning for a profile that looks cumulative. godeltaprof's differences look the same."""
     found = _SINCE_START.get(tuple(sample_types_of(decoded)))
     if found is None or decoded.header[wire.DURATION_NANOS] > 0:
@@ -109,23 +111,23 @@ def _since_start_notes(decoded: Decoded, name: str) -> tuple[str, ...]:
     )
 
 
-def _frame_filters(plain: bytes, decoded: Decoded) -> tuple[str, str]:
+def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
     """Return the expressions ``drop_frames`` and ``keep_frames``; empty if the profile has none."""
     if not has_field(decoded.raw, _DROP_FRAMES):  # the usual case needs no kernel that a first start compiles late
         return "", ""
     try:
         fields = Fields.of_message(plain)
-    except Damaged as error:
+    except MalformedMessageError as error:
         raise malformed(f"not a pprof message: {error}") from None
     drop, keep = (int(fields.of(number, VARINT).numbers(1)[0]) for number in (_DROP_FRAMES, _KEEP_FRAMES))
     return decoded.string(drop), decoded.string(keep)
 
 
-def _message_of(decoded: Decoded, types: list[SampleType], limits: Limits) -> PprofMessage:
+def _message_of(decoded: DecodedProfile, types: list[SampleType], limits: Limits) -> PprofMessage:
     """Return a profile as columns. An id that is not defined gets the index behind its table, and stays undefined."""
     checked = check_profile(decoded, replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0), 0)
     if isinstance(checked, Rejection):
-        raise Refused(checked)
+        raise ConversionError(checked)
     decoded, header = checked.decoded, decoded.header.tolist()
     mappings, locations, functions = decoded.mappings.T, decoded.locations[:-1].T, decoded.functions.T
     u32, u64 = np.uint32, np.uint64

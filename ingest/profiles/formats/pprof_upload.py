@@ -13,14 +13,14 @@ from collections.abc import Mapping
 import msgspec
 import numpy as np
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.metric_name import metric_name, sample_types_of
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import DAY_NS, Limits
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.rewrite import with_function_names, with_time
 from ingest.profiles.reasons import Reason, Rejection
@@ -36,7 +36,9 @@ class _TypeConfig(msgspec.Struct):
     display_name: str = msgspec.field(default="", name="display-name")
 
 
-def convert_pprof(data: bytes, type_config: bytes, spy_name: str, from_ns: int, limits: Limits) -> list[Converted]:
+def convert_pprof(
+    data: bytes, type_config: bytes, spy_name: str, from_ns: int, limits: Limits
+) -> list[ConvertedProfile]:
     """Return the profile, gzipped or not in ``data``.
 
     ``type_config`` is the agent's JSON object from the name of a sample type to what it says of it, or empty.
@@ -44,22 +46,22 @@ def convert_pprof(data: bytes, type_config: bytes, spy_name: str, from_ns: int, 
     plain = read_pprof(data, limits)
     decoded = decode_pprof(plain)
     if isinstance(decoded, Rejection):
-        raise Refused(decoded)
+        raise ConversionError(decoded)
     configured = decode_json(type_config, dict[str, _TypeConfig]) if type_config else {}
     name = profile_name(decoded, {key: one.display_name for key, one in configured.items() if one.display_name})
     if spy_name in _SPIES_NAMED_BY_FILE:
         plain = with_function_names(plain, decoded, _pyspy_name if spy_name == _PYSPY else _file_and_name)
     if lacks_time(decoded):
         plain = with_time(plain, from_ns)
-    return [Converted(((LABEL_NAME, name),), plain)]
+    return [ConvertedProfile(((LABEL_NAME, name),), plain)]
 
 
-def lacks_time(decoded: Decoded) -> bool:
+def lacks_time(decoded: DecodedProfile) -> bool:
     """Return whether a profile has no time, or one in 1970 because its agent used another unit."""
     return 0 <= int(decoded.header[wire.TIME_NANOS]) < _YEAR_NS
 
 
-def profile_name(decoded: Decoded, display_names: Mapping[str, str]) -> str:
+def profile_name(decoded: DecodedProfile, display_names: Mapping[str, str]) -> str:
     """Return the name for a profile; what its sender says of it comes first."""
     types = sample_types_of(decoded)
     is_block = not display_names and is_block_profile(decoded)
@@ -72,7 +74,7 @@ def read_pprof(data: bytes, limits: Limits) -> bytes:
     if isinstance(plain, Rejection):
         # The same refusal that the profile would meet further on.
         over = plain.reason is Reason.DECOMPRESSED_TOO_LARGE
-        raise Refused(Rejection(Reason.PROFILE_SIZE_LIMIT, plain.message) if over else plain)
+        raise ConversionError(Rejection(Reason.PROFILE_SIZE_LIMIT, plain.message) if over else plain)
     return plain
 
 
@@ -91,7 +93,7 @@ _OF_GO = re.compile(r"(?:runtime|sync|internal/[a-z/]+)\.")
 _UNLOCKS = re.compile(r"unlock|_LostContendedRuntimeLock", re.IGNORECASE)
 
 
-def is_block_profile(decoded: Decoded) -> bool:
+def is_block_profile(decoded: DecodedProfile) -> bool:
     """Return whether the stacks of a profile end where goroutines of Go wait."""
     if not BLOCK_DISPLAY_NAMES.keys() & {decoded.string(index) for index in decoded.types[:, 0].tolist()}:
         return False
@@ -99,7 +101,7 @@ def is_block_profile(decoded: Decoded) -> bool:
     return any(map(_OF_GO.match, names)) and not any(map(_UNLOCKS.search, names))
 
 
-def _leaf_functions(decoded: Decoded) -> list[str]:
+def _leaf_functions(decoded: DecodedProfile) -> list[str]:
     """Return the functions in which stacks end, each once."""
     starts, lines = decoded.samples[:, 0], decoded.locations[:, 4]
     leaves = decoded.refs[starts[:-1][starts[1:] > starts[:-1]]]

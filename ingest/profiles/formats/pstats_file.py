@@ -14,7 +14,7 @@ from typing import Any
 
 from ingest.profiles.formats.call_graph import CallEdge, FunctionStats
 from ingest.profiles.formats.call_tree import NO_CALLER, NOT_PROFILED, CallNode, estimate_tree, invented_ns
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
 from ingest.profiles.formats.refused import malformed, too_large
@@ -38,7 +38,7 @@ _CALLS = SampleType("calls", "count")
 _NOTABLE = 0.0005
 
 
-def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return one profile with the time in nanoseconds and, unless the file was sampled, the calls."""
     rows = MarshalReader(data).read()
     if not isinstance(rows, dict):
@@ -58,7 +58,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
         tree_nodes[index] = tree.child(tree_nodes[node.parent], frame)
         tree.add(tree_nodes[index], *((node.self_ns,) if is_sampled else (node.calls, node.self_ns)))
     labels = ((LABEL_NAME, meaning.metric_name), (LABEL_STACKS, ESTIMATED))
-    return [Converted(labels, tree.pprof(time_ns=hints.moment_ns()), notes=_notes(functions, nodes, hints))]
+    return [ConvertedProfile(labels, tree.pprof(time_ns=hints.moment_ns()), notes=_notes(functions, nodes, hints))]
 
 
 def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints: ImportHints) -> tuple[str, ...]:

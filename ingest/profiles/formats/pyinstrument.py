@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.refused import malformed
@@ -29,7 +29,7 @@ class _Session(msgspec.Struct):
     min_interval: float = 0.0
 
 
-def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of time on the clock."""
     session = decode_json(data, _Session)
     meaning = hints.timed("wall", _ns(session.min_interval))
@@ -41,7 +41,7 @@ def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> lis
         tree.add(node, _ns(seconds) * meaning.factor)
     time_ns = hints.moment_ns(_ns(session.start_time))
     pprof = tree.pprof(meaning.period_type, meaning.period, time_ns, _ns(session.duration))
-    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof)]
+    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 
 def _frame(tree: StackTree, identifier: str) -> int:

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
@@ -46,7 +46,7 @@ _LOW_RATE = 0.95
 
 
 class _ByteReader:
-    """Reads consecutive values from bytes; raises Refused at their end."""
+    """Reads consecutive values from bytes; raises ConversionError at their end."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -77,7 +77,7 @@ class _ByteReader:
         return index
 
 
-def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of all threads together, as the profiler's own reports show them."""
     order = BYTE_ORDERS.get(data[:4])
     if order is None or len(data) < _HEADER_BYTES + _FOOTER_BYTES:
@@ -172,7 +172,7 @@ class _JsonlRecord(msgspec.Struct):
     entries: list[_JsonlCount] = []
 
 
-def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return a flat profile: each frame with its self time."""
     records: dict[str, list[_JsonlRecord]] = {
         name: [] for name in ("meta", "string_table", "frame_table", "agg", "end")
@@ -213,8 +213,8 @@ def _meaning(mode: str, interval_us: int, hints: ImportHints) -> Meaning:
     return replace(meaning, factor=interval_us * 1000) if meaning.sample_type.unit == "nanoseconds" else meaning
 
 
-def _converted(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> Converted:
+def _converted(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> ConvertedProfile:
     condition = {"gil": "held the GIL", "exception": "handled an exception"}.get(mode)
     notes = (f"Recorded with --mode {mode}: only time in which a thread {condition} is included.",) if condition else ()
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
-    return Converted(((LABEL_NAME, meaning.metric_name),), pprof, notes=notes)
+    return ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, notes=notes)

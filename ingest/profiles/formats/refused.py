@@ -5,7 +5,7 @@ from __future__ import annotations
 from ingest.profiles.reasons import Reason, Rejection
 
 
-class Refused(Exception):
+class ConversionError(Exception):
     """A file cannot be converted. Raised deep inside a parser; :mod:`ingest.profiles.formats.convert` catches it."""
 
     def __init__(self, rejection: Rejection) -> None:
@@ -13,11 +13,11 @@ class Refused(Exception):
         self.rejection = rejection
 
 
-def malformed(why: str) -> Refused:
+def malformed(why: str) -> ConversionError:
     """Return the refusal of a file that breaks its format."""
-    return Refused(Rejection(Reason.MALFORMED_PROFILE, why))
+    return ConversionError(Rejection(Reason.MALFORMED_PROFILE, why))
 
 
-def too_large(why: str) -> Refused:
+def too_large(why: str) -> ConversionError:
     """Return the refusal of a file whose content is larger than a profile may be."""
-    return Refused(Rejection(Reason.PROFILE_SIZE_LIMIT, why))
+    return ConversionError(Rejection(Reason.PROFILE_SIZE_LIMIT, why))

@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.formats.message_fields import Damaged, Fields, ranges, words
-from ingest.profiles.formats.sent_histograms import Draft, Side, checked, running_sums, signed
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError, ranges, words
+from ingest.profiles.formats.sent_histograms import BucketSide, UncheckedHistograms, checked, running_sums, signed
 from ingest.profiles.formats.sent_samples import SentHistograms
 from ingest.profiles.histograms import (
     COUNT,
@@ -40,7 +40,9 @@ _LOW_32: Final = 0xFFFF_FFFF
 
 
 def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, list[tuple[Rejection, int]]]:
-    """Return the valid ones of the histograms in so many series, and why others are not. Raises Damaged."""
+    """Return the valid ones of the histograms in so many series, and why others are not. Raises
+    MalformedMessageError.
+    """
     if not len(found):
         return None, []
     fields, count = found.inner(), len(found)
@@ -60,7 +62,9 @@ def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, 
     heads[:, COUNT] = np.where(is_float, real(_COUNT_FLOAT), whole(_COUNT_INT).view(np.uint64))
     (negative, is_bad), (positive, is_also_bad) = (_side(fields, one, is_float) for one in (_NEGATIVE, _POSITIVE))
     rows, bounds = _floats(fields, _BOUNDS)
-    draft = Draft(found.message, whole(_TIME), heads, negative, positive, rows, bounds, ~is_float, is_bad | is_also_bad)
+    draft = UncheckedHistograms(
+        found.message, whole(_TIME), heads, negative, positive, rows, bounds, ~is_float, is_bad | is_also_bad
+    )
     return checked(draft, series)
 
 
@@ -69,12 +73,12 @@ def _floats(fields: Fields, number: int) -> tuple[I64, F64]:
     found = fields.repeated(number, FIXED64)
     sizes, rests = np.divmod(found.end - found.first, 8)
     if rests.any():
-        raise Damaged
+        raise MalformedMessageError
     places = np.repeat(found.first, sizes) + 8 * ranges(np.zeros_like(sizes), sizes)
     return np.repeat(found.message, sizes), words(found.raw, places).view(np.float64)
 
 
-def _side(fields: Fields, number: int, is_float: Flags) -> tuple[Side, Flags]:
+def _side(fields: Fields, number: int, is_float: Flags) -> tuple[BucketSide, Flags]:
     """Return the buckets on one side, and the histograms whose spans do not fit them: these get none."""
     count = len(is_float)
     differences, offsets = fields.repeated(number + 1).lists(count)
@@ -91,7 +95,7 @@ def _side(fields: Fields, number: int, is_float: Flags) -> tuple[Side, Flags]:
     starts = running_sums(gaps + lengths, firsts) - lengths
     order = np.argsort(rows, kind="stable")
     order = order[~is_bad[rows[order]]]
-    return Side(rows[order], ranges(starts, np.where(is_bad[spans.message], 0, lengths)), counts[order]), is_bad
+    return BucketSide(rows[order], ranges(starts, np.where(is_bad[spans.message], 0, lengths)), counts[order]), is_bad
 
 
 def written_histograms(times_ms: I64, histograms: Histograms) -> list[bytes]:

@@ -16,7 +16,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from ingest.profiles.budget import too_many_items
-from ingest.profiles.formats.message_fields import Damaged, walk
+from ingest.profiles.formats.message_fields import MalformedMessageError, walk
 from ingest.profiles.formats.remote_histograms import written_histograms
 from ingest.profiles.histograms import Flags, Histograms, offsets_of
 from ingest.profiles.labels.selector import Matcher
@@ -40,7 +40,7 @@ _SAMPLE: Final = np.dtype(
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RemoteReadQuery:
     """One query: samples of ``start_ms <= time <= end_ms`` of the series that match all conditions."""
 
     start_ms: int
@@ -48,7 +48,7 @@ class Wanted:
     matchers: tuple[Matcher, ...]
 
 
-def read_request(message: bytes) -> Sequence[Wanted] | Rejection:
+def read_request(message: bytes) -> Sequence[RemoteReadQuery] | Rejection:
     """Return the queries of a ``prometheus.ReadRequest``."""
     try:
         queries = _spans(message, 0, len(message), 1)
@@ -57,7 +57,7 @@ def read_request(message: bytes) -> Sequence[Wanted] | Rejection:
         if any(len(_spans(message, start, end, 3)) > MAX_MATCHERS for start, end in queries):
             return too_many_items("matchers in a query", MAX_MATCHERS)
         return [_wanted(message, start, end) for start, end in queries]
-    except (Damaged, IndexError):
+    except (MalformedMessageError, IndexError):
         return _NO_REQUEST
     except ValueError as error:  # of a regular expression
         return Rejection(Reason.BAD_SELECTOR, str(error))
@@ -70,7 +70,7 @@ def _spans(message: bytes, start: int, end: int, number: int) -> list[tuple[int,
     return list(islice(spans, max(MAX_QUERIES, MAX_MATCHERS) + 1))
 
 
-def _wanted(message: bytes, start: int, end: int) -> Wanted:
+def _wanted(message: bytes, start: int, end: int) -> RemoteReadQuery:
     times = {1: 0, 2: 0}
     matchers = []
     for field, kind, first, last in walk(message, start, end):
@@ -78,7 +78,7 @@ def _wanted(message: bytes, start: int, end: int) -> Wanted:
             times[field] = first - (first >> 63 << 64)  # an int64: negative times are in two's complement
         elif (field, kind) == (3, BYTES):
             matchers.append(_matcher(message, first, last))
-    return Wanted(times[1], times[2], tuple(matchers))
+    return RemoteReadQuery(times[1], times[2], tuple(matchers))
 
 
 def _matcher(message: bytes, start: int, end: int) -> Matcher:

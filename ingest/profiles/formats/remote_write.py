@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.decompression import decompress
 from ingest.profiles.formats.field_kernels import TABLE_ROWS
-from ingest.profiles.formats.message_fields import MAX_FIELDS, Damaged, Fields, TooManyFieldsError, walk
+from ingest.profiles.formats.message_fields import MAX_FIELDS, Fields, MalformedMessageError, TooManyFieldsError, walk
 from ingest.profiles.formats.remote_histograms import read_histograms
 from ingest.profiles.formats.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
 from ingest.profiles.formats.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
@@ -79,7 +79,7 @@ def _read(reader: Callable[[bytes], SentSamples], message: bytes, expected: str)
         return reader(message)
     except TooManyFieldsError as error:
         return too_many_items("series, strings or samples", error.limit)
-    except Damaged:
+    except MalformedMessageError:
         return Rejection(Reason.BAD_REQUEST, f"The body is not {expected}.")
 
 
@@ -112,7 +112,7 @@ def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], 
             found.raw, found.first, found.end, counts, keys, offsets[0, 1:], offsets[1, 1:], times_ms, values, others
         )
         if status < 0:
-            raise Damaged
+            raise MalformedMessageError
         if max(counts[SAMPLES], counts[OTHERS]) > MAX_FIELDS:
             raise TooManyFieldsError(MAX_FIELDS)
         if (counts <= room).all():
@@ -172,7 +172,7 @@ def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I
     """Return the numbers of the texts that are labels, and where those of each of so many messages begin."""
     names, bounds = labels.lists(messages)
     if (np.diff(bounds) % 2).any() or (names.view(np.uint64) >= len(texts)).any():
-        raise Damaged
+        raise MalformedMessageError
     return names, bounds
 
 
@@ -181,7 +181,7 @@ def _joined(texts: list[bytes], names: I64, bounds: I64) -> list[bytes]:
     closed = [text + b"\xff" for text in texts]
     sizes = np.array([len(text) for text in closed], np.int64)
     if sizes[names].sum() > _MAX_LABELS_BYTES or b"".join(closed).count(b"\xff") != len(closed):
-        raise Damaged  # too much, or a text that is no UTF-8
+        raise MalformedMessageError  # too much, or a text that is no UTF-8
     numbers = names.tolist()
     return [b"".join([closed[name] for name in numbers[begin:end]]) for begin, end in pairwise(bounds.tolist())]
 

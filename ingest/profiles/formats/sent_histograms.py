@@ -38,37 +38,37 @@ _FINEST_SENT: Final = 52
 _TOLERANCE: Final = 1e-14
 
 
-class Side(NamedTuple):
+class BucketSide(NamedTuple):
     """The buckets on one side of zero, by histogram and ascending index."""
 
     rows: I64  #: the histogram of each
     indices: I64
     counts: F64
 
-    def joined(self, other: Side) -> Side:
+    def joined(self, other: BucketSide) -> BucketSide:
         """Return these buckets and behind them the others."""
-        return Side(
+        return BucketSide(
             np.append(self.rows, other.rows),
             np.append(self.indices, other.indices),
             np.append(self.counts, other.counts),
         )
 
 
-class Draft(NamedTuple):
+class UncheckedHistograms(NamedTuple):
     """Histograms that nobody has checked."""
 
     series: I64  #: number of the series of each in the request, ascending
     times_ms: I64
     heads: F64  #: see :mod:`ingest.profiles.histograms`
-    negative: Side
-    positive: Side
+    negative: BucketSide
+    positive: BucketSide
     bound_rows: I64  #: the histogram of each custom bound, ascending
     bounds: F64
     is_counted: Flags  #: whose buckets have to add up to their count: those of integers
     is_malformed: Flags  #: whose buckets could not be told their indices
 
 
-def checked(draft: Draft, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
+def checked(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
     """Return the valid histograms of a request with so many series, and why how many others are not."""
     has_ended = draft.heads[:, SUM].view(np.uint64) == STALE  # whatever else such a one has
     is_good, refused = ~has_ended, []
@@ -81,7 +81,7 @@ def checked(draft: Draft, series: int) -> tuple[SentHistograms, list[tuple[Rejec
     return SentHistograms(offsets, draft.times_ms[kept], _histograms(draft, is_good)[kept]), refused
 
 
-def _faults(draft: Draft) -> Iterator[tuple[str, Flags]]:
+def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
     """Yield what can be wrong, and with which histograms it is."""
     heads = draft.heads
     rows, indices, counts = draft.negative.joined(draft.positive)
@@ -117,7 +117,7 @@ def _coarser(indices: I64, schemas: F64) -> I64:
     return ((indices - 1) >> shifts) + 1
 
 
-def _histograms(draft: Draft, is_good: Flags) -> Histograms:
+def _histograms(draft: UncheckedHistograms, is_good: Flags) -> Histograms:
     """Return all histograms; only those that are good have buckets."""
     heads = draft.heads.copy()
     is_custom = is_good & (heads[:, SCHEMA] == CUSTOM)
@@ -139,7 +139,7 @@ def _histograms(draft: Draft, is_good: Flags) -> Histograms:
     return Histograms(heads, offsets, keys[first], np.add.reduceat(counts[order], first))
 
 
-def _custom(draft: Draft, is_custom: Flags) -> tuple[I64, F64, F64]:
+def _custom(draft: UncheckedHistograms, is_custom: Flags) -> tuple[I64, F64, F64]:
     """Return histogram, key and count of all buckets of these histograms."""
     kept = is_custom[draft.bound_rows]
     sizes = np.bincount(draft.bound_rows[kept], minlength=len(is_custom))

@@ -51,7 +51,9 @@ class SentSamples:
 
     keys: Sequence[bytes]  #: what says the labels of each series: senders repeat it with every request
     labels_of: Callable[[bytes], Labels]
-    """Reads a key: labels by name, without empty values; what is no UTF-8 has lone surrogates. Raises Damaged."""
+    """Reads a key: labels by name, without empty values; what is no UTF-8 has lone surrogates. Raises
+    MalformedMessageError.
+    """
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
     values: NDArray[np.float64]  #: float64[n], with the bits as they came: one NaN says that a series ended

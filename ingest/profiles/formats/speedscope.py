@@ -13,7 +13,7 @@ from itertools import pairwise
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import Meaning, meaning_of, time_meaning_of
@@ -87,7 +87,7 @@ class _Part:
     frames: list[int]  #: the file's frames in the tree
 
 
-def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, limits: Limits) -> list[Converted]:
+def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, limits: Limits) -> list[ConvertedProfile]:
     """Return a profile for each one in the file, with a label ``profile_name`` when it has a name.
 
     Values in a unit of time become nanoseconds, exactly; others are as with folded stacks. Of several profiles each
@@ -104,7 +104,7 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
 
 def convert_speedscope_file(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
-) -> list[Converted]:
+) -> list[ConvertedProfile]:
     """Return the profiles of a file that a person brings: each counts what its name, the hints or its unit says."""
 
     def meaning(unit: str) -> Meaning:
@@ -131,7 +131,7 @@ def _convert(
     tracks: Tracks | None = None,
     *,
     is_type_given: bool,
-) -> list[Converted]:
+) -> list[ConvertedProfile]:
     """Return the profiles of a file. A type from the client cannot merge measures that the file keeps apart."""
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     parts: dict[tuple[str, str], _Part] = {}
@@ -206,14 +206,14 @@ def _part(meaning: Meaning, frames: list[_Frame], limits: Limits) -> _Part:
     return _Part(meaning, tree, indexes)
 
 
-def _converted(name: str, part: _Part, from_ns: int) -> Converted:
+def _converted(name: str, part: _Part, from_ns: int) -> ConvertedProfile:
     meaning = part.meaning
     labels = [(LABEL_NAME, meaning.metric_name)]
     if meaning.service:
         labels.append((LABEL_SERVICE_NAME, meaning.service))
     if name:
         labels.append((LABEL_PROFILE_NAME, name))
-    return Converted(tuple(labels), part.tree.pprof(meaning.period_type, meaning.period, from_ns))
+    return ConvertedProfile(tuple(labels), part.tree.pprof(meaning.period_type, meaning.period, from_ns))
 
 
 def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:

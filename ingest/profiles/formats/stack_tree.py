@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 
-from ingest.profiles.formats.refused import Refused, malformed, too_large
+from ingest.profiles.formats.refused import ConversionError, malformed, too_large
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.message import PprofMessage, encode_message
@@ -106,7 +106,7 @@ class StackTree:
                     f"the file has more than {limit} different stacks; at most that many are allowed "
                     "(max_profile_stacktrace_samples)"
                 )
-                raise Refused(Rejection(Reason.SAMPLES_LIMIT, message))
+                raise ConversionError(Rejection(Reason.SAMPLES_LIMIT, message))
             sums = self._values[node] = [0] * len(self._types)
         for index, value in enumerate(values):
             if value < 0:

@@ -16,7 +16,7 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import ImportedFile, check_text, named_format
 from ingest.profiles.formats.jfr.threads import track_jfr
 from ingest.profiles.formats.perf_script import convert_perf_script
-from ingest.profiles.formats.refused import Refused, too_large
+from ingest.profiles.formats.refused import ConversionError, too_large
 from ingest.profiles.formats.speedscope import convert_speedscope_file
 from ingest.profiles.formats.text import utf8_file
 from ingest.profiles.formats.tracks import Track, Tracks
@@ -58,7 +58,7 @@ class ThreadChart:
 
 
 @dataclass(frozen=True, slots=True)
-class TimeOrder:
+class FlameChart:
     """The threads of a file, the busiest first; none if it has no times."""
 
     names: list[str]
@@ -76,7 +76,7 @@ def may_have_times(file: ImportedFile) -> bool:
     return file.format in _READERS
 
 
-def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -> TimeOrder | Rejection:
+def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -> FlameChart | Rejection:
     """Return the calls of a file in the order of time, or why it cannot be read.
 
     ``named`` is its format, empty to detect it; of more than ``max_bars`` calls the longest are returned.
@@ -89,14 +89,14 @@ def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -
         if (read := _READERS.get(chosen)) is not None:
             read(plain, ImportHints(), limits, tracks)
         return _charts(tracks, max_bars)
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
 
 
-def _charts(tracks: Tracks, max_bars: int) -> TimeOrder:
+def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
     busy = [(sum(end - start for _, start, end in one.stretches), one) for one in tracks.threads if one.stretches]
     if not busy:
-        return TimeOrder([], [])
+        return FlameChart([], [])
     origin_ns = min(one.stretches[0][1] for _, one in busy)
     duration_ns = max(one.stretches[-1][2] for _, one in busy) - origin_ns
     if duration_ns > _MAX_DURATION_NS:
@@ -113,7 +113,7 @@ def _charts(tracks: Tracks, max_bars: int) -> TimeOrder:
         ThreadChart(track.name, busy_ns, [[0, duration_ns, duration_ns - busy_ns, 0], *_levels(one, left_out_ns)])
         for (busy_ns, track), one in zip(shown, bars, strict=True)
     ]
-    return TimeOrder(["total", *names], threads, duration_ns, tracks.has_pauses, len(busy) - len(shown), left_out_ns)
+    return FlameChart(["total", *names], threads, duration_ns, tracks.has_pauses, len(busy) - len(shown), left_out_ns)
 
 
 _DEPTH, _START, _LENGTH, _SELF, _NAME = range(5)

@@ -28,7 +28,7 @@ class Tracks:
         return self.threads[-1]
 
     def count_stretch(self) -> None:
-        """Count one more stretch; raises Refused above the limit."""
+        """Count one more stretch; raises ConversionError above the limit."""
         self._stretches += 1
         if self._stretches > MAX_STRETCHES:
             raise too_large(f"stacks change more than {MAX_STRETCHES} times in the file; record a shorter time")

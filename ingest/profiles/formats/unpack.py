@@ -8,7 +8,7 @@ from typing import Final
 import pyarrow as pa
 
 from ingest.profiles.decompression import decompress
-from ingest.profiles.formats.refused import Refused, too_large
+from ingest.profiles.formats.refused import ConversionError, too_large
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection
@@ -21,7 +21,7 @@ _MAGIC_BYTES: Final = 4
 def unpack(data: bytes, limits: Limits) -> bytes:
     """Return ``data`` decompressed, or as it is if it is not compressed.
 
-    Raises Refused if it is damaged, or exceeds the size of a profile, the ratio or the budget of the request.
+    Raises ConversionError if it is damaged, or exceeds the size of a profile, the ratio or the budget of the request.
     """
     max_bytes, max_ratio = limits.max_profile_size_bytes, limits.max_decompression_ratio
     codec = _CODECS.get(data[:_MAGIC_BYTES])
@@ -31,7 +31,7 @@ def unpack(data: bytes, limits: Limits) -> bytes:
         content = decompress(data, partial(_decode, codec), max_bytes, max_ratio)
     if not isinstance(content, Rejection):
         return content
-    raise too_large(content.message) if content.reason is Reason.DECOMPRESSED_TOO_LARGE else Refused(content)
+    raise too_large(content.message) if content.reason is Reason.DECOMPRESSED_TOO_LARGE else ConversionError(content)
 
 
 def _decode(codec: str, data: bytes, bound: int) -> tuple[int, bytes | Rejection]:

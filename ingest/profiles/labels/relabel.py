@@ -38,7 +38,7 @@ _PLAIN = re.compile(r"[^\\.+*?()\[\]{}^$|]*")
 _REFERENCE = re.compile(r"\$(?:(\$)|\{(\w+)\}|(\w+))")
 
 
-class Action(StrEnum):
+class RelabelAction(StrEnum):
     """Action of a rule."""
 
     REPLACE = "replace"
@@ -110,7 +110,7 @@ def _template(text: str, names: dict[str, int]) -> tuple[str | int, ...]:
 class RelabelRule:
     """One rule. Raises ``ValueError`` for an expression that RE2 refuses."""
 
-    action: Action = Action.REPLACE
+    action: RelabelAction = RelabelAction.REPLACE
     source_labels: tuple[str, ...] = ()
     separator: str = DEFAULT_SEPARATOR
     regex: str = DEFAULT_REGEX
@@ -131,16 +131,16 @@ class RelabelRule:
 
     def apply(self, labels: dict[str, str]) -> bool:
         """Change the labels in place; return whether the series is kept."""
-        if self.action is Action.REPLACE:
+        if self.action is RelabelAction.REPLACE:
             found = self._match(self._source_value(labels))
             if found is not None and (name := _expanded(self._target, found)):
                 _set(labels, name, _expanded(self._value, found))
             return True
         match self.action:
-            case Action.LABELMAP:
+            case RelabelAction.LABELMAP:
                 self._map_names(labels)
-            case Action.LABELDROP | Action.LABELKEEP:
-                drops = self.action is Action.LABELDROP
+            case RelabelAction.LABELDROP | RelabelAction.LABELKEEP:
+                drops = self.action is RelabelAction.LABELDROP
                 for name in [name for name in labels if (self._match(name) is not None) is drops]:
                     del labels[name]
             case _:
@@ -150,19 +150,19 @@ class RelabelRule:
     def _apply_to_value(self, labels: dict[str, str]) -> bool:
         value = self._source_value(labels)
         match self.action:
-            case Action.KEEP:
+            case RelabelAction.KEEP:
                 return self._match(value) is not None
-            case Action.DROP:
+            case RelabelAction.DROP:
                 return self._match(value) is None
-            case Action.KEEP_EQUAL:
+            case RelabelAction.KEEP_EQUAL:
                 return labels.get(self.target_label, "") == value
-            case Action.DROP_EQUAL:
+            case RelabelAction.DROP_EQUAL:
                 return labels.get(self.target_label, "") != value
-            case Action.LOWERCASE:
+            case RelabelAction.LOWERCASE:
                 _set(labels, self.target_label, value.lower())
-            case Action.UPPERCASE:
+            case RelabelAction.UPPERCASE:
                 _set(labels, self.target_label, value.upper())
-            case Action.HASHMOD:
+            case RelabelAction.HASHMOD:
                 # The last 8 bytes of MD5, as Prometheus takes them, so that shares of a fleet stay where they are.
                 digest = hashlib.md5(value.encode(), usedforsecurity=False).digest()
                 _set(labels, self.target_label, str(int.from_bytes(digest[8:], "big") % self.modulus))
@@ -202,7 +202,7 @@ DEFAULT_RULES: Rules = (
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class RelabelStep:
     """Labels of a series after one rule."""
 
     rule: RelabelRule
@@ -229,15 +229,15 @@ def relabel(rules: Sequence[RelabelRule], labels: Labels) -> Labels | None:
     return tuple(sorted(current.items()))
 
 
-def explain(rules: Sequence[RelabelRule], labels: Labels) -> tuple[Step, ...]:
+def explain(rules: Sequence[RelabelRule], labels: Labels) -> tuple[RelabelStep, ...]:
     """Return the effect of each rule on a series, for whoever writes rules."""
-    steps: list[Step] = []
+    steps: list[RelabelStep] = []
     current = dict(labels)
     for rule in rules:
         before = dict(current)
         if not rule.apply(current):
-            return (*steps, Step(rule, None, is_changed=True))
-        steps.append(Step(rule, tuple(sorted(current.items())), is_changed=current != before))
+            return (*steps, RelabelStep(rule, None, is_changed=True))
+        steps.append(RelabelStep(rule, tuple(sorted(current.items())), is_changed=current != before))
     return tuple(steps)
 
 

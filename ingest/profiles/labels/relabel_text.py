@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from ingest.profiles.labels.relabel import Action, DefaultRulesPosition, RelabelRule, Rules, rules_in_order
+from ingest.profiles.labels.relabel import DefaultRulesPosition, RelabelAction, RelabelRule, Rules, rules_in_order
 from ingest.profiles.limits import Limits
-from ingest.profiles.plain_yaml import NotPlain, load
+from ingest.profiles.plain_yaml import InvalidYamlError, load
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.units import no_count, parse_count
 
@@ -31,16 +31,23 @@ _LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_.]*")
 _LABEL_TEMPLATE = re.compile(r"(?:[a-zA-Z_]|\$(?:\{\w+\}|\w++))(?:[a-zA-Z0-9_.]|\$(?:\{\w+\}|\w++))*")
 
 _NEEDS_TARGET = frozenset(
-    {Action.REPLACE, Action.HASHMOD, Action.LOWERCASE, Action.UPPERCASE, Action.KEEP_EQUAL, Action.DROP_EQUAL}
+    {
+        RelabelAction.REPLACE,
+        RelabelAction.HASHMOD,
+        RelabelAction.LOWERCASE,
+        RelabelAction.UPPERCASE,
+        RelabelAction.KEEP_EQUAL,
+        RelabelAction.DROP_EQUAL,
+    }
 )
 #: Keys that an action may come with beside ``action``; others take all.
 _ONLY_KEYS = {
-    Action.LABELDROP: frozenset({"regex"}),
-    Action.LABELKEEP: frozenset({"regex"}),
-    Action.KEEP_EQUAL: frozenset({"source_labels", "target_label"}),
-    Action.DROP_EQUAL: frozenset({"source_labels", "target_label"}),
+    RelabelAction.LABELDROP: frozenset({"regex"}),
+    RelabelAction.LABELKEEP: frozenset({"regex"}),
+    RelabelAction.KEEP_EQUAL: frozenset({"source_labels", "target_label"}),
+    RelabelAction.DROP_EQUAL: frozenset({"source_labels", "target_label"}),
 }
-_SAMPLE_TYPE_ACTIONS = frozenset({Action.KEEP, Action.DROP})
+_SAMPLE_TYPE_ACTIONS = frozenset({RelabelAction.KEEP, RelabelAction.DROP})
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +124,7 @@ def _entries(text: str) -> list[Any] | str:
         return f"The rules have {len(text)} characters, at most {MAX_TEXT_CHARS} are allowed."
     try:
         found = load(text)
-    except NotPlain as error:
+    except InvalidYamlError as error:
         return str(error)
     if found is None:
         return []
@@ -135,9 +142,9 @@ def _rule(entry: Any) -> RelabelRule | str:
     if unknown:
         return f"{unknown[0][:100]!r} is not a key of a rule; choose from {', '.join(sorted(_KEYS))}."
     try:
-        action = Action(str(entry.get("action", Action.REPLACE.value)).lower())
+        action = RelabelAction(str(entry.get("action", RelabelAction.REPLACE.value)).lower())
     except ValueError:
-        return f"{str(entry['action'])[:100]!r} is not an action; choose from {', '.join(Action)}."
+        return f"{str(entry['action'])[:100]!r} is not an action; choose from {', '.join(RelabelAction)}."
     allowed = _ONLY_KEYS.get(action, _KEYS)
     for key in entry:
         if key != "action" and key not in allowed:
@@ -183,13 +190,13 @@ def _incomplete(rule: RelabelRule) -> str:
     """Return the missing part of a rule, or nothing."""
     if rule.action in _NEEDS_TARGET and not rule.target_label:
         return f"{rule.action} needs a target_label."
-    if rule.action is Action.REPLACE and not _LABEL_TEMPLATE.fullmatch(rule.target_label):
+    if rule.action is RelabelAction.REPLACE and not _LABEL_TEMPLATE.fullmatch(rule.target_label):
         return f"{rule.target_label[:100]!r} is not a valid label name."
-    if rule.target_label and rule.action is not Action.REPLACE and not _is_label(rule.target_label):
+    if rule.target_label and rule.action is not RelabelAction.REPLACE and not _is_label(rule.target_label):
         return f"{rule.target_label[:100]!r} is not a valid label name."
-    if rule.action is Action.LABELMAP and not _LABEL_TEMPLATE.fullmatch(rule.replacement):
+    if rule.action is RelabelAction.LABELMAP and not _LABEL_TEMPLATE.fullmatch(rule.replacement):
         return f"{rule.replacement[:100]!r} does not produce a valid label name."
-    if rule.action is Action.HASHMOD and not rule.modulus:
+    if rule.action is RelabelAction.HASHMOD and not rule.modulus:
         return "hashmod needs a modulus above 0."
     return ""
 

@@ -42,7 +42,7 @@ _MESSAGES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Decoded:
+class DecodedProfile:
     """The tables of one profile as sent: ids and string indices are the sender's and unchecked.
 
     All int64 but ``raw``; columns as at :mod:`ingest.profiles.pprof.wire_kernels`. Checks and normalisation may change
@@ -80,7 +80,7 @@ class Decoded:
         return self.raw[offset : offset + size].tobytes().decode("utf-8", "replace")
 
 
-def decode_pprof(data: bytes) -> Decoded | Rejection:
+def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
     """Decode an uncompressed pprof message; columns take at most MAX_BYTES_PER_RAW_BYTE times its size, or
     FREE_BYTES.
     """
@@ -95,7 +95,7 @@ def decode_pprof(data: bytes) -> Decoded | Rejection:
     if _column_bytes(header.tolist()[:10]) > max(FREE_BYTES, MAX_BYTES_PER_RAW_BYTE * len(data)):
         return Rejection(Reason.MALFORMED_PROFILE, "not a pprof message of a profiler: most of its records are empty")
     zeros, empty, i64 = np.zeros, np.empty, np.int64
-    decoded = Decoded(
+    decoded = DecodedProfile(
         raw=raw,
         header=header,
         types=zeros((types, wire.TYPE_COLUMNS), i64),

@@ -20,7 +20,7 @@ from dataclasses import replace
 import numpy as np
 
 from ingest.profiles.pprof import go_kernels as kernels
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.digest_kernels import digest_strings
 from ingest.profiles.pprof.tree_kernels import location_digests
 from ingest.profiles.stacks.columns import I64, U64
@@ -28,7 +28,7 @@ from ingest.profiles.stacks.columns import I64, U64
 _BRACKET = b"[go.shape."
 
 
-def without_type_parameters(decoded: Decoded, string_digests: U64) -> tuple[Decoded, U64]:
+def without_type_parameters(decoded: DecodedProfile, string_digests: U64) -> tuple[DecodedProfile, U64]:
     """Return a checked profile whose function names have no instantiation brackets, and the digests of its strings."""
     if decoded.raw.tobytes().find(_BRACKET) < 0:
         return decoded, string_digests
@@ -43,7 +43,7 @@ def without_type_parameters(decoded: Decoded, string_digests: U64) -> tuple[Deco
     return mended, np.concatenate((string_digests, digests))
 
 
-def with_whole_stacks(decoded: Decoded, kept: I64, string_digests: U64, seed: np.uint64) -> Decoded:
+def with_whole_stacks(decoded: DecodedProfile, kept: I64, string_digests: U64, seed: np.uint64) -> DecodedProfile:
     """Return a profile that has been through ``select_samples`` with the cut stacks of its kept samples repaired."""
     if not kernels.may_be_cut(decoded.raw, decoded.strings, decoded.types, kept, decoded.samples):
         return decoded

@@ -1,6 +1,6 @@
 """Kernels that replace the ids of a sender by row numbers, and random addresses by places in files.
 
-They change the tables of one :class:`~ingest.profiles.pprof.decode.Decoded` in place. Hash tables are those of
+They change the tables of one :class:`~ingest.profiles.pprof.decode.DecodedProfile` in place. Hash tables are those of
 :mod:`ingest.profiles.pprof.normalize_kernels`.
 """
 

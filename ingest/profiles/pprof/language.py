@@ -13,7 +13,7 @@ from itertools import accumulate
 import numpy as np
 
 from ingest.profiles.labels.labels import label_value
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.language_kernels import likely_language
 from ingest.profiles.stacks.columns import I64, U8, Labels
 
@@ -84,7 +84,7 @@ def told_language(series_labels: Labels) -> Language | None:
     return _OF_SPY.get(label_value(series_labels, LABEL_SPY))
 
 
-def language_of(decoded: Decoded, series_labels: Labels) -> Language:
+def language_of(decoded: DecodedProfile, series_labels: Labels) -> Language:
     """Return the language of a checked profile."""
     told = told_language(series_labels)
     return LANGUAGES[likely_language(decoded.raw, decoded.strings, *MARKS)] if told is None else told

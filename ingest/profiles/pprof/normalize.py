@@ -29,7 +29,7 @@ import xxhash
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import normalize_kernels as kernels
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.digest_kernels import digest_strings
 from ingest.profiles.pprof.go import with_whole_stacks
 from ingest.profiles.pprof.tree_kernels import build_tree, emit_symbols
@@ -56,7 +56,7 @@ def reserved_labels() -> U64:
 
 
 @dataclass(frozen=True, slots=True)
-class Normalized:
+class NormalizedProfile:
     """A profile by content, its samples not yet summed: that needs to know which label sets end up as one."""
 
     symbols: Symbols
@@ -66,7 +66,7 @@ class Normalized:
     duration_ns: int
     dropped: dict[str, int]  #: how many samples and parts were left out, by why; zero counts are not in it
     label_sets: tuple[tuple[tuple[str, str], ...], ...]  #: string labels of each set
-    decoded: Decoded
+    decoded: DecodedProfile
     kept: I64  #: int64[n], rows of the kept samples
     leaves: I64  #: int64[n], node of each
     node_digests: U64  #: uint64[N, 2]
@@ -94,8 +94,13 @@ class Rows:
 
 
 def normalize(
-    decoded: Decoded, string_digests: U64, sample_types: tuple[SampleType, ...], limits: Limits, *, is_go: bool = False
-) -> Normalized | Rejection:
+    decoded: DecodedProfile,
+    string_digests: U64,
+    sample_types: tuple[SampleType, ...],
+    limits: Limits,
+    *,
+    is_go: bool = False,
+) -> NormalizedProfile | Rejection:
     """Normalise a profile that has passed its checks; its tables are used up.
 
     ``sample_types`` are those of :func:`sample_types_of`. ``is_go``: whether stacks that Go has cut are repaired.
@@ -125,7 +130,7 @@ def normalize(
     symbols, leaves, node_digests = _symbols(decoded, string_digests, kept, limits, counts)
     sample_sets, spans, traces, label_sets = _label_sets(decoded, string_digests, kept)
     period_type, period_unit = decoded.header[wire.PERIOD_TYPE : wire.PERIOD_UNIT + 1].tolist()
-    return Normalized(
+    return NormalizedProfile(
         symbols=symbols,
         sample_types=sample_types,
         period_type=plain_type(decoded.string(period_type), decoded.string(period_unit)),
@@ -143,7 +148,7 @@ def normalize(
     )
 
 
-def merge_rows(normalized: Normalized, group_of_set: list[int], group_count: int) -> Rows:
+def merge_rows(normalized: NormalizedProfile, group_of_set: list[int], group_count: int) -> Rows:
     """Sum the samples of each group; ``group_of_set`` gives the group of each label set, -1 for none."""
     groups = normalized.sample_sets
     if len(group_of_set) > 1 or group_of_set != [0]:
@@ -167,7 +172,7 @@ def merge_rows(normalized: Normalized, group_of_set: list[int], group_count: int
     return Rows(offsets.tolist(), nodes, spans, traces, values, mixed, type_count)
 
 
-def sample_types_of(decoded: Decoded) -> tuple[SampleType, ...] | Rejection:
+def sample_types_of(decoded: DecodedProfile) -> tuple[SampleType, ...] | Rejection:
     """Return the sample types of a profile as :func:`mended_types` does."""
     return mended_types([(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()])
 
@@ -195,7 +200,9 @@ def _plain(text: str) -> str:
     return text.replace(":", "_")
 
 
-def _symbols(decoded: Decoded, string_digests: U64, kept: I64, limits: Limits, counts: I64) -> tuple[Symbols, I64, U64]:
+def _symbols(
+    decoded: DecodedProfile, string_digests: U64, kept: I64, limits: Limits, counts: I64
+) -> tuple[Symbols, I64, U64]:
     """Return the symbols of the kept samples, the leaf node of each sample, and the digest of each node."""
     leaves, parents, node_locations, node_digests, sources, function_digests, mapping_digests = build_tree(
         kept,
@@ -228,7 +235,7 @@ def _symbols(decoded: Decoded, string_digests: U64, kept: I64, limits: Limits, c
 
 
 def _label_sets(
-    decoded: Decoded, string_digests: U64, kept: I64
+    decoded: DecodedProfile, string_digests: U64, kept: I64
 ) -> tuple[I64, U64, U64, tuple[tuple[tuple[str, str], ...], ...]]:
     """Return the label set, span id and trace id of each kept sample, and the labels of each set."""
     if not len(decoded.labels):
@@ -247,7 +254,7 @@ def _label_sets(
     return sets, spans, traces, tuple([_labels_of(decoded, sample) for sample in members.tolist()])
 
 
-def _labels_of(decoded: Decoded, sample: int) -> tuple[tuple[str, str], ...]:
+def _labels_of(decoded: DecodedProfile, sample: int) -> tuple[tuple[str, str], ...]:
     """Return the string labels of a sample that are part of its set, sorted."""
     first, last = decoded.samples[sample : sample + 2, 2].tolist()
     if first == last:

@@ -3,7 +3,7 @@
 :func:`select_samples` replaces ids by row numbers and decides which samples stay; :func:`build_symbols` interns what
 they use by content and makes the tree; :func:`group_samples` finds label sets, span and trace ids;
 :func:`merge_rows` sums equal stacks and digests each group. They run in this order on the tables of one
-:class:`~ingest.profiles.pprof.decode.Decoded`, which they change in place.
+:class:`~ingest.profiles.pprof.decode.DecodedProfile`, which they change in place.
 
 ``seed`` is random in each process and decides only about the slots of hash tables, so that nobody can prepare ids or
 strings that all fall into one; results do not depend on it.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from ingest.profiles.pprof import encode_kernels, rewrite_kernels
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.encode import scalar_fields
 from ingest.profiles.pprof.message import SampleColumns
 from ingest.profiles.stacks.columns import U8, SampleType
@@ -31,7 +31,7 @@ def has_field(raw: U8, number: int) -> bool:
     return bool(rewrite_kernels.copy_without(raw, number, np.empty(len(raw), np.uint8)) < len(raw))
 
 
-def with_function_names(data: bytes, decoded: Decoded, rename: Callable[[str, str], str]) -> bytes:
+def with_function_names(data: bytes, decoded: DecodedProfile, rename: Callable[[str, str], str]) -> bytes:
     """Return the message with ``rename(name, filename)`` as the name of each function.
 
     ``decoded`` is what ``data`` decodes to. New names are put behind the string table.

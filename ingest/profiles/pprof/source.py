@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.digest_kernels import digest_strings
 from ingest.profiles.stacks.columns import U64, Labels
 
@@ -23,7 +23,7 @@ _BUILD_ID_COLUMN = 5
 MAX_BUILD_IDS = 1024
 
 
-def with_source(decoded: Decoded, string_digests: U64, series_labels: Labels) -> tuple[Decoded, U64]:
+def with_source(decoded: DecodedProfile, string_digests: U64, series_labels: Labels) -> tuple[DecodedProfile, U64]:
     """Return a checked profile whose build ids say where the source is, and the digests of its strings."""
     source = _source_of(series_labels)
     if not source or not len(decoded.mappings):

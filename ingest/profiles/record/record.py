@@ -39,8 +39,8 @@ from ingest.profiles.record.group_kinds import Kind, read_kinds
 from ingest.profiles.record.record_columns import (
     COUNTS,
     HEADER_COUNTS,
-    Content,
     Counts,
+    RecordContent,
     RecordError,
     SampleColumns,
     TextColumns,
@@ -128,7 +128,7 @@ def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Seque
     Raises :class:`RecordError` for a profile larger than a record may be.
     """
     texts = text_columns(tenant, [(group.labels, group.sample_types, group.period_type) for group in groups])
-    content = Content(symbols=symbols, **_sample_columns(groups)._asdict(), **texts._asdict())
+    content = RecordContent(symbols=symbols, **_sample_columns(groups)._asdict(), **texts._asdict())
     return _encode(PUSH_MAGIC, received_ns, content, len(groups))
 
 
@@ -178,7 +178,7 @@ def record_tenant(data: Buffer) -> str:
 
 def encode_stack_profile(profile: StackProfile) -> bytes:
     """Return the stack profile record of an answer. Raises like :func:`encode_record`."""
-    content = Content(
+    content = RecordContent(
         symbols=profile.symbols,
         values=profile.node_self,
         spans=_NO_U64,
@@ -218,7 +218,7 @@ def iter_records(data: Buffer) -> Iterator[memoryview]:
         rest = rest[size:]
 
 
-def _encode(magic: bytes, received_ns: int, content: Content, group_count: int) -> bytes:
+def _encode(magic: bytes, received_ns: int, content: RecordContent, group_count: int) -> bytes:
     """Return the record that holds this content."""
     symbols = content.symbols
     counts = Counts(
@@ -276,7 +276,7 @@ def _record_bytes(data: memoryview) -> int:
     return size
 
 
-def _decode(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, Content]:
+def _decode(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, RecordContent]:
     """Return (received, counts, content) of the one record that ``data`` is."""
     received_ns, counts, body = _read_body(expected_magic, data)
     return received_ns, counts, unpack_body(body, counts)
@@ -321,7 +321,7 @@ def _kinds(group_counts: U32, texts: TextColumns, counts: Counts) -> tuple[str, 
     return read_kinds(texts.text_bytes.tobytes(), texts.text_lengths.tobytes(), texts.refs.tobytes(), shapes)
 
 
-def _groups(content: Content, counts: Counts) -> tuple[str, tuple[ProfileGroup, ...]]:
+def _groups(content: RecordContent, counts: Counts) -> tuple[str, tuple[ProfileGroup, ...]]:
     """Return tenant and groups of a push record."""
     texts = TextColumns(content.text_lengths, content.refs, content.text_bytes)
     tenant, kinds = _kinds(content.group_counts, texts, counts)

@@ -127,7 +127,7 @@ COUNTS = struct.Struct(f"<{HEADER_COUNTS}I")
 
 
 @dataclass(frozen=True, slots=True)
-class Content:
+class RecordContent:
     """Content of a body: the symbols, and the raw columns of the groups. See ``docs/record.md`` for the last six."""
 
     symbols: Symbols
@@ -144,7 +144,7 @@ class Content:
 
 
 class SampleColumns(NamedTuple):
-    """Columns of :class:`Content` for the samples of all groups."""
+    """Columns of :class:`RecordContent` for the samples of all groups."""
 
     values: I64
     spans: U64
@@ -156,14 +156,14 @@ class SampleColumns(NamedTuple):
 
 
 class TextColumns(NamedTuple):
-    """Columns of :class:`Content` for the tenant, and for the labels and types of all groups."""
+    """Columns of :class:`RecordContent` for the tenant, and for the labels and types of all groups."""
 
     text_lengths: U32
     refs: U32
     text_bytes: U8
 
 
-def pack_body(content: Content, counts: Counts) -> U8:
+def pack_body(content: RecordContent, counts: Counts) -> U8:
     """Return the body as a new array of ``counts.body_bytes`` bytes.
 
     Raises ``ValueError`` when a column does not have the length or the width that the counts give it.
@@ -205,13 +205,13 @@ def _joined(columns: Iterable[Any]) -> bytes:
     return b"".join(columns)
 
 
-def unpack_body(body: U8, counts: Counts) -> Content:
+def unpack_body(body: U8, counts: Counts) -> RecordContent:
     """Return the columns of a body as writable, contiguous arrays, with every index and offset checked.
 
     ``body`` has exactly ``counts.body_bytes`` bytes. Raises :class:`RecordError`.
     """
     symbols, samples, texts = unpack_packed(body, counts)
-    return Content(symbols=symbols.columns(), **samples._asdict(), **texts._asdict())
+    return RecordContent(symbols=symbols.columns(), **samples._asdict(), **texts._asdict())
 
 
 def unpack_packed(body: U8, counts: Counts) -> tuple[PackedSymbols, SampleColumns, TextColumns]:

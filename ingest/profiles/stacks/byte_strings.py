@@ -80,7 +80,7 @@ class Numbering:
         return self._table.memory_bytes
 
     def numbers(self, strings: ByteStrings) -> I64:
-        """Return the number of each string. Raises SymbolStoreFull when there is none left."""
+        """Return the number of each string. Raises SymbolStoreFullError when there is none left."""
         found = np.empty(len(strings), np.uint32)
         done = 0
         while (done := self._intern(strings, done, found)) < len(found):

@@ -36,7 +36,7 @@ Origin = tuple[OriginKind, str]
 
 
 @dataclass(frozen=True, slots=True)
-class FrameChoice:
+class FrameOptions:
     """The choice; what is empty changes nothing."""
 
     hidden: frozenset[Origin] = frozenset()  #: their frames are merged into their callers
@@ -44,10 +44,10 @@ class FrameChoice:
     grouped_by: OriginKind | None = None  #: frames have its name, and those that call each other within it are one
 
 
-EVERY_FRAME: Final = FrameChoice()
+EVERY_FRAME: Final = FrameOptions()
 
 
-def chosen_frames(profile: StackProfile, choice: FrameChoice, call_site: Sequence[str] = ()) -> StackProfile:
+def chosen_frames(profile: StackProfile, choice: FrameOptions, call_site: Sequence[str] = ()) -> StackProfile:
     """Return the profile by name that a choice makes of one by location; ``call_site`` has names of the result."""
     symbols = writable(profile.symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))

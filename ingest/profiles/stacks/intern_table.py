@@ -15,7 +15,7 @@ from ingest.profiles.stacks.symbol_kernels import slot_limit
 MAX_ROWS = 2**32 - 2
 
 
-class SymbolStoreFull(Exception):
+class SymbolStoreFullError(Exception):
     """A table of a store has reached the number of rows its 32-bit ids can name."""
 
 
@@ -41,10 +41,10 @@ class InternTable:
     def make_room(self, count: int, payload_used: int = 0, payload_wanted: int = 0) -> None:
         """Make room for a row more than ``count``, with ``payload_wanted`` entries after ``payload_used``.
 
-        Raises SymbolStoreFull when a row more cannot have an id.
+        Raises SymbolStoreFullError when a row more cannot have an id.
         """
         if count >= self.max_rows:
-            raise SymbolStoreFull(f"a symbol table has reached its {self.max_rows} rows")
+            raise SymbolStoreFullError(f"a symbol table has reached its {self.max_rows} rows")
         capacity = len(self.rows[0]) if self.rows else len(self.offsets) - 1
         if count >= capacity:
             capacity = min(2 * (capacity + 1), self.max_rows)

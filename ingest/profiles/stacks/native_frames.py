@@ -1,7 +1,7 @@
 """Functions for native code, put into a profile by whoever knows what lies where in a binary.
 
 Profiles by name have no addresses. Where their sources were asked to keep places
-(:attr:`~ingest.profiles.sample_choice.SampleChoice.keep_places`), the name of a frame that has none is
+(:attr:`~ingest.profiles.sample_choice.SampleFilter.keep_places`), the name of a frame that has none is
 
     ``libc.so.6+0x9a3f1`` NUL build id NUL ``a``
 
@@ -19,7 +19,7 @@ import numpy as np
 
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import locations_without_name, with_named_frames, with_other_lines
-from ingest.profiles.stacks.places import Frame, Place
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.profiles.stacks.projection import project_by_name, string_contents
 from ingest.profiles.stacks.symbols import writable
 
@@ -27,7 +27,7 @@ _WITH_PLACE = re.compile(rb"(.*0x([0-9a-f]{1,16}))\0([^\0]+)\0([ao])", re.DOTALL
 
 
 #: Returns the frames at each place, the innermost first; none where nobody knows better.
-FramesOf = Callable[[Sequence[Place]], Sequence[Sequence[Frame]]]
+FramesOf = Callable[[Sequence[CodeAddress]], Sequence[Sequence[NativeFrame]]]
 
 
 def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackProfile:
@@ -36,7 +36,7 @@ def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackPro
         return profile
     symbols = writable(profile.symbols)
     plain: dict[int, str] = {}
-    places: dict[int, Place] = {}
+    places: dict[int, CodeAddress] = {}
     for location, name in enumerate(string_contents(symbols, symbols.function_name)):
         if b"\0" in name and (match := _WITH_PLACE.fullmatch(name)):
             plain[location] = match[1].decode("utf-8", "replace")
@@ -44,7 +44,7 @@ def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackPro
     if not places:
         return profile
     known = dict(zip(places, frames_of(list(places.values())), strict=True))
-    frames = {location: known[location] or (Frame(name),) for location, name in plain.items()}
+    frames = {location: known[location] or (NativeFrame(name),) for location, name in plain.items()}
     return project_by_name(_with_frames(symbols, frames), profile.node_self)
 
 
@@ -64,12 +64,12 @@ def name_frames_of_locations(profile: StackProfile, frames_of: FramesOf) -> Stac
     return StackProfile(_with_frames(symbols, frames), profile.node_self) if frames else profile
 
 
-def _place(match: re.Match[bytes]) -> Place:
+def _place(match: re.Match[bytes]) -> CodeAddress:
     build_id, file = (match[at].decode("utf-8", "replace") for at in (3, 1))
-    return Place(build_id.lower(), int(match[2], 16), match[4] == b"o", file.rpartition("+")[0])
+    return CodeAddress(build_id.lower(), int(match[2], 16), match[4] == b"o", file.rpartition("+")[0])
 
 
-def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[Frame]]) -> Symbols:
+def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[NativeFrame]]) -> Symbols:
     """Return ``symbols`` with other lines for these locations, which ascend."""
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[int, int, int], int] = {}

@@ -20,7 +20,7 @@ _NONE = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Passage:
+class CallersAndCallees:
     """A function between its callers and what it calls, the largest first; values are in the profile's unit."""
 
     own: int  #: self value
@@ -30,7 +30,7 @@ class Passage:
     path: list[str]  #: of the largest of its frames, from the root to the function
 
 
-def passage_of(profile: StackProfile, function: str) -> Passage | None:
+def passage_of(profile: StackProfile, function: str) -> CallersAndCallees | None:
     """Return the callers and callees of a function; None when it is on no stack with a value."""
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self
@@ -53,7 +53,7 @@ def passage_of(profile: StackProfile, function: str) -> Passage | None:
     callers = _sums(node_names[parents[outer_of[outer_of != _NONE]]], values[outer_of != _NONE])
     callees = _sums(node_names[called[is_called]], values[is_called])
     totals = np.where(outer, node_totals(symbols.node_parent, values), 0)
-    return Passage(
+    return CallersAndCallees(
         int(values[is_it].sum()),
         total,
         [("" if name == _NONE else names[name], value) for name, value in callers],

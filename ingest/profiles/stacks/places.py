@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class CodeAddress:
     """Place of an instruction in a binary."""
 
     build_id: str  #: in lower case; other than hexadecimal digits where it is not one of GNU
@@ -16,7 +16,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Frame:
+class NativeFrame:
     """A function at a place, the inlined ones too."""
 
     name: str

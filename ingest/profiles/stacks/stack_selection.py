@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.profiles.stacks.columns import Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
@@ -16,7 +16,7 @@ from ingest.profiles.stacks.projection import below_call_site_nodes, string_cont
 from ingest.profiles.stacks.symbols import writable
 
 
-def selected_nodes(symbols: Symbols, choice: SampleChoice) -> NDArray[np.bool_]:
+def selected_nodes(symbols: Symbols, choice: SampleFilter) -> NDArray[np.bool_]:
     """Return bool[N]: whether the stack that ends in a node satisfies the call site and the frame filter."""
     selected = np.ones(len(symbols.node_parent), np.bool_)
     if choice.call_site:

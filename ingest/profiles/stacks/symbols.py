@@ -91,7 +91,7 @@ class SymbolStore:
     def merge(self, symbols: Symbols | PackedSymbols) -> U32:
         """Add new symbols from ``symbols``; return uint32[N], the node of the store for each node of ``symbols``.
 
-        Raises SymbolStoreFull when a table is full. Rows added until then stay, unseen by readers and harmless.
+        Raises SymbolStoreFullError when a table is full. Rows added until then stay, unseen by readers and harmless.
         """
         if isinstance(symbols, PackedSymbols):
             strings, _, functions, mappings, locations, _, nodes = symbols.sizes

@@ -44,7 +44,7 @@ class LimitKind(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class NotALimit:
+class InvalidLimit:
     """The value cannot be a limit; the message says why, in a sentence."""
 
     message: str
@@ -270,15 +270,15 @@ def _sentence(found: object) -> str | None:
     return found.message if isinstance(found, Rejection) else None
 
 
-def parse_limit(info: LimitInfo, text: str) -> int | str | NotALimit:
+def parse_limit(info: LimitInfo, text: str) -> int | str | InvalidLimit:
     """Return the value that a person wrote, in the unit of the field, within its bounds."""
     value = _parse(info.kind, text)
-    if isinstance(value, NotALimit):
+    if isinstance(value, InvalidLimit):
         return value
     wrong = what_is_wrong(info, value)
     if wrong is None and isinstance(value, str) and info.check_written is not None:
         wrong = info.check_written(value)
-    return value if wrong is None else NotALimit(wrong)
+    return value if wrong is None else InvalidLimit(wrong)
 
 
 def what_is_wrong(info: LimitInfo, value: int | str) -> str | None:
@@ -305,18 +305,18 @@ def format_limit(info: LimitInfo, value: int | str) -> str:
             return str(value)
 
 
-def _parse(kind: LimitKind, text: str) -> int | str | NotALimit:
+def _parse(kind: LimitKind, text: str) -> int | str | InvalidLimit:
     match kind:
         case LimitKind.TEXT:
             read = settings_argument(text)
-            return NotALimit(read.message) if isinstance(read, Rejection) else read
+            return InvalidLimit(read.message) if isinstance(read, Rejection) else read
         case LimitKind.BYTES:
             size = parse_bytes(text)
-            return NotALimit(no_size(text)) if size is None else size
+            return InvalidLimit(no_size(text)) if size is None else size
         case LimitKind.DURATION:
             seconds = parse_duration(text, needs_unit=True)
             # Kept in microseconds, and exact in them for as long as the longest may be.
-            return NotALimit(no_duration(text)) if seconds is None else round(seconds * 1_000_000) * 1000
+            return InvalidLimit(no_duration(text)) if seconds is None else round(seconds * 1_000_000) * 1000
         case LimitKind.COUNT:
             count = parse_count(text)
-            return NotALimit(no_count(text)) if count is None else count
+            return InvalidLimit(no_count(text)) if count is None else count

@@ -10,7 +10,7 @@ import pyarrow as pa
 from ingest.storage.files.errors import StorageError
 
 
-class BlockDamaged(StorageError):
+class BlockDamagedError(StorageError):
     """A file of a block is missing, of another size, of an unknown version, or holds what no writer wrote.
 
     The block stays unreadable until the file is replaced; other parts are not affected.
@@ -25,8 +25,8 @@ class BlockDamaged(StorageError):
 
 @contextmanager
 def reading(block: str, path: str) -> Iterator[None]:
-    """Turn whatever goes wrong while a file of a block is read into BlockDamaged."""
+    """Turn whatever goes wrong while a file of a block is read into BlockDamagedError."""
     try:
         yield
     except (pa.ArrowException, OSError, ValueError, KeyError, IndexError, TypeError) as error:
-        raise BlockDamaged(block, path, str(error) or type(error).__name__) from error
+        raise BlockDamagedError(block, path, str(error) or type(error).__name__) from error

@@ -9,7 +9,7 @@ from collections import OrderedDict
 _ENTRY_BYTES = 200
 
 
-class KeptAnswers:
+class BlockResultCache:
     """Encoded answers by question, up to ``max_bytes``: the least recently used go first. Thread-safe."""
 
     def __init__(self, max_bytes: int) -> None:

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 import msgspec
 import xxhash
 
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.files.fs import escape_component
 
 META_FILE: Final = "meta.json"
@@ -128,18 +128,18 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
     @classmethod
     def from_json(cls, data: bytes, block: str) -> BlockMeta:
-        """Read ``meta.json`` of the block named ``block``; raises BlockDamaged saying which field is wrong."""
+        """Read ``meta.json`` of the block named ``block``; raises BlockDamagedError saying which field is wrong."""
         body = _parse(data, block)
         version = body.get("version")
         if version not in _VERSIONS:
-            raise BlockDamaged(block, META_FILE, f"version {version!r}, this program reads {_VERSIONS}")
+            raise BlockDamagedError(block, META_FILE, f"version {version!r}, this program reads {_VERSIONS}")
         checksum = body.pop("xxh64", None)
         if checksum != _checksum(body):
-            raise BlockDamaged(block, META_FILE, "checksum differs")
+            raise BlockDamagedError(block, META_FILE, "checksum differs")
         try:
             meta = msgspec.convert(body, cls)
         except msgspec.ValidationError as error:
-            raise BlockDamaged(block, META_FILE, str(error)) from error
+            raise BlockDamagedError(block, META_FILE, str(error)) from error
         _check(meta, block)
         return meta
 
@@ -158,28 +158,28 @@ def _parse(data: bytes, block: str) -> dict[str, Any]:
     try:
         body = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise BlockDamaged(block, META_FILE, f"not JSON: {error}") from error
+        raise BlockDamagedError(block, META_FILE, f"not JSON: {error}") from error
     if not isinstance(body, dict):
-        raise BlockDamaged(block, META_FILE, "not a JSON object")
+        raise BlockDamagedError(block, META_FILE, "not a JSON object")
     return body
 
 
 def _check(meta: BlockMeta, block: str) -> None:
     if meta.ulid != block:
-        raise BlockDamaged(block, META_FILE, f"is of block {meta.ulid!r}")
+        raise BlockDamagedError(block, META_FILE, f"is of block {meta.ulid!r}")
     if meta.out_of_order != (meta.version == OUT_OF_ORDER_VERSION):
-        raise BlockDamaged(block, META_FILE, f"version {meta.version} with out_of_order {meta.out_of_order}")
+        raise BlockDamagedError(block, META_FILE, f"version {meta.version} with out_of_order {meta.out_of_order}")
     is_ruled = meta.version in (RULE_VERSION, RULED_SAMPLES_VERSION)
     if bool(meta.retention_rule) != is_ruled and meta.version != HISTOGRAMS_VERSION:
-        raise BlockDamaged(block, META_FILE, f"version {meta.version} with retention_rule {meta.retention_rule!r}")
+        raise BlockDamagedError(block, META_FILE, f"version {meta.version} with retention_rule {meta.retention_rule!r}")
     known = [SAMPLES_FORMATS, _SAMPLES_FORMATS_1] if meta.is_of_samples else [TRACES_FORMATS, FORMATS]
     if meta.version == HISTOGRAMS_VERSION:
         known = [HISTOGRAMS_FORMATS]
     if meta.formats not in known:
-        raise BlockDamaged(block, META_FILE, f"formats {meta.formats}, this program reads {known[0]} and before")
+        raise BlockDamagedError(block, META_FILE, f"formats {meta.formats}, this program reads {known[0]} and before")
     if sorted(entry.path for entry in meta.files) != sorted(meta.formats):
         found = [entry.path for entry in meta.files]
-        raise BlockDamaged(block, META_FILE, f"files {found}, wanted {list(meta.formats)}")
+        raise BlockDamagedError(block, META_FILE, f"files {found}, wanted {list(meta.formats)}")
 
 
 def _checksum(body: dict[str, Any]) -> str:

@@ -13,15 +13,15 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile, empty_symbols, no_traces
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamaged, reading
-from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.errors import BlockDamagedError, reading
+from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.row_columns import GroupBounds, RowColumns, group_bounds, joined, read_rows
-from ingest.storage.block.row_groups import RowGroups, Samples, read_samples
+from ingest.storage.block.row_groups import RowGroups, RowGroupSamples, read_samples
 from ingest.storage.block.series_columns import COLUMNS, BlockSeries
 from ingest.storage.block.stack_totals import add_totals
 from ingest.storage.block.symbol_groups import PartialSymbols, SymbolFiles
@@ -40,7 +40,7 @@ _MAX_META_BYTES: Final = 16 * 1024 * 1024
 _MAX_ANSWER_BYTES: Final = 1 << 20
 
 
-class Attached(Protocol):
+class BlockAttachment(Protocol):
     """Data that a reader of another kind of block keeps in memory."""
 
     @property
@@ -52,8 +52,8 @@ class Block:
     """A block on the local disk. A :class:`~ingest.storage.parts.part.Part`; any thread may read.
 
     Series, symbols and the row metadata of a row group are read on first use and kept until :meth:`forget`; samples are
-    read per row group and never kept. Every method that reads raises BlockDamaged, naming the file, when what it finds
-    cannot be right.
+    read per row group and never kept. Every method that reads raises BlockDamagedError, naming the file, when what it
+    finds cannot be right.
     """
 
     def __init__(self, directory: Path, meta: BlockMeta) -> None:
@@ -64,8 +64,8 @@ class Block:
         self._groups: GroupBounds | None = None
         self._rows: dict[int, RowColumns] = {}
         self._symbols: tuple[PartialSymbols, ...] = ()
-        self.answers = KeptAnswers(_MAX_ANSWER_BYTES)  #: for whoever asks the block
-        self.attached: Attached | None = None  #: kept for whoever reads it, until :meth:`forget`
+        self.answers = BlockResultCache(_MAX_ANSWER_BYTES)  #: for whoever asks the block
+        self.attached: BlockAttachment | None = None  #: kept for whoever reads it, until :meth:`forget`
 
     @classmethod
     def open(cls, directory: Path) -> Block:
@@ -188,7 +188,7 @@ class Block:
                 found[at] = column(table, "duration_ns", np.int64)[row_index[at] - starts[group]]
         return found
 
-    def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
+    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
         merged = merge_samples(self, row_index, by_name, choice)
         if by_name or self.meta.level == 1:
@@ -200,17 +200,17 @@ class Block:
         """Sum the values of these rows by function, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
         return merge_functions(self, row_index, cells)
 
-    def row_totals(self, row_index: I64, choice: SampleChoice) -> I64:
+    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
         """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
         return totals_of_rows(self, row_index, choice)
 
-    def span_totals(self, row_index: I64, choice: SampleChoice) -> Iterator[SpanTotals]:
+    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
         """Sum the values of each span, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
         return totals_of_spans(self, row_index, choice)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
         """Add the sums of each service and type of which all rows are asked for, as far as the block has them; return
-        the other rows. See :class:`~ingest.storage.parts.sampling.Sampled`.
+        the other rows. See :class:`~ingest.storage.parts.sampling.SampleSource`.
         """
         if self.meta.level == 1 or np.any(row_index[1:] <= row_index[:-1]):
             return row_index
@@ -230,7 +230,9 @@ class Block:
         return row_index[left]
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, a run a row group; see :class:`~ingest.storage.parts.sampling.Sampled`."""
+        """Return the samples of these rows, a run a row group; see
+        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        """
         starts = self._row_bounds().starts
         order = np.argsort(row_index, kind="stable")
         index = row_index[order]
@@ -291,7 +293,9 @@ class Block:
         return self.meta.file(schema.STACKS).rows + 1
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see :class:`~ingest.storage.parts.sampling.Sampled`."""
+        """Return the symbols of the nodes that have a value, see
+        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        """
         used = np.flatnonzero(node_self[1:]) + 1
         if not len(used):
             return empty_symbols(), node_self[:1]
@@ -343,7 +347,7 @@ class Block:
                 raise ValueError(f"{len(series)} series, meta.json says {self.meta.stats.series}")
             return series
 
-    def _samples(self, file: Any, group: int, with_spans: bool, with_traces: bool) -> Samples:
+    def _samples(self, file: Any, group: int, with_spans: bool, with_traces: bool) -> RowGroupSamples:
         return read_samples(self.meta, file, group, self._row_columns([group]).total, with_spans, with_traces)
 
     def _open(self, path: str, *, memory_map: bool = True) -> Any:
@@ -365,18 +369,18 @@ class Block:
 
 
 def read_meta(directory: Path) -> BlockMeta:
-    """Read and check the meta of the block in ``directory``; raises BlockDamaged. Opens no data file."""
+    """Read and check the meta of the block in ``directory``; raises BlockDamagedError. Opens no data file."""
     block = directory.name
     try:
         with (directory / META_FILE).open("rb") as file:
             meta = BlockMeta.from_json(file.read(_MAX_META_BYTES), block)
     except OSError as error:
-        raise BlockDamaged(block, META_FILE, error.strerror or str(error)) from error
+        raise BlockDamagedError(block, META_FILE, error.strerror or str(error)) from error
     for entry in meta.files:
         try:
             size = (directory / entry.path).stat().st_size
         except OSError as error:
-            raise BlockDamaged(block, entry.path, error.strerror or str(error)) from error
+            raise BlockDamagedError(block, entry.path, error.strerror or str(error)) from error
         if size != entry.size_bytes:
-            raise BlockDamaged(block, entry.path, f"{size} bytes, meta.json says {entry.size_bytes}")
+            raise BlockDamagedError(block, entry.path, f"{size} bytes, meta.json says {entry.size_bytes}")
     return meta

@@ -17,7 +17,7 @@ from ingest.storage.parts.sample_kernels import row_totals
 
 
 @dataclass(frozen=True, slots=True)
-class Samples:
+class RowGroupSamples:
     """The samples of one row group."""
 
     offsets: I64  #: int64[rows+1]
@@ -54,7 +54,7 @@ class GroupExtent:
 
 
 class RowGroups:
-    """The rows and samples of one block. Keeps nothing but the footer; every method raises BlockDamaged."""
+    """The rows and samples of one block. Keeps nothing but the footer; every method raises BlockDamagedError."""
 
     def __init__(self, meta: BlockMeta, file: Any) -> None:
         self._meta = meta
@@ -87,14 +87,16 @@ class RowGroups:
             )
             return GroupRows(series, times, ids[:, 0], ids[:, 1], durations, periods, totals)
 
-    def samples(self, group: int, with_spans: bool = True, with_traces: bool = True) -> Samples:
+    def samples(self, group: int, with_spans: bool = True, with_traces: bool = True) -> RowGroupSamples:
         """Return the samples of a group, checked against the totals of their rows."""
         with reading(self._meta.ulid, schema.PROFILES):
             totals = column(self._file.read_row_group(group, columns=["total_value"]), "total_value", np.int64)
         return read_samples(self._meta, self._file, group, totals, with_spans, with_traces)
 
 
-def read_samples(meta: BlockMeta, file: Any, group: int, totals: I64, with_spans: bool, with_traces: bool) -> Samples:
+def read_samples(
+    meta: BlockMeta, file: Any, group: int, totals: I64, with_spans: bool, with_traces: bool
+) -> RowGroupSamples:
     """Read the samples of one row group and check them: node numbers, and each row's sum against its total."""
     with reading(meta.ulid, schema.PROFILES):
         names = ["stack_ids", "values"]
@@ -116,7 +118,7 @@ def read_samples(meta: BlockMeta, file: Any, group: int, totals: I64, with_spans
         if not np.array_equal(sums, totals):
             raise ValueError(f"row group {group}: values do not sum to total_value")
         span = flat["span_ids"][1] if "span_ids" in flat else np.zeros(0, np.uint64)
-        return Samples(offsets, node, value, span, flat["trace_ids"][1] if "trace_ids" in flat else no_traces())
+        return RowGroupSamples(offsets, node, value, span, flat["trace_ids"][1] if "trace_ids" in flat else no_traces())
 
 
 def id_halves(ids: Any) -> U64:

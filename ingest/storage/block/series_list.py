@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 from ingest.profiles.labels.selector import matchers_from_json, select_labels
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.parts.deletions import Deletion
@@ -29,12 +29,12 @@ class ListedSeries:
 
 
 def listed_series(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeries]:
-    """Return the series of a block. Raises BlockDamaged, and StorageError as the bucket does."""
+    """Return the series of a block. Raises BlockDamagedError, and StorageError as the bucket does."""
     content = bucket.get(block_key(prefix, ulid, schema.SERIES))
     try:
         table = pq.read_table(io.BytesIO(content), columns=["labels", "rows", "min_time_ns", "max_time_ns"])
     except (pa.ArrowException, OSError) as error:
-        raise BlockDamaged(ulid, schema.SERIES, str(error)) from error
+        raise BlockDamagedError(ulid, schema.SERIES, str(error)) from error
     for row in table.to_pylist():
         yield ListedSeries(tuple(row["labels"]), row["rows"], row["min_time_ns"], row["max_time_ns"])
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ingest.storage.files.bucket import Bucket, check_key
-from ingest.storage.files.errors import AccessRefused, BlockIncomplete, InvalidKey, NotFound
+from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError, InvalidKeyError, ObjectNotFoundError
 
 META_NAME: Final = "meta.json"
 #: Whether a file is in the bucket already is asked from this size on; below it the question costs as much as the put.
@@ -22,14 +22,14 @@ ASKED_BYTES: Final = 64 * 1024
 
 #: Answers to a question for an object that is not there. Who may not list a bucket is refused instead; then the object
 #: is put, which does no harm if it is there, and is refused as well if nothing is allowed.
-_ABSENT: Final = (NotFound, AccessRefused)
+_ABSENT: Final = (ObjectNotFoundError, AccessDeniedError)
 
 #: The parsed meta.json.
 Meta = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Shipped:
+class UploadStats:
     """Objects and bytes that one run put into the bucket; objects that were there already count as skipped."""
 
     objects_put: int
@@ -48,20 +48,20 @@ def block_key(prefix: str, block_id: str, path: str) -> str:
     return check_key(f"{prefix}/{block_id}/{path}")
 
 
-def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callable[[Meta], None]) -> Shipped:
+def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callable[[Meta], None]) -> UploadStats:
     """Upload the block in ``block_dir``, whose name is the block's id, and call ``on_visible`` with its meta.
 
     Safe to repeat after an error or a crash at any point: ``on_visible`` is called by each run that reaches its end and
     must bear repetition. A meta already in the bucket wins and no file is uploaded: the block was complete before.
 
-    Raises BlockIncomplete before anything is uploaded, BucketError, and whatever ``on_visible`` raises.
+    Raises BlockIncompleteError before anything is uploaded, BucketError, and whatever ``on_visible`` raises.
     """
     block_id = block_dir.name
     meta_key = block_key(prefix, block_id, META_NAME)
     visible = _meta_in_bucket(bucket, meta_key)
     if visible is not None:
         on_visible(visible)
-        return Shipped(0, 0, len(_listed_files(visible, block_id)) + 1)
+        return UploadStats(0, 0, len(_listed_files(visible, block_id)) + 1)
 
     content, meta = _local_meta(block_dir)
     files = _listed_files(meta, block_id)
@@ -75,11 +75,11 @@ def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callabl
             objects_put += 1
     bytes_put += bucket.put(meta_key, content)
     on_visible(meta)
-    return Shipped(objects_put + 1, bytes_put, len(files) - objects_put)
+    return UploadStats(objects_put + 1, bytes_put, len(files) - objects_put)
 
 
 def block_keys(bucket: Bucket, prefix: str, block_id: str) -> list[str]:
-    """Return the keys of a block in the bucket, by what its meta lists. Raises BucketError or BlockIncomplete."""
+    """Return the keys of a block in the bucket, by what its meta lists. Raises BucketError or BlockIncompleteError."""
     meta_key = block_key(prefix, block_id, META_NAME)
     files = _listed_files(_parse_meta(bucket.get(meta_key), meta_key), block_id)
     return [*(block_key(prefix, block_id, file.path) for file in files), meta_key]
@@ -104,7 +104,7 @@ def _local_meta(block_dir: Path) -> tuple[bytes, Meta]:
     try:
         content = path.read_bytes()
     except OSError as error:
-        raise BlockIncomplete(f"{path}: {error.strerror or error}") from error
+        raise BlockIncompleteError(f"{path}: {error.strerror or error}") from error
     return content, _parse_meta(content, str(path))
 
 
@@ -112,18 +112,20 @@ def _parse_meta(content: bytes, where: str) -> Meta:
     try:
         meta = json.loads(content)
     except ValueError as error:
-        raise BlockIncomplete(f"{where}: not JSON") from error
+        raise BlockIncompleteError(f"{where}: not JSON") from error
     if not isinstance(meta, dict):
-        raise BlockIncomplete(f"{where}: not a JSON object")
+        raise BlockIncompleteError(f"{where}: not a JSON object")
     return meta
 
 
 def _listed_files(meta: Meta, block_id: str) -> list[_BlockFile]:
-    """Return the data files that the meta lists. Raises BlockIncomplete when the list is not one of plain files."""
+    """Return the data files that the meta lists. Raises BlockIncompleteError when the list is not one of
+    plain files.
+    """
     try:
         files = [_BlockFile(check_key(row["path"]), int(row["size_bytes"])) for row in meta["files"]]
-    except (KeyError, TypeError, ValueError, AttributeError, InvalidKey) as error:
-        raise BlockIncomplete(f"block {block_id}: the meta does not list its files: {error!r}") from error
+    except (KeyError, TypeError, ValueError, AttributeError, InvalidKeyError) as error:
+        raise BlockIncompleteError(f"block {block_id}: the meta does not list its files: {error!r}") from error
     return [file for file in files if file.path != META_NAME]
 
 
@@ -131,6 +133,6 @@ def _check_local(path: Path, size_bytes: int) -> None:
     try:
         found = path.stat().st_size
     except OSError as error:
-        raise BlockIncomplete(f"{path}: {error.strerror or error}") from error
+        raise BlockIncompleteError(f"{path}: {error.strerror or error}") from error
     if found != size_bytes:
-        raise BlockIncomplete(f"{path}: {found} bytes, the meta says {size_bytes}")
+        raise BlockIncompleteError(f"{path}: {found} bytes, the meta says {size_bytes}")

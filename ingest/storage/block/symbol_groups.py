@@ -72,7 +72,7 @@ class PartialSymbols:
 
 
 class SymbolFiles:
-    """The open files of a block's symbols, read as far as some stacks need them. Methods raise BlockDamaged."""
+    """The open files of a block's symbols, read as far as some stacks need them. Methods raise BlockDamagedError."""
 
     def __init__(self, block: str, files: Mapping[str, Any]) -> None:
         self._block = block

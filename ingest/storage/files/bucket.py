@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.storage.files.errors import BucketError, InvalidKey, NotFound
+from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
 from ingest.storage.files.fs import TMP_SUFFIX, fsync_dir
 
 #: Errors that the same call will meet again until somebody changes something.
@@ -40,19 +40,19 @@ class Bucket(Protocol):
         """Store bytes, or the content of a local file, and return how many bytes it has. Durable on return."""
 
     def get(self, key: str) -> bytes:
-        """Return the whole object. Raises NotFound."""
+        """Return the whole object. Raises ObjectNotFoundError."""
 
     def read(self, key: str, start: int, size: int) -> bytes:
-        """Return ``size`` bytes of the object from ``start`` on, which have to be there. Raises NotFound."""
+        """Return ``size`` bytes of the object from ``start`` on, which have to be there. Raises ObjectNotFoundError."""
 
     def download(self, key: str, target: Path) -> None:
         """Write the object to a local file, whose parent exists. Not flushed, partial after an error. May raise
-        NotFound."""
+        ObjectNotFoundError."""
 
     def exists(self, key: str) -> bool: ...
 
     def size(self, key: str) -> int:
-        """Return the bytes of the object. Raises NotFound."""
+        """Return the bytes of the object. Raises ObjectNotFoundError."""
 
     def list(self, prefix: str) -> Iterator[str]:
         """Yield the keys that begin with ``prefix``, any text, in ascending order."""
@@ -62,12 +62,12 @@ class Bucket(Protocol):
 
 
 def check_key(key: str) -> str:
-    """Return ``key``; raises InvalidKey unless it is a relative path without empty or dotted components.
+    """Return ``key``; raises InvalidKeyError unless it is a relative path without empty or dotted components.
 
     Components that begin with a dot are refused altogether: they would be special, hidden, or an unfinished upload.
     """
     if any(not part or part.startswith(".") for part in key.split("/")) or "\0" in key or "\\" in key:
-        raise InvalidKey(key)
+        raise InvalidKeyError(key)
     return key
 
 
@@ -113,7 +113,7 @@ class LocalBucket:
         with _reporting(key):
             status = self._path(key).stat()
         if not stat.S_ISREG(status.st_mode):
-            raise NotFound(key)
+            raise ObjectNotFoundError(key)
         return status.st_size
 
     def list(self, prefix: str) -> Iterator[str]:
@@ -221,6 +221,6 @@ def _reporting(key: str, missing_is_not_found: bool = True) -> Iterator[None]:
         yield
     except OSError as error:
         if isinstance(error, _MISSING) and missing_is_not_found:
-            raise NotFound(key) from error
+            raise ObjectNotFoundError(key) from error
         transient = error.errno not in _PERMANENT
         raise BucketError(f"{key!r}: {error.strerror or error}", transient=transient) from error

@@ -4,13 +4,13 @@
 
     StorageError
     ├── WalError
-    │   ├── WalFull         the disk has no room: the ingester turns read-only, the writer stays usable
-    │   └── WalFailed       the disk failed: what was not yet synced may be lost
+    │   ├── WalFullError         the disk has no room: the ingester turns read-only, the writer stays usable
+    │   └── WalWriteError       the disk failed: what was not yet synced may be lost
     ├── BucketError         transient or not
-    │   ├── NotFound        no object has this key
-    │   ├── AccessRefused   the credentials do not allow it, or not to learn that there is no such object
-    │   └── InvalidKey      the key could leave its place in the bucket
-    └── BlockIncomplete     the files of a local block are not the ones its meta.json lists
+    │   ├── ObjectNotFoundError        no object has this key
+    │   ├── AccessDeniedError   the credentials do not allow it, or not to learn that there is no such object
+    │   └── InvalidKeyError      the key could leave its place in the bucket
+    └── BlockIncompleteError     the files of a local block are not the ones its meta.json lists
 
 Damage found in files is no error: it is reported as a value and reading goes on.
 """
@@ -26,11 +26,11 @@ class WalError(StorageError):
     """The write-ahead log did not take records. Nothing that was appended since the last sync may be acknowledged."""
 
 
-class WalFull(WalError):
+class WalFullError(WalError):
     """No room on the disk (ENOSPC or EDQUOT). Records that were synced before are whole; a later append may succeed."""
 
 
-class WalFailed(WalError):
+class WalWriteError(WalError):
     """A write or a flush failed. The segment is left behind and the next append begins another one."""
 
 
@@ -45,7 +45,7 @@ class BucketError(StorageError):
         self.transient = transient
 
 
-class NotFound(BucketError):
+class ObjectNotFoundError(BucketError):
     """No object has this key."""
 
     def __init__(self, key: str) -> None:
@@ -53,7 +53,7 @@ class NotFound(BucketError):
         self.key = key
 
 
-class AccessRefused(BucketError):
+class AccessDeniedError(BucketError):
     """The credentials do not allow the operation.
 
     Also how S3 answers a question for an object that does not exist to somebody who may not list the bucket.
@@ -63,7 +63,7 @@ class AccessRefused(BucketError):
         super().__init__(message, transient=False)
 
 
-class InvalidKey(BucketError):
+class InvalidKeyError(BucketError):
     """The key is empty, absolute, or has a component that is empty or begins with a dot."""
 
     def __init__(self, key: str) -> None:
@@ -71,5 +71,5 @@ class InvalidKey(BucketError):
         self.key = key
 
 
-class BlockIncomplete(StorageError):
+class BlockIncompleteError(StorageError):
     """A local block lacks a file that its meta.json lists, or a file has another size, or the meta cannot be read."""

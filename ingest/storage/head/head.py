@@ -16,7 +16,7 @@ from ingest.profiles.record.record import PackedPush, PushRecord
 from ingest.profiles.stacks.columns import I64, Labels, empty_symbols
 from ingest.profiles.stacks.symbols import SymbolStore
 from ingest.storage.head.columns import HeadColumns
-from ingest.storage.head.states import HeadState, IllegalTransition, Move, step
+from ingest.storage.head.states import HeadState, HeadTransition, HeadTransitionError, step
 from ingest.storage.head.view import HeadView
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
 
@@ -47,7 +47,7 @@ class Head:
         self.created_at_ns = created_at_ns
         self._lock = threading.Lock()
         self._state = HeadState.OPEN
-        self._story = [Move(created_at_ns, HeadState.OPEN, "created")]
+        self._story = [HeadTransition(created_at_ns, HeadState.OPEN, "created")]
         self._hash_seed = hash_seed
         self._symbols: SymbolStore | None = None  # made for the first push, in its size
         self._index = SeriesIndex()
@@ -64,7 +64,7 @@ class Head:
         return self._state
 
     @property
-    def story(self) -> tuple[Move, ...]:
+    def story(self) -> tuple[HeadTransition, ...]:
         """Every move so far, the first being the creation."""
         return tuple(self._story)
 
@@ -72,7 +72,7 @@ class Head:
         """Move to ``to``; EVICTED gives the memory back. Raises IllegalTransition when the state does not allow it."""
         with self._lock:
             self._state = step(self._state, to, self._story)
-            self._story.append(Move(at_ns, to, why))
+            self._story.append(HeadTransition(at_ns, to, why))
             if to is HeadState.SEALED:
                 self._series_of_kind, self._kinds_bytes = {}, 0
             elif to is HeadState.EVICTED:
@@ -84,13 +84,13 @@ class Head:
         """Append the groups of a push; return one outcome per group, in their order.
 
         A group whose identity is already here changes nothing, so replaying a log twice is harmless. Raises
-        IllegalTransition unless the head is OPEN and SymbolStoreFull when no symbols fit any more; then no group counts
-        as appended.
+        IllegalTransition unless the head is OPEN and SymbolStoreFullError when no symbols fit any more; then no group
+        counts as appended.
         """
         packed = push.packed() if isinstance(push, PushRecord) else push
         with self._lock:
             if self._state is not HeadState.OPEN:
-                raise IllegalTransition(self._state, HeadState.OPEN, self._story)
+                raise HeadTransitionError(self._state, HeadState.OPEN, self._story)
             fresh = self._fresh(packed.profile_ids)
             if not any(fresh):
                 return (AppendOutcome.DUPLICATE,) * len(fresh)

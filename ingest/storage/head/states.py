@@ -32,7 +32,7 @@ ALLOWED: dict[HeadState, frozenset[HeadState]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class HeadTransition:
     """One entry of a head's story."""
 
     at_ns: int
@@ -40,10 +40,10 @@ class Move:
     why: str
 
 
-class IllegalTransition(Exception):
+class HeadTransitionError(Exception):
     """A head was asked for a move that its state does not allow; a fault of the caller, told with the head's story."""
 
-    def __init__(self, state: HeadState, to: HeadState, story: Sequence[Move]) -> None:
+    def __init__(self, state: HeadState, to: HeadState, story: Sequence[HeadTransition]) -> None:
         told = ", then ".join(f"{move.to} at {move.at_ns} ns ({move.why})" for move in story) or "nothing"
         super().__init__(f"a head that is {state} cannot become {to}; what happened before: {told}")
         self.state = state
@@ -51,8 +51,8 @@ class IllegalTransition(Exception):
         self.story = tuple(story)
 
 
-def step(state: HeadState, to: HeadState, story: Sequence[Move] = ()) -> HeadState:
-    """Return ``to`` when ``state`` allows it, else raise :class:`IllegalTransition` telling ``story``."""
+def step(state: HeadState, to: HeadState, story: Sequence[HeadTransition] = ()) -> HeadState:
+    """Return ``to`` when ``state`` allows it, else raise :class:`HeadTransitionError` telling ``story``."""
     if to not in ALLOWED[state]:
-        raise IllegalTransition(state, to, story)
+        raise HeadTransitionError(state, to, story)
     return to

@@ -9,7 +9,7 @@ import numpy as np
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.storage.head.columns import Chunk
 from ingest.storage.head.content import HeadContent, by_chunk, head_content
@@ -96,7 +96,7 @@ class HeadView:
         found: I64 = self.table[DURATION, row_index]
         return found
 
-    def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
+    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
         return merge_samples(self, row_index, by_name, choice)
 
@@ -104,11 +104,11 @@ class HeadView:
         """Sum the values of these rows by function, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
         return merge_functions(self, row_index, cells)
 
-    def row_totals(self, row_index: I64, choice: SampleChoice) -> I64:
+    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
         """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
         return totals_of_rows(self, row_index, choice)
 
-    def span_totals(self, row_index: I64, choice: SampleChoice) -> Iterator[SpanTotals]:
+    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
         """Sum the values of each span, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
         return totals_of_spans(self, row_index, choice)
 
@@ -126,7 +126,9 @@ class HeadView:
         return self.symbol_columns
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see :class:`~ingest.storage.parts.sampling.Sampled`."""
+        """Return the symbols of the nodes that have a value, see
+        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        """
         return self.symbol_columns, node_self
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
@@ -134,7 +136,7 @@ class HeadView:
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, a run a chunk; see :class:`~ingest.storage.parts.sampling.Sampled`."""
+        """Return the samples of these rows, a run a chunk; see :class:`~ingest.storage.parts.sampling.SampleSource`."""
         for number, at in by_chunk(self.table, row_index):
             chunk, picked = self.chunks[number], row_index[at]
             yield SampleRun(

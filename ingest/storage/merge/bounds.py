@@ -7,7 +7,7 @@ from typing import Final
 
 from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import RowGroups
-from ingest.storage.merge.errors import CompactionTooLarge
+from ingest.storage.merge.errors import CompactionTooLargeError
 
 MIB: Final = 1024 * 1024
 _SAMPLE_BYTES: Final = 12  # node and value
@@ -43,11 +43,13 @@ def bounds_within(memory_bytes: int) -> Bounds:
 
 
 def check_size(block: Block, groups: RowGroups, bounds: Bounds) -> None:
-    """Raise CompactionTooLarge when a block has a piece that is too large to be read, going by its meta and footers."""
+    """Raise CompactionTooLargeError when a block has a piece that is too large to be read, going by its meta and
+    footers.
+    """
 
     def check(size: int, most: int, what: str) -> None:
         if size > most:
-            raise CompactionTooLarge(block.part_id, f"{size} {what}, at most {most} fit into memory")
+            raise CompactionTooLargeError(block.part_id, f"{size} {what}, at most {most} fit into memory")
 
     check(block.meta.stats.series, bounds.series, "series")
     sample_bytes = _SAMPLE_BYTES + _SPAN_BYTES * groups.has_spans + _TRACE_BYTES * block.meta.has_traces

@@ -10,14 +10,14 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.stacks.columns import I64, U64, Labels
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import COMPACTED, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.merge.bounds import BOUNDS, Bounds
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
-from ingest.storage.merge.errors import CompactionTooLarge, CompactionWrong
+from ingest.storage.merge.errors import CompactionMismatchError, CompactionTooLargeError
 from ingest.storage.merge.merged import MergedContent
 from ingest.storage.merge.rows import Piece, rows_of, windows_of
 from ingest.storage.merge.sources import AllSeries, Source, open_sources
@@ -49,8 +49,8 @@ def compact(
     returned was read again and holds what the sources do, without ``deletions``, and without the rows of ingesters'
     blocks that have the sorted keys ``duplicates``.
 
-    Raises BlockDamaged for a damaged source, CompactionTooLarge for one that does not fit into memory, CompactionWrong,
-    and OSError when the disk fails or is full. Nothing is left in ``folder`` then.
+    Raises BlockDamagedError for a damaged source, CompactionTooLargeError for one that does not fit into memory,
+    CompactionMismatchError, and OSError when the disk fails or is full. Nothing is left in ``folder`` then.
     """
     if len({block.tenant for block in blocks}) > 1:
         raise ValueError("blocks of several tenants")
@@ -88,7 +88,7 @@ class _Job:
         self._level, self._folder, self._new_ulid = level, folder, new_ulid
         self._files, self._bounds = files, bounds
         self._read = np.zeros(len(sources), np.int64)
-        self._expected = Tally(series.labels)
+        self._expected = SeriesChecksums(series.labels)
         self.written: list[BlockMeta] = []
 
     def write(self, piece: Piece) -> tuple[Piece, ...]:
@@ -99,7 +99,7 @@ class _Job:
                 stacks = stacks_of(self._sources, self._series, rows, self._bounds)
                 content = MergedContent(self._sources, self._series, rows, stacks)
                 self._expected.add(rows["series"], rows["id_hi"], rows["id_lo"], rows["total"])
-        except CompactionTooLarge:
+        except CompactionTooLargeError:
             halves = piece.halves()
             if halves is None:
                 raise
@@ -111,18 +111,26 @@ class _Job:
         return ()
 
     def verify(self) -> None:
-        """Raise CompactionWrong unless every row of the sources was read once and all distinct ones were written."""
+        """Raise CompactionMismatchError unless every row of the sources was read once and all distinct ones were
+        written.
+        """
         for source, read in zip(self._sources, self._read.tolist(), strict=True):
             if read != source.block.meta.stats.rows:
-                raise CompactionWrong(f"{read} of {source.block.meta.stats.rows} rows of {source.block.part_id} read")
-        found = Tally(self._series.labels)
+                raise CompactionMismatchError(
+                    f"{read} of {source.block.meta.stats.rows} rows of {source.block.part_id} read"
+                )
+        found = SeriesChecksums(self._series.labels)
         try:
             for meta in self.written:
                 found.add_block(Block.open(self._folder / meta.ulid))
-        except BlockDamaged as error:  # an output: whoever catches BlockDamaged would look for a damaged source
-            raise CompactionWrong(str(error)) from error
+        except (
+            BlockDamagedError
+        ) as error:  # an output: whoever catches BlockDamagedError would look for a damaged source
+            raise CompactionMismatchError(str(error)) from error
         if found != self._expected:
-            raise CompactionWrong(f"blocks {[meta.ulid for meta in self.written]} do not hold what their sources do")
+            raise CompactionMismatchError(
+                f"blocks {[meta.ulid for meta in self.written]} do not hold what their sources do"
+            )
 
     def _identity(self, piece: Piece) -> BlockIdentity:
         blocks = [source.block for source in self._sources]
@@ -137,7 +145,7 @@ class _Job:
         )
 
 
-class Tally:
+class SeriesChecksums:
     """Number, identities and values of the rows of each series, as sums modulo 2^64.
 
     Identities are cryptographic hashes: equal sums over equal numbers of them mean equal sets.
@@ -153,7 +161,7 @@ class Tally:
             np.add.at(sums, series, column.astype(np.uint64))
 
     def add_block(self, block: Block) -> None:
-        """Add all rows of a block, each of which has the sum of its samples, or BlockDamaged is raised."""
+        """Add all rows of a block, each of which has the sum of its samples, or BlockDamagedError is raised."""
         numbers = np.array([self._numbers[labels] for labels in block.series.all_labels()], np.int64)
         block.forget()
         groups = block.row_groups()
@@ -163,6 +171,6 @@ class Tally:
             self.add(numbers[rows.series], rows.id_hi, rows.id_lo, rows.total)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Tally) and np.array_equal(self._sums, other._sums)
+        return isinstance(other, SeriesChecksums) and np.array_equal(self._sums, other._sums)
 
     __hash__ = None  # type: ignore[assignment]

@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import U64
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamaged, reading
+from ingest.storage.block.errors import BlockDamagedError, reading
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import RowGroups
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import NotFound
+from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.object_file import open_object
 
 log = structlog.get_logger(__name__)
@@ -48,7 +48,7 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     """Return the sorted keys of the rows of ``sources`` that one of the blocks ``neighbours`` has.
 
     Only the row metadata of the neighbours is read, one row group at a time. A neighbour that is lost or damaged is
-    skipped: then the sources may have the only readable copy. Raises BlockDamaged for a source, and BucketError.
+    skipped: then the sources may have the only readable copy. Raises BlockDamagedError for a source, and BucketError.
     """
     first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
     own = NO_ROWS
@@ -61,7 +61,7 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     for ulid in neighbours if len(own) else ():
         try:
             shared = [keys[contains(own, keys)] for keys in _keys(*_open(bucket, prefix, ulid), first_ns, last_ns)]
-        except (NotFound, BlockDamaged) as error:
+        except (ObjectNotFoundError, BlockDamagedError) as error:
             log.warning("compaction_neighbour_skipped", block=ulid, problem=str(error))
         else:
             is_duplicate[np.searchsorted(own, np.concatenate([NO_ROWS, *shared]))] = True

@@ -1,11 +1,11 @@
-"""Errors of merging blocks, besides BlockDamaged and OSError."""
+"""Errors of merging blocks, besides BlockDamagedError and OSError."""
 
 from __future__ import annotations
 
 from ingest.storage.files.errors import StorageError
 
 
-class CompactionTooLarge(StorageError):
+class CompactionTooLargeError(StorageError):
     """A block cannot be merged within the memory that compaction may use. It stays as it is."""
 
     def __init__(self, block: str, why: str) -> None:
@@ -14,5 +14,5 @@ class CompactionTooLarge(StorageError):
         self.why = why
 
 
-class CompactionWrong(StorageError):
+class CompactionMismatchError(StorageError):
     """The output does not hold the same profiles as the sources. It was deleted, and the sources stay."""

@@ -12,7 +12,7 @@ from numpy.lib.recfunctions import repack_fields
 from numpy.typing import NDArray
 
 from ingest.profiles.stacks.columns import I64, U64, Labels, Symbols
-from ingest.storage.block.row_groups import Samples
+from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.head.head_kernels import gather_rows
 from ingest.storage.merge.rows import Rows, runs
 from ingest.storage.merge.sources import AllSeries, Source
@@ -84,10 +84,10 @@ class _RecentSamples:
     def __init__(self, sources: Sequence[Source], stacks: Stacks) -> None:
         self._sources = sources
         self._stacks = stacks
-        self._kept: OrderedDict[tuple[int, int], Samples] = OrderedDict()
+        self._kept: OrderedDict[tuple[int, int], RowGroupSamples] = OrderedDict()
         self._kept_bytes = 0
 
-    def of(self, source: int, group: int) -> Samples:
+    def of(self, source: int, group: int) -> RowGroupSamples:
         """Return the samples of a row group. Those of rows that are not in the output are at any node."""
         known = self._kept.get((source, group))
         if known is not None:
@@ -105,5 +105,5 @@ class _RecentSamples:
         return samples
 
 
-def _bytes_of(samples: Samples) -> int:
-    return sum(getattr(samples, name).nbytes for name in Samples.__slots__)
+def _bytes_of(samples: RowGroupSamples) -> int:
+    return sum(getattr(samples, name).nbytes for name in RowGroupSamples.__slots__)

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.merge.bounds import Bounds
 from ingest.storage.merge.duplicates import contains, row_keys
-from ingest.storage.merge.errors import CompactionTooLarge
+from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.sources import AllSeries, Source
 
 #: A row and where its samples are: in row ``place`` of a row group of a source.
@@ -70,8 +70,8 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
     """Return the distinct rows of a piece, ordered by source, group and place, and how many rows each source has in it,
     deleted ones included.
 
-    Of rows with the same series and identity the one of the first source counts. Raises CompactionTooLarge when the
-    piece must be divided.
+    Of rows with the same series and identity the one of the first source counts. Raises CompactionTooLargeError when
+    the piece must be divided.
     """
     held: list[Rows] = [np.zeros(0, ROW)]
     read = np.zeros(len(sources), np.int64)
@@ -91,7 +91,7 @@ def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: 
         _check_rows(len(rows), largest, bounds)
         size = _output_bytes(rows, sources)
         if size > bounds.output_bytes:
-            raise CompactionTooLarge(largest.block.part_id, f"{size} bytes at one timestamp of one service")
+            raise CompactionTooLargeError(largest.block.part_id, f"{size} bytes at one timestamp of one service")
     return rows, read
 
 
@@ -153,7 +153,9 @@ def _distinct(held: list[Rows]) -> Rows:
 
 def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
     if count > bounds.rows:
-        raise CompactionTooLarge(source.block.part_id, f"more than {bounds.rows} rows at one timestamp of one service")
+        raise CompactionTooLargeError(
+            source.block.part_id, f"more than {bounds.rows} rows at one timestamp of one service"
+        )
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:

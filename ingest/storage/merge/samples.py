@@ -11,13 +11,13 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.profiles.stacks.columns import Labels
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import COMPACTED, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, put_block
 from ingest.storage.files.fs import DISK, Files
 from ingest.storage.merge.compact import LEVELS
-from ingest.storage.merge.errors import CompactionWrong
+from ingest.storage.merge.errors import CompactionMismatchError
 from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, SampleBlock, SamplesFile
 from ingest.storage.metrics.order import Place, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
@@ -65,7 +65,7 @@ def compact_metrics(
 
 
 def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMeta:
-    """Make a block of written files and read it again. Raises CompactionWrong."""
+    """Make a block of written files and read it again. Raises CompactionMismatchError."""
 
     def move(directory: Path) -> BlockMeta:
         for file in meta.files:
@@ -76,8 +76,8 @@ def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMet
     written.rmdir()
     try:
         SampleBlock(Block.open(folder / meta.ulid)).check()
-    except BlockDamaged as error:  # whoever catches BlockDamaged would look for a damaged source
-        raise CompactionWrong(str(error)) from error
+    except BlockDamagedError as error:  # whoever catches BlockDamagedError would look for a damaged source
+        raise CompactionMismatchError(str(error)) from error
     return meta
 
 

@@ -11,13 +11,13 @@ import numpy as np
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block import schema
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.row_groups import RowGroups
 from ingest.storage.block.writer import service_first
 from ingest.storage.merge.bounds import Bounds, check_size
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
-from ingest.storage.merge.errors import CompactionTooLarge
+from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.parts.deletions import DeletedSeries, Deletion, deleted_series
 
 
@@ -59,7 +59,7 @@ def open_sources(
     bounds: Bounds,
     duplicates: RowKeys,
 ) -> tuple[tuple[Source, ...], AllSeries]:
-    """Check and open the blocks and number their series. Raises BlockDamaged and CompactionTooLarge."""
+    """Check and open the blocks and number their series. Raises BlockDamagedError and CompactionTooLargeError."""
     groups = [block.row_groups() for block in blocks]
     for block, its_groups in zip(blocks, groups, strict=True):
         check_size(block, its_groups, bounds)
@@ -68,7 +68,7 @@ def open_sources(
     for block in blocks:
         found.append(_add_series(block, fingerprints))
         if len(fingerprints) > bounds.series:
-            raise CompactionTooLarge(block.part_id, f"with the others it has more than {bounds.series} series")
+            raise CompactionTooLargeError(block.part_id, f"with the others it has more than {bounds.series} series")
     rules = {labels: rule_for(labels) for labels in fingerprints}
     ordered = sorted(fingerprints, key=lambda labels: (rules[labels], *service_first(labels)))
     numbers = {labels: number for number, labels in enumerate(ordered)}
@@ -98,6 +98,8 @@ def _add_series(block: Block, fingerprints: dict[Labels, int]) -> list[Labels]:
     labels = block.series.all_labels()
     for one, fingerprint in zip(labels, block.series.fingerprints().tolist(), strict=True):
         if fingerprints.setdefault(one, fingerprint) != fingerprint:
-            raise BlockDamaged(block.part_id, schema.SERIES, f"fingerprint {fingerprint} is not that of other blocks")
+            raise BlockDamagedError(
+                block.part_id, schema.SERIES, f"fingerprint {fingerprint} is not that of other blocks"
+            )
     block.forget()
     return labels

@@ -15,7 +15,7 @@ from ingest.profiles.stacks.symbols import SymbolStore
 from ingest.storage.block import schema
 from ingest.storage.block.symbol_tables import decoded_bytes
 from ingest.storage.merge.bounds import Bounds
-from ingest.storage.merge.errors import CompactionTooLarge
+from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.rows import Rows, runs
 from ingest.storage.merge.service_kernels import used_nodes
 from ingest.storage.merge.service_symbols import ServiceSymbols, by_service
@@ -54,7 +54,7 @@ class _Seen:
 
 
 def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: Bounds) -> Stacks:
-    """Read the stacks of the samples of ``rows``. Raises CompactionTooLarge when the piece must be divided."""
+    """Read the stacks of the samples of ``rows``. Raises CompactionTooLargeError when the piece must be divided."""
     service = series.service[rows["series"]]
     store = SymbolStore()
     node_maps: dict[int, NodeMap] = {}
@@ -133,4 +133,4 @@ def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
 
 def _check(source: Source, size: int, most: int, what: str) -> None:
     if size > most:
-        raise CompactionTooLarge(source.block.part_id, f"more than {most} {what} at one timestamp of one service")
+        raise CompactionTooLargeError(source.block.part_id, f"more than {most} {what} at one timestamp of one service")

@@ -20,7 +20,7 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I64, Labels
-from ingest.storage.block.errors import BlockDamaged, reading
+from ingest.storage.block.errors import BlockDamagedError, reading
 from ingest.storage.block.meta import (
     HISTOGRAMS_FORMATS,
     HISTOGRAMS_VERSION,
@@ -33,9 +33,9 @@ from ingest.storage.block.meta import (
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, file_entry, footer_checksum, put_block
 from ingest.storage.files.fs import DISK, Files
-from ingest.storage.metrics.block_series import BlockSeries, KeptSeries
+from ingest.storage.metrics.block_series import CachedBlockSeries, MetricBlockSeries
 from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LABELS, Columns
-from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, Stretch, metric_and_job, place_of
+from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, SeriesRange, metric_and_job, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind
 from ingest.storage.parts.interruption import check_wanted
 
@@ -155,7 +155,7 @@ class _File:
 
 @dataclass(frozen=True, slots=True)
 class SampleBlock:
-    """The samples in a block. Every method that reads raises BlockDamaged."""
+    """The samples in a block. Every method that reads raises BlockDamagedError."""
 
     block: Block
     keeps_series: bool = False  #: in memory, with the block, for the next questions
@@ -187,7 +187,7 @@ class SampleBlock:
                 yield from map(labels_of, series)
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ALL_SERIES
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         for name in self.files:
@@ -221,7 +221,7 @@ class SampleBlock:
             yield from self.read((Matcher(METRIC_NAME_LABEL, "=", metric), Matcher(JOB_LABEL, "=", job)), *_EVER)
 
     def check(self) -> None:
-        """Read everything. Raises BlockDamaged unless it is what the meta says, each series in order."""
+        """Read everything. Raises BlockDamagedError unless it is what the meta says, each series in order."""
         meta, series, samples = self.block.meta, 0, 0
         for name in self.files:
             for part in self._read(name, (), _EVER):
@@ -235,10 +235,10 @@ class SampleBlock:
                         raise ValueError("it has samples at other times than it should")
         if (series, samples) != (meta.stats.series, meta.stats.samples):
             found = f"{samples} samples of {series} series"
-            raise BlockDamaged(self.part_id, SAMPLES, f"{found}, meta.json says {meta.stats}")
+            raise BlockDamagedError(self.part_id, SAMPLES, f"{found}, meta.json says {meta.stats}")
 
     def _read(
-        self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], stretch: Stretch = ALL_SERIES
+        self, name: str, matchers: Sequence[Matcher], range_ms: tuple[int, int], stretch: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         columns = _COLUMNS[name]
         for file, group, rows, series in self._matching(name, matchers, stretch, is_scan=stretch != ALL_SERIES):
@@ -248,7 +248,7 @@ class SampleBlock:
             yield found
 
     def _matching(
-        self, name: str, matchers: Sequence[Matcher], stretch: Stretch = ALL_SERIES, *, is_scan: bool = False
+        self, name: str, matchers: Sequence[Matcher], stretch: SeriesRange = ALL_SERIES, *, is_scan: bool = False
     ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
         """Yield the file, a row group, its rows that satisfy all matchers, and the identities of their series.
 
@@ -271,16 +271,16 @@ class SampleBlock:
             if len(rows):
                 yield file, group, rows, [series.identities[row] for row in rows.tolist()]
 
-    def _series(self, name: str) -> BlockSeries:
+    def _series(self, name: str) -> MetricBlockSeries:
         """Return the columns of the series of a file. Raises ValueError for one that is not the block's."""
         kept = self.block.attached
-        if not isinstance(kept, KeptSeries):
-            kept = KeptSeries()
+        if not isinstance(kept, CachedBlockSeries):
+            kept = CachedBlockSeries()
         if name not in kept.files:
             path = self.block.directory / name
             if footer_checksum(path) != self.block.meta.file(name).footer_xxh64:
                 raise ValueError("footer differs from the one meta.json knows")
-            kept.files[name] = BlockSeries(path, keeps=self.keeps_series)
+            kept.files[name] = MetricBlockSeries(path, keeps=self.keeps_series)
             if self.keeps_series:
                 self.block.attached = kept
         return kept.files[name]

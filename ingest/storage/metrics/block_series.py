@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I32, I64
-from ingest.storage.metrics.order import Place, Stretch, place_of
+from ingest.storage.metrics.order import Place, SeriesRange, place_of
 
 #: What a file keeps of its series at most; of others they are read for each question.
 MAX_KEPT_BYTES: Final = 32 << 20
@@ -63,7 +63,7 @@ class GroupSeries:
         return np.flatnonzero(kept)
 
 
-class BlockSeries:
+class MetricBlockSeries:
     """The row groups of a file, and the series of those that were asked for."""
 
     def __init__(self, path: Path, *, keeps: bool) -> None:
@@ -92,7 +92,7 @@ class BlockSeries:
         values = _needed_values(matchers)  # most row groups do not have a value that few series have
         return [at for at in groups if (known := self._groups.get(at)) is None or known.has_all(values)]
 
-    def within(self, file: Any, groups: list[int], stretch: Stretch) -> list[int]:
+    def within(self, file: Any, groups: list[int], stretch: SeriesRange) -> list[int]:
         """Return those of some row groups that may have series of a stretch, in a file that has them in order."""
 
         def last(group: int) -> Place:
@@ -115,11 +115,11 @@ class BlockSeries:
         return known
 
 
-class KeptSeries:
+class CachedBlockSeries:
     """What stays with a block: the series of those of its files that were read."""
 
     def __init__(self) -> None:
-        self.files: dict[str, BlockSeries] = {}
+        self.files: dict[str, MetricBlockSeries] = {}
 
     @property
     def memory_bytes(self) -> int:

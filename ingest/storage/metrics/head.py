@@ -18,9 +18,9 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64, U32, Labels
 from ingest.storage.head.head import AppendOutcome
-from ingest.storage.head.states import HeadState, IllegalTransition, Move, step
+from ingest.storage.head.states import HeadState, HeadTransition, HeadTransitionError, step
 from ingest.storage.metrics.head_histograms import HeadHistograms
-from ingest.storage.metrics.order import ALL_SERIES, Stretch
+from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.metrics.record import SampleRecord
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, labels_of, together
 from ingest.storage.metrics.union import F64, Run
@@ -85,7 +85,7 @@ class SampleHead:
         self.max_time_ns = -1  #: inclusive; -1 without samples
         self._lock = threading.Lock()
         self._state = HeadState.OPEN
-        self._story = [Move(created_at_ns, HeadState.OPEN, "created")]
+        self._story = [HeadTransition(created_at_ns, HeadState.OPEN, "created")]
         self._index = SeriesIndex()
         self._identities = Numbering(hash_seed)
         self._series = array("q")  # number of an identity -> number of the series
@@ -103,7 +103,7 @@ class SampleHead:
         """Move to ``to``. Raises IllegalTransition when the state does not allow it."""
         with self._lock:
             self._state = step(self._state, to, self._story)
-            self._story.append(Move(at_ns, to, why))
+            self._story.append(HeadTransition(at_ns, to, why))
 
     def append(self, push: SampleRecord) -> tuple[AppendOutcome, ...]:
         """Append the samples of a record. Those that are here already count once when they are read, so replaying a log
@@ -112,7 +112,7 @@ class SampleHead:
         samples = push.samples
         with self._lock:
             if self._state is not HeadState.OPEN:
-                raise IllegalTransition(self._state, HeadState.OPEN, self._story)
+                raise HeadTransitionError(self._state, HeadState.OPEN, self._story)
             numbers = self._numbers(samples.series)
             if len(samples):
                 columns = np.repeat(numbers, samples.counts), samples.times_ms, samples.values
@@ -151,7 +151,7 @@ class SampleHead:
             yield from zip(found.series, np.diff(found.weights).tolist(), strict=True)
 
     def read(
-        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: Stretch = ALL_SERIES
+        self, matchers: Sequence[Matcher], start_ms: int, end_ms: int, stretch: SeriesRange = ALL_SERIES
     ) -> Iterator[Samples[Any]]:
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
         with self._lock:

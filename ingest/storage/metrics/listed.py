@@ -20,8 +20,8 @@ _MS_NS: Final = 1_000_000
 
 
 def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeries]:
-    """Return the series with the number and the times of their samples. Raises BlockDamaged, and StorageError as the
-    bucket does. They lie among their samples, so the block is fetched, into TMPDIR.
+    """Return the series with the number and the times of their samples. Raises BlockDamagedError, and StorageError as
+    the bucket does. They lie among their samples, so the block is fetched, into TMPDIR.
     """
     with tempfile.TemporaryDirectory(prefix="phlare-series-") as scratch:
         copy = Path(scratch) / ulid

@@ -30,7 +30,7 @@ def metric_and_job(labels: Labels) -> tuple[str, str]:
     return values.get(METRIC_NAME_LABEL, ""), values.get(JOB_LABEL, "")
 
 
-class Stretch(NamedTuple):
+class SeriesRange(NamedTuple):
     """The series behind one and up to another, given by their identities. An empty identity is an open end."""
 
     after: bytes = b""
@@ -45,4 +45,4 @@ class Stretch(NamedTuple):
         return np.flatnonzero([(not after or after < one) and (not until or one <= until) for one in places])
 
 
-ALL_SERIES: Final = Stretch()
+ALL_SERIES: Final = SeriesRange()

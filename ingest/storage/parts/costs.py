@@ -16,7 +16,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
 from ingest.profiles.libraries import UNKNOWN, library_of
 from ingest.profiles.stacks.columns import I64, U32, Symbols
@@ -41,7 +41,7 @@ _compute: Any = pc
 _CELL, _NAME, _SELF, _TOTAL = range(4)  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
 
 
-def narrowed(table: Costs, choice: CostChoice) -> Costs:
+def narrowed(table: Costs, choice: CostFilter) -> Costs:
     """Return the answer to a question, given rows of :func:`calls`."""
     if choice.view is CostView.LIBRARIES:
         # The totals of a library's functions overlap.
@@ -91,7 +91,7 @@ def decode_costs(data: bytes) -> Costs:
     return pa.ipc.open_stream(data, options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()
 
 
-def costs_of_rows(part: Part, rows: Rows, choice: CostChoice) -> Costs:
+def costs_of_rows(part: Part, rows: Rows, choice: CostFilter) -> Costs:
     """Return the answer to a question about some rows of a part."""
     series, of_row = np.unique(rows.series, return_inverse=True)
     names = [label_value(part.series.labels(one), LABEL_PRIVATE_SERVICE_NAME) for one in series.tolist()]

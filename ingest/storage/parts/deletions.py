@@ -40,7 +40,7 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
 _parsed = lru_cache(maxsize=1024)(matchers_from_json)
 
 
-class Visible:
+class VisibleRows:
     """Rows of parts that are not deleted."""
 
     def __init__(self, deletions: Sequence[Deletion]) -> None:

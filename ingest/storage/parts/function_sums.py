@@ -12,14 +12,14 @@ from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import function_names, project_nodes_by_name
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.sample_kernels import add_rows
-from ingest.storage.parts.sampling import Sampled
+from ingest.storage.parts.sampling import SampleSource
 
 #: Functions with less of a part than this share are left out, which bounds the sums whatever a part holds.
 LEAST_SHARE: Final = 1 / 2000
 _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
 
 
-def merge_functions(part: Sampled, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
+def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
     """Sum the values of these rows, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
     profile, node_map = _merged(part, row_index)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
@@ -40,7 +40,7 @@ def merge_functions(part: Sampled, row_index: I64, cells: Sequence[I64]) -> tupl
     return profile, _without_small(names, _added(np.concatenate(found)))
 
 
-def _merged(part: Sampled, row_index: I64) -> tuple[StackProfile, U32]:
+def _merged(part: SampleSource, row_index: I64) -> tuple[StackProfile, U32]:
     """Return the rows merged by name, and the node there of each node of the part."""
     node_self = np.zeros(part.node_count, np.int64)
     for run in part.runs(row_index, False, False):

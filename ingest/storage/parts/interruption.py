@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 
 
-class Abandoned(Exception):
+class QueryCancelledError(Exception):
     """Nobody waits for the answer."""
 
 
@@ -32,7 +32,7 @@ def reading_while(is_wanted: Callable[[], bool]) -> Iterator[None]:
         _is_wanted.reset(token)
 
 
-class Watch:
+class CancellationCheck:
     """Finds out now and then whether an answer is still wanted, for each look is a question to another machine."""
 
     def __init__(self, look: Callable[[], bool], pause_seconds: float, now_seconds: Callable[[], float]) -> None:
@@ -53,6 +53,8 @@ class Watch:
 
 
 def check_wanted() -> None:
-    """Raise Abandoned if nobody waits for what is being read. Call it between blocks and between row groups."""
+    """Raise QueryCancelledError if nobody waits for what is being read. Call it between blocks and between
+    row groups.
+    """
     if not _is_wanted.get()():
-        raise Abandoned
+        raise QueryCancelledError

@@ -18,7 +18,7 @@ import numpy as np
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
 from ingest.storage.parts.sampling import SampleRun, SpanTotals
 from ingest.storage.parts.series_table import Series
@@ -125,20 +125,22 @@ class Part(Protocol):
         """Return the symbols whose nodes samples are numbers in."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see :class:`~ingest.storage.parts.sampling.Sampled`."""
+        """Return the symbols of the nodes that have a value, see
+        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        """
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows, each row in exactly one run."""
 
-    def row_totals(self, row_index: I64, choice: SampleChoice) -> I64:
+    def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
         """Return int64[R], the sum of the values of each of these rows that the ``choice`` picks."""
 
-    def span_totals(self, row_index: I64, choice: SampleChoice) -> Iterator[SpanTotals]:
+    def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
         """Return the sum of the values of each span of each of these rows that the ``choice`` picks, some rows at a
         time.
         """
 
-    def merge(self, row_index: I64, by_name: bool, choice: SampleChoice = EVERY_SAMPLE) -> StackProfile:
+    def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
         """Sum the values of these rows per stack; a row that is named twice counts twice.
 
         ``by_name`` projects stacks to function names, which keeps the answer small; otherwise it keeps locations.

@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.sample_choice import Band, SampleChoice
+from ingest.profiles.sample_choice import Band, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
 from ingest.profiles.stacks.function_lines import nodes_with_function
 from ingest.profiles.stacks.go_pgo import nearest_the_leaf
@@ -32,7 +32,7 @@ class SampleRun:
     trace: U64  #: uint64[n, 2], zeros = none; or uint64[0, 2] when there is none or nobody asked
 
 
-class Sampled(Protocol):
+class SampleSource(Protocol):
     """Samples of a part."""
 
     @property
@@ -65,7 +65,7 @@ class SpanTotals:
     value: I64
 
 
-def merge_samples(part: Sampled, row_index: I64, by_name: bool, choice: SampleChoice) -> StackProfile:
+def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: SampleFilter) -> StackProfile:
     """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
     node_self = np.zeros(part.node_count, np.int64)
     if not (choice.picks_spans or choice.traces):
@@ -92,7 +92,7 @@ def merge_samples(part: Sampled, row_index: I64, by_name: bool, choice: SampleCh
     return prune(symbols, node_self)
 
 
-def totals_of_rows(part: Sampled, row_index: I64, choice: SampleChoice) -> I64:
+def totals_of_rows(part: SampleSource, row_index: I64, choice: SampleFilter) -> I64:
     """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
     totals = np.zeros(len(row_index), np.int64)
     nodes = _nodes(part, choice)
@@ -101,7 +101,7 @@ def totals_of_rows(part: Sampled, row_index: I64, choice: SampleChoice) -> I64:
     return totals
 
 
-def totals_of_spans(part: Sampled, row_index: I64, choice: SampleChoice) -> Iterator[SpanTotals]:
+def totals_of_spans(part: SampleSource, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
     """Sum the values of each span of each row, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
     nodes = _nodes(part, choice)
     for run in part.runs(row_index, True, True):
@@ -113,12 +113,12 @@ def totals_of_spans(part: Sampled, row_index: I64, choice: SampleChoice) -> Iter
             yield SpanTotals(run.at[row], run.span[sample], trace, value)
 
 
-def _nodes(part: Sampled, choice: SampleChoice) -> NDArray[np.bool_]:
+def _nodes(part: SampleSource, choice: SampleFilter) -> NDArray[np.bool_]:
     """Return bool[N], the nodes whose samples count, or nothing when all do."""
     return selected_nodes(part.symbols(), choice) if choice.picks_stacks else np.zeros(0, np.bool_)
 
 
-def _kept(run: SampleRun, choice: SampleChoice) -> NDArray[np.bool_]:
+def _kept(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
     """Return bool[n], the samples of the run that count, or nothing when all do."""
     if not (choice.picks_spans or choice.traces):
         return np.zeros(0, np.bool_)

@@ -43,7 +43,7 @@ def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
 
 @dataclass(frozen=True, slots=True)
 class WeightedRows:
-    """A :class:`~ingest.storage.parts.sampling.Sampled` that multiplies the values of each row by a factor."""
+    """A :class:`~ingest.storage.parts.sampling.SampleSource` that multiplies the values of each row by a factor."""
 
     part: Part
     factor: NDArray[np.float64]  #: one per entry of the ``row_index`` that :meth:`runs` is called with

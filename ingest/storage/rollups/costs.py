@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.reader import Block
@@ -40,7 +40,7 @@ _compute: Any = pc
 def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
     """Write the CPU time of ``block`` to ``path``. No label is kept but the service.
 
-    Raises BlockDamaged, and OSError when the disk fails.
+    Raises BlockDamagedError, and OSError when the disk fails.
     """
     groups, series_group = groups_of(block.series.all_labels(), ())
     services = [group.service for group in groups]
@@ -58,7 +58,7 @@ def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
             for table in costs.calls(block.symbols(), services, samples):
                 for view in CostView:
                     is_all = view is CostView.CALLS
-                    rows = table.sort_by(_ORDER) if is_all else costs.narrowed(table, CostChoice(view))
+                    rows = table.sort_by(_ORDER) if is_all else costs.narrowed(table, CostFilter(view))
                     keys = (pa.repeat(str(text), rows.num_rows) for text in (type_id, view))
                     writer.write_table(pa.table([*keys, *rows.columns], schema=SCHEMA), row_group_size=ROW_GROUP_ROWS)
         writer.add_key_value_metadata({_PROFILES: json.dumps(profiles), _FIRST_NS: json.dumps(first_ns)})
@@ -90,7 +90,7 @@ class StoredCosts:
     first_ns: int | None  #: time of the oldest of these profiles; None without any, or if the file does not say
 
 
-def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choice: CostChoice) -> StoredCosts:
+def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choice: CostFilter) -> StoredCosts:
     """Return the answer for the services that are wanted, from a path or an open file.
 
     Raises pyarrow.ArrowException, OSError or ValueError for a damaged one.

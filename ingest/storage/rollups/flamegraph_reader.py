@@ -19,7 +19,7 @@ from ingest.storage.rollups.reader import lies_in
 
 
 @dataclass(frozen=True, slots=True)
-class Cell:
+class RollupCell:
     """Profiles that one tree is of. There may be several of the same: add them up."""
 
     service: str
@@ -50,7 +50,7 @@ class FlameGraphFile:
         """Version of the weights of gauges, see :data:`ingest.storage.rollups.schema.GAUGE_VERSION`."""
         return int((self._file.metadata.metadata or {}).get(schema.GAUGE_VERSION_KEY.encode()) or 0)
 
-    def cells(self, step_ns: int, profile_type: str | None, service: str | None) -> Iterator[Cell]:
+    def cells(self, step_ns: int, profile_type: str | None, service: str | None) -> Iterator[RollupCell]:
         """Yield the cells with trees for a length, a profile type and a service; None for all of these."""
         for group in range(self._file.num_row_groups):
             if not self._may_have(group, (step_ns, profile_type, service)):
@@ -62,16 +62,18 @@ class FlameGraphFile:
                 if service in (None, key[0]) and profile_type in (None, key[1]):
                     present = None if one.get("present") is None else Coverage.from_pairs(one["present"])
                     gauge = one.get("stands_ns"), present
-                    yield Cell(*key, tuple(one["labels"]), one["time_ns"], step_ns, one["profiles"], group, row, *gauge)
+                    yield RollupCell(
+                        *key, tuple(one["labels"]), one["time_ns"], step_ns, one["profiles"], group, row, *gauge
+                    )
 
-    def trees(self, cells: Sequence[Cell]) -> Iterator[StackProfile]:
+    def trees(self, cells: Sequence[RollupCell]) -> Iterator[StackProfile]:
         """Yield the trees of some :meth:`cells`, by name: those of a row group as one, which may have siblings of one
         name.
         """
         for group in sorted({cell.group for cell in cells}):
             yield self._tree(group, [cell.row for cell in cells if cell.group == group], None)[0]
 
-    def gauge_trees(self, cells: Sequence[Cell]) -> Iterator[tuple[StackProfile, float]]:
+    def gauge_trees(self, cells: Sequence[RollupCell]) -> Iterator[tuple[StackProfile, float]]:
         """Yield the same for a gauge, each tree with the weight of a value of 1."""
         for group in sorted({cell.group for cell in cells}):
             mine = [cell for cell in cells if cell.group == group]

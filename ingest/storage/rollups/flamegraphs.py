@@ -21,7 +21,7 @@ from ingest.profiles.stacks.projection import function_names, project_nodes_by_n
 from ingest.profiles.stacks.projection_kernels import keep_ancestors, new_nodes, node_totals, used_in_order
 from ingest.profiles.stacks.truncation import OTHER
 from ingest.storage.block.reader import Block
-from ingest.storage.block.row_groups import Samples
+from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
@@ -42,7 +42,7 @@ ROW_GROUP_NODES: Final = {schema.DAY_NS: 1 << 13, schema.HOUR_NS: 1 << 17}
 def write_flamegraphs(block: Block, kept: Collection[str], path: Path) -> None:
     """Write the flame graphs of ``block`` to ``path``, by service, profile type and the labels that are ``kept``.
 
-    Raises BlockDamaged, and OSError when the disk fails.
+    Raises BlockDamagedError, and OSError when the disk fails.
     """
     sums = _Sums(block, kept)
     rows = block.row_groups()
@@ -102,7 +102,7 @@ class _Sums:
         self._waiting: list[tuple[I64, I64]] = []
         self.entries = 0
 
-    def add(self, series: I64, time_ns: I64, samples: Samples) -> None:
+    def add(self, series: I64, time_ns: I64, samples: RowGroupSamples) -> None:
         """Add the rows of a row group: the series and the time of each, and their samples."""
         cells = self._series_group[series] * self._hours + time_ns // schema.HOUR_NS - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)

@@ -22,7 +22,7 @@ from ingest.storage.parts.function_kernels import COLUMNS, function_sums, outerm
 from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
-from ingest.storage.rollups.groups import Group, groups_of, key_columns
+from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
 from ingest.storage.rollups.writing import rollup_file
 
 #: Sums kept in memory before they are written: 40 bytes each, and as much again to sort them.
@@ -33,7 +33,7 @@ ROW_GROUP_ROWS: Final = 1 << 14
 def write_functions(block: Block, kept: Collection[str], path: Path) -> None:
     """Write the sums of ``block`` to ``path``, by service, profile type, hour and the labels that are ``kept``.
 
-    Raises BlockDamaged, and OSError when the disk fails.
+    Raises BlockDamagedError, and OSError when the disk fails.
     """
     groups, series_group = groups_of(block.series.all_labels(), kept)
     sums = _Sums(groups, series_group, block)
@@ -54,7 +54,7 @@ def write_functions(block: Block, kept: Collection[str], path: Path) -> None:
 class _Sums:
     """Sums by cell, which is a group and an hour, and by function."""
 
-    def __init__(self, groups: list[Group], series_group: I64, block: Block) -> None:
+    def __init__(self, groups: list[RollupGroup], series_group: I64, block: Block) -> None:
         symbols, self._node_map = tree_by_name(block.symbols())
         self._parents, self._names = symbols.node_parent, symbols.node_location
         self._is_outermost = outermost(self._parents, self._names)

@@ -22,16 +22,16 @@ from ingest.profiles.gauges import distinct_timestamps, hold_ends, with_unmarked
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.reader import Block
-from ingest.storage.block.row_groups import Samples
+from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import processes, scaled_values, unit_of
 from ingest.storage.rollups import schema
-from ingest.storage.rollups.groups import Group, sections_of
+from ingest.storage.rollups.groups import RollupGroup, sections_of
 
 
 class GaugeCells:
     """Weights and coverage by cell. A cell is one hour of one group; cells of other types than gauges have none."""
 
-    def __init__(self, block: Block, groups: Sequence[Group], series_group: I64, hours: int) -> None:
+    def __init__(self, block: Block, groups: Sequence[RollupGroup], series_group: I64, hours: int) -> None:
         """``series_group`` is int64[series]. The block has ``hours`` hours, from that of its first profile on."""
         self._hours = hours
         self._unit_ns = np.zeros(len(groups))  # of the weighted samples
@@ -66,7 +66,7 @@ class GaugeCells:
         self._row_index, self._factor = row_index[order], factor[order]
         self._covered = union_by_key(*map(np.concatenate, zip(*covered, strict=True)))
 
-    def weighted(self, row_group: int, samples: Samples) -> Samples:
+    def weighted(self, row_group: int, samples: RowGroupSamples) -> RowGroupSamples:
         """Return the samples of a row group with the values of gauges multiplied by their holds."""
         first_row, end_row = self._first_rows[row_group : row_group + 2]
         own = slice(*np.searchsorted(self._row_index, (first_row, end_row)))

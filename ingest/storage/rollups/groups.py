@@ -15,7 +15,7 @@ from ingest.storage.rollups import schema
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Group:
+class RollupGroup:
     """Common labels of the series that are summed together."""
 
     service: str
@@ -23,10 +23,10 @@ class Group:
     labels: Labels
 
 
-def groups_of(series: Sequence[Labels], kept: Collection[str]) -> tuple[list[Group], I64]:
+def groups_of(series: Sequence[Labels], kept: Collection[str]) -> tuple[list[RollupGroup], I64]:
     """Return the groups in order, and int64[series] that of each series."""
     found = [
-        Group(
+        RollupGroup(
             label_value(labels, LABEL_PRIVATE_SERVICE_NAME),
             label_value(labels, LABEL_PROFILE_TYPE),
             tuple(pair for pair in labels if pair[0] in kept),
@@ -38,13 +38,13 @@ def groups_of(series: Sequence[Labels], kept: Collection[str]) -> tuple[list[Gro
     return groups, np.array([numbers[group] for group in found], np.int64)
 
 
-def sections_of(groups: Sequence[Group]) -> I64:
+def sections_of(groups: Sequence[RollupGroup]) -> I64:
     """Return int64[groups], which ascend: a number for each service and profile type."""
     sections = [(group.service, group.profile_type) for group in groups]
     return np.cumsum([at > 0 and one != sections[at - 1] for at, one in enumerate(sections)], dtype=np.int64)
 
 
-def key_columns(groups: Sequence[Group]) -> tuple[Any, Any, Any]:
+def key_columns(groups: Sequence[RollupGroup]) -> tuple[Any, Any, Any]:
     """Return service, profile type and labels of the groups as Arrow arrays."""
     return (
         pa.array([group.service for group in groups], pa.string()),

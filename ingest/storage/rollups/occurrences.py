@@ -19,7 +19,7 @@ LABEL: Final = "label "
 
 
 @dataclass(frozen=True, slots=True)
-class Sought:
+class FunctionSearch:
     """Functions that are looked for. Times are Unix nanoseconds; hours from ``start_ns`` to ``end_ns`` are read."""
 
     name: str
@@ -28,7 +28,7 @@ class Sought:
     end_ns: int  #: exclusive
 
 
-def read_occurrences(source: Any, sought: Sought, labels: Sequence[str]) -> Any | None:
+def read_occurrences(source: Any, sought: FunctionSearch, labels: Sequence[str]) -> Any | None:
     """Return a table of the functions by service, profile type and the ``labels``, from a path or an open file.
 
     ``first_ns`` and ``last_ns`` are the starts of the first and the last hour, ``profiles`` those that have the
@@ -59,7 +59,7 @@ def added(tables: Sequence[Any]) -> Any:
     return summed.rename_columns({f"{name}_{how}": name for name, how in _SUMS})
 
 
-def _may_have(group: Any, sought: Sought) -> bool:
+def _may_have(group: Any, sought: FunctionSearch) -> bool:
     """Return whether a row group can hold one of the functions, by the bounds of its names."""
     [names] = [
         group.column(at).statistics for at in range(group.num_columns) if group.column(at).path_in_schema == "function"

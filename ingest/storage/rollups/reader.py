@@ -18,7 +18,7 @@ _compute: Any = pc
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RollupQuery:
     """A query. Times are Unix nanoseconds; hours that overlap ``start_ns <= time < end_ns`` are read."""
 
     function: str | None  #: None for the profiles as a whole
@@ -43,7 +43,7 @@ class HourSums:
     present: Coverage | None = None  #: likewise: the time that its profiles cover
 
 
-class Damaged(Exception):
+class RollupDamagedError(Exception):
     """A file is no roll-up, or a damaged one."""
 
 
@@ -58,7 +58,7 @@ class Owner:
 
 
 def read_owner(source: Any) -> Owner:
-    """Return the owner in the footer of a file. Raises Damaged."""
+    """Return the owner in the footer of a file. Raises RollupDamagedError."""
     try:
         said = pq.read_metadata(source).metadata or {}
         values = {name: said[name.encode()].decode() for name in schema.OWNER}
@@ -66,10 +66,10 @@ def read_owner(source: Any) -> Owner:
         times_ns = int(values["min_time_ns"]), int(values["max_time_ns"])
         return Owner(values["tenant"], *times_ns, int(version) if version else None)
     except (pa.ArrowException, OSError, KeyError, ValueError) as error:
-        raise Damaged(str(error)) from error
+        raise RollupDamagedError(str(error)) from error
 
 
-def read_function(source: Any, wanted: Wanted) -> Iterator[HourSums]:
+def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
     """Yield the sums of a function, and those of all profiles beside them, from a path or an open file.
 
     Raises pyarrow.ArrowException or OSError for a damaged file.
@@ -106,7 +106,7 @@ def read_function(source: Any, wanted: Wanted) -> Iterator[HourSums]:
         )
 
 
-def _may_have(group: Any, wanted: Wanted) -> bool:
+def _may_have(group: Any, wanted: RollupQuery) -> bool:
     """Return whether a row group can hold a wanted row, by the bounds of its columns."""
     columns = {group.column(at).path_in_schema: group.column(at).statistics for at in range(group.num_columns)}
     functions = columns["function"]

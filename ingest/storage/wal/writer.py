@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from ingest.storage.files.errors import WalError, WalFailed, WalFull
+from ingest.storage.files.errors import WalError, WalFullError, WalWriteError
 from ingest.storage.files.fs import DISK, Buffer, Files, fsync_dir, is_full, write_all
 from ingest.storage.wal.format import (
     DEFAULT_SEGMENT_BYTES,
@@ -115,8 +115,8 @@ class WalWriter:
     def append(self, records: Sequence[tuple[int, Buffer]]) -> Position:
         """Write a batch of (kind, payload) and return where it begins. It is not durable before ``sync``.
 
-        Raises WalFull or WalFailed; then no record of the batch may be acknowledged, though after a crash some of them
-        may be replayed. Raises ValueError for a kind outside 0..255 or a payload of 4 GiB.
+        Raises WalFullError or WalWriteError; then no record of the batch may be acknowledged, though after a crash some
+        of them may be replayed. Raises ValueError for a kind outside 0..255 or a payload of 4 GiB.
         """
         payloads = [(kind, memoryview(payload).cast("B")) for kind, payload in records]
         batch_bytes = sum(RECORD_HEADER_BYTES + len(payload) for _, payload in payloads)
@@ -136,8 +136,8 @@ class WalWriter:
     def sync(self) -> None:
         """Flush: after a normal return everything appended is durable.
 
-        Raises WalFull or WalFailed when something appended since the last call to ``sync`` is not, or may not be: also
-        once after a flush failed while a segment was cut, although the newer segment is sound.
+        Raises WalFullError or WalWriteError when something appended since the last call to ``sync`` is not, or may not
+        be: also once after a flush failed while a segment was cut, although the newer segment is sound.
         """
         self._flush()
         lost, self._lost = self._lost, None
@@ -155,7 +155,7 @@ class WalWriter:
     def truncate_before(self, segment: int) -> int:
         """Delete the segments lower than ``segment``, the oldest first, and return how many were deleted.
 
-        The segment being written stays. Raises WalFailed; a later call goes on where this one stopped.
+        The segment being written stays. Raises WalWriteError; a later call goes on where this one stopped.
         """
         limit = min(segment, self.last_segment)
         doomed = [number for number in self._segments if number < limit]
@@ -251,5 +251,5 @@ class WalWriter:
         return self._directory / segment_name(number)
 
     def _error(self, what: str, error: OSError) -> WalError:
-        kind = WalFull if is_full(error) else WalFailed
+        kind = WalFullError if is_full(error) else WalWriteError
         return kind(f"{what}: {error.strerror or error}")

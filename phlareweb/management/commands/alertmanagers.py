@@ -17,8 +17,8 @@ from django.core.management.base import BaseCommand, CommandError
 from ingest.adapters.alertmanager_processes import Alertmanagers
 from ingest.adapters.receiver_records import ReceiverRecords
 from ingest.adapters.redis_connections import redis_client
-from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
-from ingest.querier.types import Unavailable
+from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
+from ingest.querier.types import UnavailableError
 from phlareweb.up.launch import launcher
 
 log = structlog.get_logger(__name__)
@@ -52,7 +52,7 @@ class Command(BaseCommand):
         folder = settings.DATA_DIR / "alertmanager"
         try:
             DirectoryLock(folder).acquire()
-        except DirectoryInUse as error:
+        except DirectoryInUseError as error:
             raise CommandError(f"Another process runs the Alertmanagers in {folder}.") from error
         ending = threading.Event()
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -72,10 +72,10 @@ def _supervise(running: Alertmanagers, ending: threading.Event) -> None:
     while not ending.wait(_LOOK_SECONDS):
         try:
             running.adjust()
-        except Unavailable as error:
+        except UnavailableError as error:
             log.warning("alertmanagers_not_adjusted", problem=str(error))
             ending.wait(_AWAY_SECONDS)
         if (failures := running.failures()) != published or time.monotonic() >= due:
             published, due = failures, time.monotonic() + _REPUBLISH_SECONDS
-            with suppress(Unavailable):  # other processes report an outage of Redis
+            with suppress(UnavailableError):  # other processes report an outage of Redis
                 records.publish_undelivered(failures)

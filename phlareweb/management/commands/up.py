@@ -44,7 +44,7 @@ from phlareweb.up.machine import Supervision
 from phlareweb.up.plan import Options, Probe, Process, plan, ring_environment, shared_environment
 from phlareweb.up.sources import SourceWatch
 from phlareweb.up.supervisor import Supervisor
-from ring.core.findings import Weight, placement_findings, zones_given_up
+from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.replication import RingRules
 
 MAX_INGESTERS = 64
@@ -201,7 +201,7 @@ def _given_up(options: Options) -> list[str]:
     if not options.is_zone_aware:
         findings.append(zones_given_up(options.replication_factor, options.zones))
     for finding in findings:
-        if finding.weight is Weight.IMPOSSIBLE:
+        if finding.weight is Severity.IMPOSSIBLE:
             raise CommandError(finding.sentence)
     return [finding.sentence for finding in findings]
 

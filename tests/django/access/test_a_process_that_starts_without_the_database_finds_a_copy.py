@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from ingest.access.tokens import KnownToken
 from ingest.access.types import Scope
 from ingest.adapters.keys import copy_key
-from ingest.adapters.redis_copy import CLOCK_STEP_MS, KEEP_SECONDS, Dated, RedisCopy
+from ingest.adapters.redis_copy import CLOCK_STEP_MS, KEEP_SECONDS, RecordsSnapshot, RedisCopy
 from ingest.adapters.tenant_records import TenantRecords
 from ingest.adapters.tenant_settings import TenantSettings
 from ingest.adapters.token_records import TokenRevision
@@ -99,18 +99,18 @@ def test_one_that_is_cut_off_learns_of_a_revocation_and_does_not_undo_it(
 
 def test_a_slow_process_does_not_overwrite_what_was_read_later(client: redis.Redis) -> None:
     copy = RedisCopy(client, "words", str)
-    copy.offer(Dated("later", 2000), is_fresh=True)
-    copy.offer(Dated("earlier", 1999), is_fresh=True)
-    assert copy.later_than(0) == Dated("later", 2000)
+    copy.offer(RecordsSnapshot("later", 2000), is_fresh=True)
+    copy.offer(RecordsSnapshot("earlier", 1999), is_fresh=True)
+    assert copy.later_than(0) == RecordsSnapshot("later", 2000)
 
 
 def test_a_copy_from_before_the_clock_was_set_back_gives_way_to_the_database_alone(client: redis.Redis) -> None:
     copy = RedisCopy(client, "words", str)
-    copy.offer(Dated("ahead", 2001 + CLOCK_STEP_MS), is_fresh=True)
-    copy.offer(Dated("remembered", 2000), is_fresh=False)
-    assert copy.later_than(0) == Dated("ahead", 2001 + CLOCK_STEP_MS)
-    copy.offer(Dated("read", 2000), is_fresh=True)
-    assert copy.later_than(0) == Dated("read", 2000)
+    copy.offer(RecordsSnapshot("ahead", 2001 + CLOCK_STEP_MS), is_fresh=True)
+    copy.offer(RecordsSnapshot("remembered", 2000), is_fresh=False)
+    assert copy.later_than(0) == RecordsSnapshot("ahead", 2001 + CLOCK_STEP_MS)
+    copy.offer(RecordsSnapshot("read", 2000), is_fresh=True)
+    assert copy.later_than(0) == RecordsSnapshot("read", 2000)
 
 
 def test_a_copy_that_redis_lost_is_put_back_without_the_database(database: Database, client: redis.Redis) -> None:
@@ -162,7 +162,7 @@ def test_it_has_the_limits_and_shards_that_were_in_force_and_reads_the_whole_rin
     database.set_size("ours", 3)
     database.pass_time(60)
     database.set_size("ours", 6)  # readers may not know of it yet
-    RedisCopy(client, "settings", TenantRecords).offer(Dated(database.load(), database.now_ms), is_fresh=True)
+    RedisCopy(client, "settings", TenantRecords).offer(RecordsSnapshot(database.load(), database.now_ms), is_fresh=True)
     database.away = True
     copy = RedisCopy(client, "settings", TenantRecords)
     late = TenantSettings(DEFAULT_LIMITS, database, True, lambda: database.seconds, copy)

@@ -11,7 +11,7 @@ import pytest
 
 from ingest.api.rpc.codec import Codec
 from ingest.api.rpc.errors import ConnectError
-from ingest.api.rpc.method import Incoming, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, as_connect_error, perform
 from ingest.api.services import RPCS
 from ingest.profiles.reasons import ConnectCode
 from tests.django.access.conftest import Site
@@ -31,7 +31,7 @@ class Metadata:
 
 def verdict(rpc: Any, meta: dict[str, Any]) -> str:
     """Return what a caller meets; a bad message and a service that is not there come after that."""
-    incoming = Incoming(Metadata(meta), 0, lambda _limits: b"\x0f", Codec.PROTO)
+    incoming = IncomingCall(Metadata(meta), 0, lambda _limits: b"\x0f", Codec.PROTO)
     try:
         perform(rpc, incoming)
     except Exception as error:
@@ -69,5 +69,5 @@ def test_a_refusal_never_reads_the_message(site: Site, rpc: Any) -> None:
 
     for meta in ({}, {"HTTP_AUTHORIZATION": "Bearer wrong"}):
         with pytest.raises(ConnectError) as refused:
-            perform(rpc, Incoming(Metadata(meta), 0, read, Codec.PROTO))
+            perform(rpc, IncomingCall(Metadata(meta), 0, read, Codec.PROTO))
         assert refused.value.code is ConnectCode.UNAUTHENTICATED

@@ -30,7 +30,7 @@ from ingest.api.documentation import document
 from ingest.api.push_application import PushApplication
 from ingest.api.rpc.codec import Codec
 from ingest.api.rpc.errors import ConnectError
-from ingest.api.rpc.method import Incoming, perform
+from ingest.api.rpc.method import IncomingCall, perform
 from ingest.api.services import RPCS
 from ingest.debuginfo.uploads import Offer
 from ingest.inbox.types import Cause
@@ -184,7 +184,7 @@ def by_grpc(call: Call, credentials: str, tenant: str) -> int:
         return 404
     request: Any = SimpleNamespace(META=meta(credentials, tenant))
     try:
-        perform(call.rpc, Incoming(request, 0, lambda _limits: call.body, Codec.JSON))
+        perform(call.rpc, IncomingCall(request, 0, lambda _limits: call.body, Codec.JSON))
     except ConnectError as error:
         return 401 if error.code.value == "unauthenticated" else 403
     return 200

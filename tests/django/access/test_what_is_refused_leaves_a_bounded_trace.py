@@ -23,7 +23,7 @@ from ingest.adapters import login_backend, orm_audit
 from ingest.adapters.login_backend import AUDIT_LINES, LoginLimiter
 from ingest.adapters.orm_audit import MAX_ENTRIES_BY_STRANGERS, OrmAuditLog, record_access
 from ingest.adapters.tenant_records import delete_tenant, save_tenant
-from ingest.administration.types import Action, Actor
+from ingest.administration.types import Actor, RingAction
 from ingest.models import AuditEntry, Tenant
 from phlareweb.logs import formatter
 from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
@@ -171,7 +171,7 @@ def test_a_flood_from_many_addresses_makes_few_lines(site: Site) -> None:
 
 def test_lines_of_strangers_displace_only_one_another(db: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_audit, "MAX_ENTRIES_BY_STRANGERS", 5)
-    number = OrmAuditLog().begin(BY, Action.FLUSH, "ingester-0")
+    number = OrmAuditLog().begin(BY, RingAction.FLUSH, "ingester-0")
     record_access(BY, AccessAction.CREATE_TOKEN, "ours", "x")
     for count in range(20):
         record_access(STRANGER, AccessAction.DENIED if count % 2 else AccessAction.LOGIN_FAILED, "", str(count))
@@ -198,7 +198,7 @@ def test_lines_of_operators_are_bounded_as_well(db: None) -> None:
     record_access(STRANGER, AccessAction.DENIED, "", "first")
     log = OrmAuditLog(max_entries=3)
     for number in range(6):
-        log.begin(BY, Action.FLUSH, f"ingester-{number}")
+        log.begin(BY, RingAction.FLUSH, f"ingester-{number}")
     kept = AuditEntry.objects.order_by("id").values_list("action", "instance")
     assert list(kept) == [("denied", ""), *(("flush", f"ingester-{number}") for number in (3, 4, 5))]
 
@@ -229,7 +229,7 @@ def test_changed_settings_of_a_tenant_are_told_of(db: None) -> None:
 
 
 def test_the_log_is_read_over_rest_and_that_of_the_ring_is_a_part_of_it(site: Site) -> None:
-    OrmAuditLog().begin(BY, Action.FLUSH, "ingester-0")
+    OrmAuditLog().begin(BY, RingAction.FLUSH, "ingester-0")
     headers = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
     whole = Client().get("/api/v1/audit", headers=headers).json()["entries"]
     assert {"create-token", "flush"} == {line["action"] for line in whole}

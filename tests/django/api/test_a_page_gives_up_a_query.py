@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from ingest.adapters import query_progress
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.progress import current
-from ingest.storage.parts.interruption import Abandoned, check_wanted
+from ingest.storage.parts.interruption import QueryCancelledError, check_wanted
 from ingest.wiring import processes
 from tests.django.api.conftest import Site
 
@@ -44,9 +44,9 @@ def keys(site: Site):
 def test_the_query_with_this_name_ends(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def label_names(selection: object) -> object:
         assert site.client.delete(f"/api/v1/queries/{QUERY}").status_code == 204
-        with pytest.raises(Abandoned):
+        with pytest.raises(QueryCancelledError):
             read_until_nobody_waits()
-        raise Unavailable("The client has stopped waiting.")
+        raise UnavailableError("The client has stopped waiting.")
 
     monkeypatch.setattr(site.querier, "label_names", label_names)
     answer = site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY})
@@ -62,7 +62,7 @@ def test_it_is_known_how_many_blocks_a_query_has_read(site: Site, monkeypatch: p
         assert progress() == {"blocks_read": 0, "blocks": 0}
         current().add(2)
         assert progress() == {"blocks_read": 2, "blocks": 3}
-        raise Unavailable("Enough.")
+        raise UnavailableError("Enough.")
 
     monkeypatch.setattr(site.querier, "label_names", label_names)
     monkeypatch.setattr(query_progress, "TELL_SECONDS", 0)

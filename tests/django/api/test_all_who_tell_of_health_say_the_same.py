@@ -7,14 +7,14 @@ import json
 import pytest
 from django.test import Client
 
-from ingest.administration.facts import Service, Word
+from ingest.administration.facts import IngesterReport, Service
 from ingest.administration.health import HealthChecks
 from ingest.wiring import processes
 from tests.django.ui.test_pages import FixedRingView
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.site.health import FixedHealth
 
-FULL = Word(refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.")
+FULL = IngesterReport(refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.")
 
 
 @pytest.mark.parametrize(

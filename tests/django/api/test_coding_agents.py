@@ -9,7 +9,7 @@ from jsonschema import Draft202012Validator
 
 from ingest.api.mcp.questions import moment
 from ingest.distributor.types import ItemResult, Outcome
-from ingest.inbox.types import Cause, Verdict
+from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.wiring import processes
@@ -170,7 +170,9 @@ def test_missing_data_is_explained_by_what_was_refused(shop: Site) -> None:
     inbox = FixedInbox()
     labels = (("service_name", "cart"),)
     refusal = ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "It has 17 000 samples, 16 000 are allowed.")
-    inbox.add(Cause("anonymous", "/ingest", "agent/1", labels, Verdict.REJECTED, Reason.SAMPLES_LIMIT, (), ()), refusal)
+    inbox.add(
+        Cause("anonymous", "/ingest", "agent/1", labels, PushStatus.REJECTED, Reason.SAMPLES_LIMIT, (), ()), refusal
+    )
     with processes.override(inbox=inbox, shared_limits=NothingUsed()):
         text = ask("why_no_data", service="cart")
         assert "It has 17 000 samples, 16 000 are allowed. Limit: max_profile_stacktrace_samples." in text

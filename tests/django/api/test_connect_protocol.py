@@ -13,7 +13,7 @@ from ingest.api.proto import querier_pb2
 from ingest.api.rpc.errors import ConnectError, error_response
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from tests.django.api.conftest import Site
 
 PUSH = "push.v1.PusherService/Push"
@@ -214,9 +214,9 @@ def test_the_headers_of_the_protocol_are_checked(site: Site, headers: dict[str, 
 @pytest.mark.parametrize(
     ("error", "status", "code"),
     [
-        (QueryRefused(Rejection(Reason.QUERY_LIMIT, "too long")), 400, "invalid_argument"),
-        (QueryRefused(Rejection(Reason.DEADLINE, "late")), 503, "unavailable"),
-        (Unavailable("no ring"), 503, "unavailable"),
+        (QueryRejectedError(Rejection(Reason.QUERY_LIMIT, "too long")), 400, "invalid_argument"),
+        (QueryRejectedError(Rejection(Reason.DEADLINE, "late")), 503, "unavailable"),
+        (UnavailableError("no ring"), 503, "unavailable"),
         (RuntimeError("a bug"), 500, "internal"),
     ],
 )

@@ -17,7 +17,7 @@ from django.test import override_settings
 from ingest.api.grpc import server as grpc_server
 from ingest.api.grpc.server import GrpcServer
 from ingest.api.proto import health_pb2, push_pb2, querier_pb2, rpc_status_pb2
-from ingest.api.rpc.method import Call, Reply, Rpc
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.api.services import RPCS
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason
@@ -200,7 +200,7 @@ def test_deflate_is_told_to_be_disabled(served: Served) -> None:
 def test_an_error_that_nobody_foresaw_is_not_told_to_strangers(
     serve: Callable[..., Served], caplog: pytest.LogCaptureFixture
 ) -> None:
-    def explode(call: Call, request: push_pb2.PushRequest) -> Reply:
+    def explode(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         raise ZeroDivisionError("a secret")
 
     error = serve((Rpc("a.B/C", push_pb2.PushRequest, explode),)).fails("a.B/C")
@@ -212,12 +212,12 @@ def test_an_error_that_nobody_foresaw_is_not_told_to_strangers(
 def test_a_call_whose_time_passed_in_the_queue_is_not_worked_on(serve: Callable[..., Served]) -> None:
     release, reached, worked = threading.Event(), threading.Event(), []
 
-    def hold(call: Call, request: push_pb2.PushRequest) -> Reply:
+    def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         reached.set()
         release.wait(20)
         raise ZeroDivisionError
 
-    def work(call: Call, request: push_pb2.PushRequest) -> Reply:
+    def work(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         worked.append(call)
         raise ZeroDivisionError
 
@@ -235,10 +235,10 @@ def test_a_call_whose_time_passed_in_the_queue_is_not_worked_on(serve: Callable[
 def test_calls_under_way_are_answered_when_the_server_stops(site: Site) -> None:
     release, reached = threading.Event(), threading.Event()
 
-    def hold(call: Call, request: push_pb2.PushRequest) -> Reply:
+    def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         reached.set()
         release.wait(20)
-        return Reply(_Bytes(b"\x0a\x00"))
+        return RpcResponse(_Bytes(b"\x0a\x00"))
 
     port = free_port()
     server = start_server((Rpc("a.B/C", push_pb2.PushRequest, hold),), port, 2)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields
 import pytest
 from django.test import Client
 
-from ingest.adapters.tenant_records import Revision, TenantRecords
+from ingest.adapters.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenant_settings import TenantSettings
 from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits
 from ingest.wiring import processes
@@ -27,8 +27,8 @@ class SomeTenants(NoTenants):
         }
     )
 
-    def revision(self) -> Revision:
-        return Revision(3, 3, 10_000)
+    def revision(self) -> SettingsRevision:
+        return SettingsRevision(3, 3, 10_000)
 
     def load(self) -> TenantRecords:
         return TenantRecords(self.limits, {"anonymous": (SizeChange(0, 6),), "": (SizeChange(0, 9),)})

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf import json_format
 
 from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.querier.types import MissingSource, Selection, SourceReport
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
@@ -332,19 +332,19 @@ def test_a_choice_reaches_the_querier(filled: Site) -> None:
     stacks = {"callSite": [{"name": "main"}, {"name": "a"}], "go_pgo": {"keepLocations": 5, "aggregateCallees": True}}
     uuids = ["7C9E6679-7425-40de-944b-e07fc1f90ae7", "7c9e6679742540de944be07fc1f90ae7"]
 
-    def choice(method: str, more: dict[str, object]) -> SampleChoice:
+    def choice(method: str, more: dict[str, object]) -> SampleFilter:
         assert filled.query(method, body | more).status_code == 200
         selection = filled.querier.asked[-1][1]
         assert isinstance(selection, Selection)
         return selection.choice
 
-    of_stacks = SampleChoice(call_site=("main", "a"), keep_locations=5, aggregate_callees=True)
+    of_stacks = SampleFilter(call_site=("main", "a"), keep_locations=5, aggregate_callees=True)
     for method, more in (("SelectMergeStacktraces", {}), ("SelectMergeProfile", {}), ("SelectSeries", {"step": 15})):
         assert choice(method, {"stackTraceSelector": stacks} | more) == of_stacks
     ids = bytes.fromhex(uuids[1])
-    assert choice("SelectMergeStacktraces", {"profileIdSelector": uuids}) == SampleChoice(profile_ids=(ids,))
-    assert choice("SelectMergeProfile", {"profile_id_selector": uuids[:1]}) == SampleChoice(profile_ids=(ids,))
-    spans = SampleChoice(spans=(0x9A517183F26A089D,))
+    assert choice("SelectMergeStacktraces", {"profileIdSelector": uuids}) == SampleFilter(profile_ids=(ids,))
+    assert choice("SelectMergeProfile", {"profile_id_selector": uuids[:1]}) == SampleFilter(profile_ids=(ids,))
+    spans = SampleFilter(spans=(0x9A517183F26A089D,))
     for method in ("SelectMergeStacktraces", "SelectMergeSpanProfile"):
         assert choice(method, {"spanSelector": ["9a517183f26a089d"]}) == spans
 

@@ -13,7 +13,7 @@ from django.conf import settings as current
 
 from ingest.cli import server
 from ingest.cli.main import cli
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from tests.django.api.conftest import Site
 from tests.support.comparing.fortnight import BOTH, END_MS, USUAL, Fortnight
 
@@ -116,7 +116,7 @@ def test_what_is_no_report_is_refused_in_a_sentence(shop: Site, path: str, asked
 def test_a_page_says_what_is_away_and_that_there_are_no_profiles(site: Site) -> None:
     assert "There are no profiles of CPU time in this period." in text_of(site, "/report", service="nobody")
     assert "The first selection has no profiles." in text_of(site, "/report/diff", **SIDES)
-    site.querier.refuse = Unavailable("No ingester answers.")
+    site.querier.refuse = UnavailableError("No ingester answers.")
     answer = site.client.get("/report")
     assert (answer.status_code, b"No ingester answers." in answer.content) == (503, True)
 
@@ -134,9 +134,11 @@ def test_a_page_is_of_the_tenant_in_its_address_and_so_are_its_links(site: Site,
 def test_the_command_writes_markdown_or_the_file_that_is_named(
     shop: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    def request(_server: server.Server, _method: str, path: str, parameters: server.Parameters) -> server.Answer:
+    def request(
+        _server: server.Server, _method: str, path: str, parameters: server.Parameters
+    ) -> server.ServerResponse:
         answer = shop.client.get(path, dict(parameters))
-        return server.Answer(answer.status_code, {}, answer.content)
+        return server.ServerResponse(answer.status_code, {}, answer.content)
 
     def phlare(*arguments: str) -> tuple[int, str]:
         done = CliRunner().invoke(cli, ["report", "--url=http://profiles.example", "--until=2024-01-08", *arguments])

@@ -12,9 +12,9 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.reasons import Reason
-from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
-from ingest.profiles.stacks.frame_choice import FrameChoice, OriginKind
-from ingest.querier.types import MissingSource, Selection, SourceReport, Unavailable
+from ingest.profiles.sample_choice import Band, ExemplarKind, SampleFilter
+from ingest.profiles.stacks.frame_choice import FrameOptions, OriginKind
+from ingest.querier.types import MissingSource, Selection, SourceReport, UnavailableError
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
@@ -222,7 +222,7 @@ def test_profiles_spans_and_a_call_site_are_chosen_by_repeated_parameters(filled
     assert filled.get(path, query=CPU, **chosen, **dict(parse_qsl(rest))).status_code == 200
     selection = filled.querier.asked[-1][1]
     assert isinstance(selection, Selection)
-    assert selection.choice == SampleChoice(
+    assert selection.choice == SampleFilter(
         profile_ids=(bytes.fromhex(IDS[0].replace("-", "")), bytes.fromhex(IDS[1])),
         spans=(42,),
         call_site=("main", "a,b"),
@@ -237,7 +237,7 @@ def test_an_area_of_the_heatmap_and_libraries_are_chosen_by_parameters(filled: S
     assert isinstance(selection, Selection)
     assert selection.choice.band == Band(3, 9, ExemplarKind.SPAN)
     hidden = frozenset({(OriginKind.LIBRARY, "json"), (OriginKind.FILE, "C:/a.py")})
-    assert selection.frames == FrameChoice(hidden, frozenset({(OriginKind.LIBRARY, "re")}), OriginKind.FILE)
+    assert selection.frames == FrameOptions(hidden, frozenset({(OriginKind.LIBRARY, "re")}), OriginKind.FILE)
 
 
 @pytest.mark.parametrize(
@@ -385,7 +385,7 @@ def test_choices_are_listed_where_one_is_none(filled: Site) -> None:
 
 
 def test_when_nobody_can_be_asked_the_answer_is_503(filled: Site) -> None:
-    filled.querier.refuse = Unavailable("no ring")
+    filled.querier.refuse = UnavailableError("no ring")
     response = filled.get("labels")
     assert (response.status_code, response.json()["message"]) == (503, "no ring")
     assert response["Retry-After"]

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.senders import Topic
-from ingest.inbox.types import Cause, Verdict
+from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.stacks.columns import Labels, SampleType
 from ingest.querier.shared_series import has_several_senders
 from ingest.wiring import processes
@@ -53,7 +53,9 @@ def test_the_note_names_the_label_to_add(own: list[Labels], label: str | None) -
     for number, at_ms in enumerate(timestamps([0, 4000], random.Random(1)).tolist()):
         labels, time_ns = tuple(sorted((*SHOP, *own[number % 2]))), (NOW_MS - 600_000 + at_ms) * 10**6
         sources.add("a", Group(samples(main=(1,)), number, time_ns, labels, (SampleType("inuse_space", "bytes"),)))
-    inbox.add(Cause(TENANT, "push", "agent/1", SHOP, Verdict.ACCEPTED, None, (), ()), ItemResult(0, 0, Outcome.STORED))
+    inbox.add(
+        Cause(TENANT, "push", "agent/1", SHOP, PushStatus.ACCEPTED, None, (), ()), ItemResult(0, 0, Outcome.STORED)
+    )
     with processes.override(inbox=inbox, querier=sources.querier()):
         [sender] = noted_senders(TENANT, NOW_MS)
     advised = [note.advice.split("`")[1] for note in sender.notes if note.topic is Topic.SHARED]

@@ -8,7 +8,7 @@ import pytest
 from django.test import Client
 
 from ingest.adapters.orm_audit import OrmAuditLog
-from ingest.administration.types import Action, Actor, Outcome
+from ingest.administration.types import ActionOutcome, Actor, RingAction
 from ingest.models import AuditEntry
 from ingest.wiring import processes
 from ring.core.desc import Instance, RingDesc
@@ -127,7 +127,7 @@ def test_a_history_that_cannot_be_read_is_unavailable(client: Client, settings, 
 def test_the_audit_log_is_read_newest_first(client: Client, scene: Office) -> None:
     log = OrmAuditLog()
     for number in range(3):
-        log.end(log.begin(Actor("ada", "192.0.2.7"), Action.FLUSH, f"i-{number}"), Outcome.DONE, "It did.")
+        log.end(log.begin(Actor("ada", "192.0.2.7"), RingAction.FLUSH, f"i-{number}"), ActionOutcome.DONE, "It did.")
     entries = client.get("/api/v1/ring/audit?limit=2", headers=AUTHORIZED).json()["entries"]
     assert [entry["instance"] for entry in entries] == ["i-2", "i-1"]
     assert {key: entries[0][key] for key in ("actor", "action", "outcome", "detail", "source")} == {
@@ -143,7 +143,7 @@ def test_the_audit_log_is_read_newest_first(client: Client, scene: Office) -> No
 def test_the_audit_log_is_bounded_and_keeps_the_newest() -> None:
     log = OrmAuditLog(max_entries=5)
     for number in range(12):
-        log.begin(Actor("ada" * 100, "x" * 100), Action.FLUSH, f"i-{number}" * 200)
+        log.begin(Actor("ada" * 100, "x" * 100), RingAction.FLUSH, f"i-{number}" * 200)
     assert AuditEntry.objects.count() == 5
     newest = AuditEntry.objects.first()
     assert newest is not None
@@ -153,7 +153,7 @@ def test_the_audit_log_is_bounded_and_keeps_the_newest() -> None:
 
 @pytest.mark.django_db
 def test_the_admin_shows_the_audit_log_and_changes_nothing(admin_client: Client) -> None:
-    number = OrmAuditLog().begin(Actor("ada", "192.0.2.7"), Action.FORGET, "i-0")
+    number = OrmAuditLog().begin(Actor("ada", "192.0.2.7"), RingAction.FORGET, "i-0")
     assert "forget" in admin_client.get("/admin/ingest/auditentry/").content.decode()
     assert admin_client.post(f"/admin/ingest/auditentry/{number}/delete/", {"post": "yes"}).status_code == 403
     assert admin_client.get("/admin/ingest/auditentry/add/").status_code == 403

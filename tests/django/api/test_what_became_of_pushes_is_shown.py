@@ -9,7 +9,7 @@ import pytest
 
 from ingest.api.proto import push_pb2
 from ingest.distributor.types import ItemResult, Outcome
-from ingest.inbox.types import Cause, Verdict
+from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 from ingest.wiring import processes
@@ -23,10 +23,12 @@ LABELS = (("__name__", "process_cpu"), ("service_name", "checkout"))
 @pytest.fixture
 def inbox(site: Site) -> Iterator[FixedInbox]:
     made = FixedInbox()
-    good = Cause("anonymous", "push", "agent/1.0", LABELS, Verdict.ACCEPTED, None, (), ())
+    good = Cause("anonymous", "push", "agent/1.0", LABELS, PushStatus.ACCEPTED, None, (), ())
     made.add(good, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
     made.add(good._replace(suspects=(Suspect.NO_SYMBOLS,)), ItemResult(0, 0, Outcome.STORED))
-    refused = good._replace(verdict=Verdict.REJECTED, reason=Reason.SAMPLES_LIMIT, labels=(("service_name", "cart"),))
+    refused = good._replace(
+        verdict=PushStatus.REJECTED, reason=Reason.SAMPLES_LIMIT, labels=(("service_name", "cart"),)
+    )
     made.add(refused, ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "the profile has too many samples"))
     with processes.override(inbox=made):
         yield made
@@ -133,7 +135,7 @@ def test_every_push_is_noted_with_its_endpoint_client_and_labels(site: Site) -> 
     series.samples.add(raw_profile=body)
     assert site.call("push.v1.PusherService/Push", request).status_code == 200
     (rest, _), (push, _) = noted(site)
-    assert (rest.endpoint, rest.user_agent, rest.verdict) == ("rest", "curl/8.5.0", Verdict.ACCEPTED)
+    assert (rest.endpoint, rest.user_agent, rest.verdict) == ("rest", "curl/8.5.0", PushStatus.ACCEPTED)
     assert sorted(rest.labels) == list(LABELS)
     assert (push.endpoint, push.tenant, push.labels) == ("push", "anonymous", LABELS)
 
@@ -143,7 +145,7 @@ def test_what_is_refused_unread_is_noted_too(site: Site) -> None:
         "/api/v1/profiles", b"\x1f\x8bnot gzip", content_type="x/y", headers={"Content-Encoding": "gzip"}
     ).status_code == 400  # fmt: skip
     ((cause, count),) = noted(site)
-    assert (cause.verdict, cause.reason, cause.labels, count) == (Verdict.REJECTED, Reason.BAD_GZIP, (), 1)
+    assert (cause.verdict, cause.reason, cause.labels, count) == (PushStatus.REJECTED, Reason.BAD_GZIP, (), 1)
 
 
 def test_what_a_server_could_not_store_is_noted_as_its_own_fault(site: Site) -> None:
@@ -152,7 +154,7 @@ def test_what_a_server_could_not_store_is_noted_as_its_own_fault(site: Site) -> 
         "/api/v1/profiles?service_name=checkout&__name__=a", b"x", content_type="x/y"
     ).status_code == 503  # fmt: skip
     ((cause, _),) = noted(site)
-    assert (cause.verdict, cause.reason) == (Verdict.FAILED, Reason.DEADLINE)
+    assert (cause.verdict, cause.reason) == (PushStatus.FAILED, Reason.DEADLINE)
 
 
 def test_agents_are_listed_with_what_is_known_of_them(site: Site) -> None:
@@ -161,7 +163,7 @@ def test_agents_are_listed_with_what_is_known_of_them(site: Site) -> None:
         "process.runtime.version": "24.17.0", "service_name": "cart",
     }  # fmt: skip
     inbox = FixedInbox()
-    cause = Cause("anonymous", "push", "node", tuple(labels.items()), Verdict.ACCEPTED, None, (), ())
+    cause = Cause("anonymous", "push", "node", tuple(labels.items()), PushStatus.ACCEPTED, None, (), ())
     inbox.add(cause, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
     with processes.override(inbox=inbox):
         (finding,) = site.get("inbox/findings").json()["findings"]
@@ -176,7 +178,7 @@ def test_services_whose_profiles_name_no_release_are_told(site: Site, label: str
     body = pprof(time_ns=(site.now_ms - 1_000) * 1_000_000)
     assert site.client.post(address, body, content_type="application/octet-stream").status_code == 200
     inbox = FixedInbox()
-    cause = Cause("anonymous", "push", "pyroscope-go/1.5.0", LABELS, Verdict.ACCEPTED, None, (), ())
+    cause = Cause("anonymous", "push", "pyroscope-go/1.5.0", LABELS, PushStatus.ACCEPTED, None, (), ())
     inbox.add(cause, ItemResult(0, 0, Outcome.STORED, samples=7, series_count=1))
     with processes.override(inbox=inbox):
         findings = site.get("inbox/findings").json()["findings"]

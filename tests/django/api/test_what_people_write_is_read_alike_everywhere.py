@@ -18,8 +18,8 @@ from django.core.management import CommandError, call_command
 from django.http import HttpResponse
 
 from ingest.admin_pages.limit_fields import LimitField
-from ingest.admin_pages.time_fields import MomentField, SplitMomentField
-from ingest.api.mcp.questions import Question, ToolError, range_ms
+from ingest.admin_pages.time_fields import SplitTimestampField, TimestampField
+from ingest.api.mcp.questions import ToolArguments, ToolError, range_ms
 from ingest.api.mcp.toolbox import read_arguments
 from ingest.cli.reading import earlier, query, top
 from ingest.cli.sql import sql
@@ -30,7 +30,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.profiles.units import parse_period
-from ingest.rules.groups import BadRules, parse_group
+from ingest.rules.groups import InvalidRulesError, parse_group
 from phlareweb.env import Environment
 from tests.django.api.conftest import Site
 from tests.django.api.test_ingest import ingest
@@ -165,7 +165,7 @@ def in_rules(field: str) -> Place:
         rules = f"name: x\n{field}: {json.dumps(text)}\nrules: []"
         try:
             group = parse_group(rules)
-        except BadRules as error:
+        except InvalidRulesError as error:
             return str(error)
         return group.limit if field == "limit" else group.interval_ms * 10**6
 
@@ -218,7 +218,7 @@ def retention_rule(_site: Site, text: str) -> Any:
 def size_for_an_agent(_site: Site, text: str) -> Any:
     """How long the answer of a tool for coding agents may be."""
     try:
-        return read_arguments(Question, {"max_bytes": text}).max_bytes
+        return read_arguments(ToolArguments, {"max_bytes": text}).max_bytes
     except ToolError as error:
         return str(error)
 
@@ -319,8 +319,8 @@ def deletion(_site: Site, text: str) -> Any:
 
 #: The addresses of pushes and queries are tested above, the fields of pages in ``tests/page``.
 TIMES: dict[str, Place] = {
-    "deletion in the admin": lambda _, text: cleaned(MomentField(), text),
-    "expiry in the admin": lambda _, text: _ns(cleaned(SplitMomentField(), [text, ""]), 10**9),
+    "deletion in the admin": lambda _, text: cleaned(TimestampField(), text),
+    "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),
     "manage.py deletions --from": deletion,
     "phlare sql --from": sql_option,
     "coding agent": asked_by_an_agent,

@@ -9,7 +9,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.test import Client
 
-from ingest.administration.types import Outcome, Result
+from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.api.urls import urlpatterns
 from ingest.wiring import processes
 from tests.support.site.office import SILENT, Office, office
@@ -160,17 +160,17 @@ def test_a_user_who_was_switched_off_is_a_stranger(scene: Office) -> None:
 @pytest.mark.parametrize(
     ("outcome", "status", "reason"),
     [
-        (Outcome.NOT_FOUND, 404, "not_found"),
-        (Outcome.CONFLICT, 409, "instance_alive"),
-        (Outcome.NO_ANSWER, 504, "no_answer"),
-        (Outcome.FAILED, 503, "not_finished"),
-        (Outcome.UNAVAILABLE, 503, "ingester_unavailable"),
+        (ActionOutcome.NOT_FOUND, 404, "not_found"),
+        (ActionOutcome.CONFLICT, 409, "instance_alive"),
+        (ActionOutcome.NO_ANSWER, 504, "no_answer"),
+        (ActionOutcome.FAILED, 503, "not_finished"),
+        (ActionOutcome.UNAVAILABLE, 503, "ingester_unavailable"),
     ],
 )
 def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
-    scene: Office, outcome: Outcome, status: int, reason: str
+    scene: Office, outcome: ActionOutcome, status: int, reason: str
 ) -> None:
-    scene.ingesters.answer = Result(outcome, "A sentence.")
+    scene.ingesters.answer = ActionResult(outcome, "A sentence.")
     answer = call(Client(), "POST", f"{ONE}/shutdown", Authorization=f"Bearer {TOKEN}")
     assert answer.status_code == status
     assert (answer.json()["reason"], answer.json()["message"]) == (reason, "A sentence.")
@@ -178,7 +178,7 @@ def test_what_went_wrong_is_a_status_a_reason_and_a_sentence(
 
 
 def test_a_flush_nobody_waits_for_is_accepted(scene: Office) -> None:
-    scene.ingesters.answer = Result(Outcome.ACCEPTED, "It does.")
+    scene.ingesters.answer = ActionResult(ActionOutcome.ACCEPTED, "It does.")
     assert call(Client(), "POST", f"{ONE}/flush", Authorization=f"Bearer {TOKEN}").status_code == 202
 
 

@@ -13,7 +13,7 @@ from django.core.management import call_command
 from django.core.management.base import CommandError
 from django.forms.models import model_to_dict
 
-from ingest.adapters.catalogue_rebuild import Rebuilt, add_unlisted, rebuild_catalogue
+from ingest.adapters.catalogue_rebuild import RebuildResult, add_unlisted, rebuild_catalogue
 from ingest.adapters.identity_records import advance_sequence
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.models import BlockRecord
@@ -69,7 +69,7 @@ def rows() -> dict[str, dict[str, object]]:
     return {row.ulid: model_to_dict(row, exclude=left) for row in BlockRecord.objects.all()}
 
 
-def rebuild(bucket: MemoryBucket) -> Rebuilt:
+def rebuild(bucket: MemoryBucket) -> RebuildResult:
     return rebuild_catalogue(bucket, OrmCatalogue(), lambda keys: keys)
 
 
@@ -85,7 +85,7 @@ def test_after_losing_every_row_a_rebuild_brings_the_same_rows() -> None:
     bucket = uploaded(*(meta(number) for number in range(450)), meta(1000, "anonymous"))
     before = rows()
     BlockRecord.objects.all().delete()
-    assert rebuild(bucket) == Rebuilt(451, (), ())
+    assert rebuild(bucket) == RebuildResult(451, (), ())
     assert rows() == before
     assert len(before) == 451
 
@@ -97,17 +97,17 @@ def test_what_the_catalogue_lacks_is_added_and_nothing_else_is_read(monkeypatch:
     BlockRecord.objects.filter(ulid=meta(8).ulid).update(state=BlockState.GONE)
     read: list[str] = []
     monkeypatch.setattr(bucket, "get", lambda key: read.append(key) or bucket.objects[key])
-    assert add_unlisted(bucket, OrmCatalogue()) == Rebuilt(2, (), ())
+    assert add_unlisted(bucket, OrmCatalogue()) == RebuildResult(2, (), ())
     assert read == [key_of(meta(7)), key_of(meta(300))]
     BlockRecord.objects.filter(ulid=meta(8).ulid).update(state=BlockState.KEPT)
     assert rows() == before
-    assert add_unlisted(bucket, OrmCatalogue()) == Rebuilt(0, (), ())
+    assert add_unlisted(bucket, OrmCatalogue()) == RebuildResult(0, (), ())
 
 
 def test_a_rebuild_of_a_catalogue_that_is_right_changes_nothing() -> None:
     bucket = uploaded(meta(1), meta(2))
     before, identifiers = rows(), set(BlockRecord.objects.values_list("id", "registered_at"))
-    assert rebuild(bucket) == Rebuilt(2, (), ())
+    assert rebuild(bucket) == RebuildResult(2, (), ())
     assert rows() == before
     assert set(BlockRecord.objects.values_list("id", "registered_at")) == identifiers
 

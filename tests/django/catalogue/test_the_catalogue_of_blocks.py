@@ -14,7 +14,7 @@ from django.test.utils import CaptureQueriesContext
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.models import BlockRecord
 from ingest.querier.ports import BlockTotals
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
 
@@ -74,5 +74,5 @@ def test_a_database_that_fails_makes_the_query_try_again_later() -> None:
     assert list(catalogue.blocks("anonymous", 0, 1)) == []
     with connection.cursor() as cursor:
         cursor.execute(f"ALTER TABLE {BlockRecord._meta.db_table} RENAME TO elsewhere")
-    with pytest.raises(Unavailable, match="catalogue"):
+    with pytest.raises(UnavailableError, match="catalogue"):
         catalogue.blocks("anonymous", 0, 1)

@@ -12,10 +12,10 @@ import pytest
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_compaction import OrmCompaction
 from ingest.adapters.orm_retention import OrmRetention
-from ingest.compaction.plan import HOUR_NS, Bounds
-from ingest.compaction.planning import Planning
-from ingest.compaction.ports import Catalogue, HeldSource, Merger
-from ingest.compaction.worker import Compactor, Done, Scratch
+from ingest.compaction.plan import HOUR_NS, PlanLimits
+from ingest.compaction.planning import Planner
+from ingest.compaction.ports import CompactionCatalogue, LocalSource, Merger
+from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.models import BlockRecord
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import COMPACTED, FORMATS, BlockFile, BlockMeta, BlockStats
@@ -55,7 +55,7 @@ class SetMerger:
 
     def merge(
         self,
-        sources: Sequence[HeldSource],
+        sources: Sequence[LocalSource],
         deletions: Sequence[Deletion],
         window_ns: int,
         scratch: Path,
@@ -122,9 +122,11 @@ class Scene:
 
     def plan(self) -> Sequence[int]:
         """Plan, and return the jobs that are sent."""
-        return Planning(self.jobs, Bounds(HOUR_NS, 1 << 20, 50), at_once=1).round()
+        return Planner(self.jobs, PlanLimits(HOUR_NS, 1 << 20, 50), at_once=1).round()
 
-    def run(self, job: int, catalogue: Catalogue | None = None, bucket: Bucket | None = None) -> Done | None:
+    def run(
+        self, job: int, catalogue: CompactionCatalogue | None = None, bucket: Bucket | None = None
+    ) -> JobResult | None:
         scratch = Scratch(self.folder / "scratch", 0, lambda _: self.free_bytes)
         return Compactor(
             catalogue or self.jobs,

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from django.db import transaction
 
-from ingest.compaction.ports import Claim, HeldSource
+from ingest.compaction.ports import Claim, LocalSource
 from ingest.models import BlockRecord, CompactionJob
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import BucketError
@@ -69,7 +69,7 @@ class FusedMerger(SetMerger):
 
     def merge(
         self,
-        sources: Sequence[HeldSource],
+        sources: Sequence[LocalSource],
         deletions: Sequence[Deletion],
         window_ns: int,
         scratch: Path,

@@ -12,11 +12,11 @@ import pytest
 from ingest.adapters.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_compaction import LEASE_SECONDS, MAX_FAILURES
-from ingest.compaction.plan import DAY_NS, HOURS_STAY_NS, Bounds
-from ingest.compaction.planning import Planning
-from ingest.compaction.ports import Claim, HeldSource, Unreadable
+from ingest.compaction.plan import DAY_NS, HOURS_STAY_NS, PlanLimits
+from ingest.compaction.planning import Planner
+from ingest.compaction.ports import Claim, CompactionDatabaseError, LocalSource
 from ingest.models import BlockRecord, CompactionJob
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
@@ -32,13 +32,13 @@ DAYS_NS = HOURS_STAY_NS + DAY_NS
 class Meddling(SetMerger):
     """Lets something happen while a job merges."""
 
-    def __init__(self, happens: Callable[[Sequence[HeldSource]], None]) -> None:
+    def __init__(self, happens: Callable[[Sequence[LocalSource]], None]) -> None:
         super().__init__()
         self.happens = happens
 
     def merge(
         self,
-        sources: Sequence[HeldSource],
+        sources: Sequence[LocalSource],
         deletions: Sequence[Deletion],
         window_ns: int,
         scratch: Path,
@@ -148,7 +148,7 @@ def test_who_has_lost_the_job_to_another_worker_changes_nothing(scene: Scene, re
 def test_the_job_of_a_killed_worker_goes_on_within_a_minute_unless_it_kills_the_next_too(
     scene: Scene, replicas: list[str], settings: Any
 ) -> None:
-    planning = Planning(scene.jobs, Bounds(0, 1 << 20, 50), at_once=1)
+    planning = Planner(scene.jobs, PlanLimits(0, 1 << 20, 50), at_once=1)
     tick_ns = round(settings.INGEST.tick_seconds * 1e9)
 
     def seconds_until_sent() -> float:
@@ -203,7 +203,7 @@ def test_a_worker_goes_on_renewing_its_lease_while_the_database_is_away(scene: S
     class Away(Clocked):
         def renew(self, claim: Claim) -> None:
             tried.release()
-            raise Unreadable("away")
+            raise CompactionDatabaseError("away")
 
     def wait(_: object) -> None:
         assert all(tried.acquire(timeout=30) for _ in range(3))
@@ -238,9 +238,9 @@ def test_after_three_failures_a_job_is_set_aside_for_a_day_and_its_sources_stay(
 
 
 def test_a_damaged_block_is_set_aside_alone(scene: Scene, replicas: list[str]) -> None:
-    def find(sources: Sequence[HeldSource]) -> None:
+    def find(sources: Sequence[LocalSource]) -> None:
         if any(source.meta.ulid == replicas[1] for source in sources):
-            raise BlockDamaged(replicas[1], "stacks.parquet", "is cut off")
+            raise BlockDamagedError(replicas[1], "stacks.parquet", "is cut off")
 
     scene.merger = Meddling(find)
     assert scene.compact() == ["set aside", "done"]
@@ -253,7 +253,7 @@ def test_a_merge_that_lost_something_replaces_nothing(scene: Scene, replicas: li
     class Forgetful(SetMerger):
         def merge(
             self,
-            sources: Sequence[HeldSource],
+            sources: Sequence[LocalSource],
             deletions: Sequence[Deletion],
             window_ns: int,
             scratch: Path,

@@ -19,7 +19,7 @@ from ingest.adapters.rule_shares import rule_shares
 from ingest.administration.types import Actor
 from ingest.compaction.merger import BlockMerger
 from ingest.compaction.plan import DAY_NS, HOUR_NS
-from ingest.compaction.worker import Compactor, Done, Scratch
+from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.reading.messages import ReadOp, ReadRequest, distinct_labels
@@ -59,7 +59,7 @@ class ClockedRetention(OrmMetricRetention):
 class Metrics(Scene):
     """A scene whose blocks are of metrics."""
 
-    def run(self, job: int) -> Done | None:  # type: ignore[override]
+    def run(self, job: int) -> JobResult | None:  # type: ignore[override]
         scratch = Scratch(self.folder / "scratch", 0, lambda _: 1 << 40)
         return Compactor(self.jobs, self.bucket, self.merger, scratch, 3600, series_of=listed_metrics).run(job)
 

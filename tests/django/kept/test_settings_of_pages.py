@@ -13,7 +13,7 @@ from ingest import saved_items
 from ingest.adapters import orm_page_settings
 from ingest.adapters.orm_page_settings import OrmPageSettings
 from ingest.models import PageSetting
-from ingest.saved_items import Setting, Stored
+from ingest.saved_items import SaveResult, Setting
 from ingest.wiring.once import override
 from tests.support.site.fakes import default_settings
 
@@ -57,9 +57,9 @@ def test_a_change_without_a_time_is_of_now(settings_of_pages: OrmPageSettings) -
 
 
 def test_an_older_change_is_refused_and_an_equal_one_replaces(settings_of_pages: OrmPageSettings) -> None:
-    assert settings_of_pages.put("t", Setting("a", "new", 10)) is Stored.DONE
-    assert settings_of_pages.put("t", Setting("a", "old", 9)) is Stored.OLDER
-    assert settings_of_pages.put("t", Setting("a", "same time", 10)) is Stored.DONE
+    assert settings_of_pages.put("t", Setting("a", "new", 10)) is SaveResult.DONE
+    assert settings_of_pages.put("t", Setting("a", "old", 9)) is SaveResult.OLDER
+    assert settings_of_pages.put("t", Setting("a", "same time", 10)) is SaveResult.DONE
     assert settings_of_pages.all("t") == (Setting("a", "same time", 10),)
     call("Set", {"setting": {"name": "a", "value": "new", "modifiedAt": 10}})
     older = call("Set", {"setting": {"name": "a", "value": "old", "modifiedAt": 9}})
@@ -77,10 +77,10 @@ def test_tenants_see_their_own(settings_of_pages: OrmPageSettings) -> None:
 def test_there_are_only_so_many(settings_of_pages: OrmPageSettings, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orm_page_settings, "MAX_SETTINGS", 2)
     assert [settings_of_pages.put("t", Setting(name, "", 1)) for name in "abc"] == [
-        Stored.DONE, Stored.DONE, Stored.FULL
+        SaveResult.DONE, SaveResult.DONE, SaveResult.FULL
     ]  # fmt: skip
-    assert settings_of_pages.put("t", Setting("a", "changed", 2)) is Stored.DONE
-    assert settings_of_pages.put("other", Setting("c", "", 1)) is Stored.DONE
+    assert settings_of_pages.put("t", Setting("a", "changed", 2)) is SaveResult.DONE
+    assert settings_of_pages.put("other", Setting("c", "", 1)) is SaveResult.DONE
 
 
 @pytest.mark.parametrize(
@@ -104,5 +104,5 @@ def test_nothing_named_is_refused(settings_of_pages: OrmPageSettings, method: st
 
 def test_the_longest_name_and_value_are_kept(settings_of_pages: OrmPageSettings) -> None:
     longest = Setting("ñ" * saved_items.MAX_SETTING_NAME_CHARS, "v" * saved_items.MAX_SETTING_VALUE_CHARS, 1)
-    assert settings_of_pages.put("t", longest) is Stored.DONE
+    assert settings_of_pages.put("t", longest) is SaveResult.DONE
     assert settings_of_pages.all("t") == (longest,)

@@ -14,7 +14,7 @@ from django.conf import settings as current
 
 from ingest.adapters.report_records import OrmLedger
 from ingest.models import BlockRecord
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reports.report import Report
 from ingest.reports.usage import WEEK_MS, Period
 from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
@@ -33,7 +33,7 @@ class NoRecords:
     """The state of receivers, which is away."""
 
     def note(self, *_noted: object) -> None:
-        raise Unavailable
+        raise UnavailableError
 
     note_refusal = note
 
@@ -88,7 +88,7 @@ def test_what_did_not_arrive_is_sent_again_an_hour_later_and_what_was_refused_is
 
 def test_a_report_that_cannot_be_made_is_made_later(settings: Any) -> None:
     with chat(settings, TAKEN) as (script, querier):
-        querier.refuse = Unavailable("No ingester answers.")
+        querier.refuse = UnavailableError("No ingester answers.")
         send_weekly(MONDAY_MS)
         querier.refuse = None
         send_weekly(MONDAY_MS + 2 * CLAIM_MS)

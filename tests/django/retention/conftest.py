@@ -12,7 +12,7 @@ from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_retention import OrmRetention
 from ingest.models import BlockRecord, Tenant, column_value
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.retention.service import Retention, Round
+from ingest.retention.service import Retention, RetentionResult
 from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import escape_component
@@ -69,7 +69,7 @@ class Scene:
         setattr(row, PERIOD, column_value(BY_COLUMN[PERIOD], period_ns))
         row.save()
 
-    def round(self, bucket: Bucket | None = None, wall_ns: Callable[[], int] | None = None) -> Round:
+    def round(self, bucket: Bucket | None = None, wall_ns: Callable[[], int] | None = None) -> RetentionResult:
         """Run a round now."""
         clock = lambda: self.now_ns  # noqa: E731
         made = Retention(Clocked(clock), bucket or self.bucket, HELD_NS, DELAY_NS, wall_ns or clock, GRACE_NS)

@@ -14,8 +14,8 @@ from ingest.adapters.orm_retention import OrmRetention
 from ingest.models import AuditEntry, BlockRecord
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.retention_rules import periods_of
-from ingest.retention.plan import Action, BlockState, HeldBlock, Waits, plan_retention
-from ingest.retention.service import ClocksDiffer, Round
+from ingest.retention.plan import BlockState, CatalogueBlock, RetentionAction, StateDelays, plan_retention
+from ingest.retention.service import ClockSkewError, RetentionResult
 from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, START_NS, Scene, folder_of, meta
 
 THIRTY_DAYS = 30 * DAY_NS
@@ -29,7 +29,7 @@ PERIODS = [
 def test_without_a_period_nothing_goes_however_old_it_is(scene: Scene) -> None:
     block = scene.upload(meta(1, 10_000))
     for _ in range(4):
-        assert scene.round() == Round()
+        assert scene.round() == RetentionResult()
         scene.pass_days(2)
     assert scene.readable() == {block.ulid}
 
@@ -37,18 +37,18 @@ def test_without_a_period_nothing_goes_however_old_it_is(scene: Scene) -> None:
 def test_a_block_is_hidden_then_deleted_then_forgotten_and_a_younger_one_stays(scene: Scene) -> None:
     old, young = scene.upload(meta(1, 31)), scene.upload(meta(2, 25))
     scene.keep("ours", THIRTY_DAYS)
-    assert scene.round() == Round(marked=1)
+    assert scene.round() == RetentionResult(marked=1)
     assert scene.readable() == {young.ulid}
     assert len(scene.objects(old)) == 7
     scene.pass_days(0.9)
-    assert scene.round() == Round()
+    assert scene.round() == RetentionResult()
     assert len(scene.objects(old)) == 7
     scene.pass_days(0.1)
-    assert scene.round() == Round(deleted=1, deleted_bytes=600)
+    assert scene.round() == RetentionResult(deleted=1, deleted_bytes=600)
     assert scene.objects(old) == []
     assert scene.states() == {old.ulid: "gone", young.ulid: "kept"}
     scene.pass_days(1)
-    assert scene.round() == Round()
+    assert scene.round() == RetentionResult()
     assert scene.states() == {young.ulid: "kept"}
     assert len(scene.objects(young)) == 7
     assert scene.readable() == {young.ulid}
@@ -69,10 +69,10 @@ def test_a_longer_period_before_the_delay_is_over_brings_everything_back(scene: 
     scene.pass_days(0.99)
     scene.keep("ours", longer_ns)
     scene.pass_days(5)
-    assert scene.round() == Round(unmarked=1)
+    assert scene.round() == RetentionResult(unmarked=1)
     assert scene.readable() == {block.ulid}
     assert len(scene.objects(block)) == 7
-    assert scene.round() == Round()
+    assert scene.round() == RetentionResult()
 
 
 def test_the_default_counts_for_tenants_without_a_period_and_never_for_one_that_keeps_for_ever(scene: Scene) -> None:
@@ -142,7 +142,7 @@ def test_a_row_that_says_something_else_than_its_block_deletes_nothing(
     assert scene.bucket.exists(theirs)
     assert scene.objects(other) == []
     rebuild_catalogue(scene.bucket, OrmCatalogue(), lambda keys: keys)
-    assert scene.round() == Round(unmarked=1)
+    assert scene.round() == RetentionResult(unmarked=1)
     assert scene.readable() == {block.ulid}
 
 
@@ -178,7 +178,7 @@ def test_each_round_that_deleted_something_is_a_line_of_the_audit_log(scene: Sce
 def test_a_clock_that_cannot_be_believed_changes_nothing(scene: Scene) -> None:
     scene.upload(meta(1, 31))
     scene.keep("ours", THIRTY_DAYS)
-    with pytest.raises(ClocksDiffer, match="301 s apart"):
+    with pytest.raises(ClockSkewError, match="301 s apart"):
         scene.round(wall_ns=lambda: scene.now_ns - 301 * 10**9)
     assert set(scene.states().values()) == {"kept"}
 
@@ -240,11 +240,11 @@ def test_the_blocks_a_round_looks_at_are_all_that_a_plan_has_a_step_for(scene: S
             retention_rule=rng.choice(["", '{env="staging"}', '{env="of before"}']),
         )
     records = OrmRetention()
-    waits = Waits(DELAY_NS, GRACE_NS, HELD_NS)
+    waits = StateDelays(DELAY_NS, GRACE_NS, HELD_NS)
     waited = {state: START_NS - waits.of(state) for state in BlockState}
     for periods in PERIODS:
-        everything: list[HeldBlock] = [
-            HeldBlock(
+        everything: list[CatalogueBlock] = [
+            CatalogueBlock(
                 row.ulid, row.tenant, row.prefix, row.min_time_ns, row.max_time_ns, row.size_bytes,
                 BlockState(row.state), row.state_since_ms * 10**6, row.is_superseded, row.level, row.retention_rule,
             )
@@ -255,6 +255,10 @@ def test_the_blocks_a_round_looks_at_are_all_that_a_plan_has_a_step_for(scene: S
         assert len(planned) == len(found)
         expected = plan_retention(everything, periods, START_NS, waits)
         assert {(one.block.ulid, one.action) for one in planned} == {(one.block.ulid, one.action) for one in expected}
-        assert {one.action for one in planned} >= {Action.UNMARK, Action.DELETE, Action.FORGET}, periods
+        assert {one.action for one in planned} >= {
+            RetentionAction.UNMARK,
+            RetentionAction.DELETE,
+            RetentionAction.FORGET,
+        }, periods
         fewer = records.candidates("ours", periods, START_NS, waited, 5)
         assert 10 <= len(fewer) <= 15

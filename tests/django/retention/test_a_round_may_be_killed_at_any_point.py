@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import pytest
 
 from ingest.models import BlockRecord
-from ingest.retention.plan import BlockState, HeldBlock
-from ingest.retention.service import Retention, Unreadable
+from ingest.retention.plan import BlockState, CatalogueBlock
+from ingest.retention.service import Retention, RetentionDatabaseError
 from ingest.storage.files.errors import BucketError
 from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, folder_of, meta
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -37,11 +37,11 @@ class Fused(Clocked):
 
     fuse: Fuse
 
-    def move(self, blocks: Sequence[HeldBlock], to: BlockState, since_ns: int) -> int:
+    def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
         self.fuse.burn()
         return super().move(blocks, to, since_ns)
 
-    def forget(self, block: HeldBlock) -> bool:
+    def forget(self, block: CatalogueBlock) -> bool:
         self.fuse.burn()
         return super().forget(block)
 
@@ -176,9 +176,9 @@ def test_a_database_that_cannot_be_read_deletes_nothing(scene: Scene) -> None:
 
     class Away(Clocked):
         def limits(self, tenant: str) -> object:  # type: ignore[override]
-            raise Unreadable("the database cannot be used: away")
+            raise RetentionDatabaseError("the database cannot be used: away")
 
-    with pytest.raises(Unreadable):
+    with pytest.raises(RetentionDatabaseError):
         Retention(Away(lambda: scene.now_ns), scene.bucket, HELD_NS, DELAY_NS, lambda: scene.now_ns, GRACE_NS).round(
             10**10
         )

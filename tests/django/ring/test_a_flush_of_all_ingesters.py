@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingest.administration.types import Actor, Outcome, Result
+from ingest.administration.types import ActionOutcome, ActionResult, Actor
 from ingest.backup.errors import BackupError
 from ingest.wiring import administration, backup, processes
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, snapshot
@@ -27,9 +27,13 @@ class SlowRing:
     def now_ms(self) -> int:
         return self._now_ms
 
-    def flush(self, actor: Actor, name: str, wait: bool) -> Result:
+    def flush(self, actor: Actor, name: str, wait: bool) -> ActionResult:
         self._now_ms = NOW_MS + 10 * TIMEOUT_MS
-        return Result(Outcome.FAILED, f"{name} failed.") if name in self._failing else Result(Outcome.DONE, "done")
+        return (
+            ActionResult(ActionOutcome.FAILED, f"{name} failed.")
+            if name in self._failing
+            else ActionResult(ActionOutcome.DONE, "done")
+        )
 
 
 def flush_for_a_backup(monkeypatch: pytest.MonkeyPatch, states: str, failing: str) -> None:

@@ -16,8 +16,8 @@ from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.compaction import rollups as making
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import DAY_NS, HOUR_NS, Bounds
-from ingest.compaction.planning import Planning
+from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
+from ingest.compaction.planning import Planner
 from ingest.compaction.rollups import rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
 from ingest.models import Tenant, column_value
@@ -25,14 +25,14 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
-from ingest.profiles.stacks.places import Frame, Place
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.history import HOUR_MS, FunctionHistory, History, HistoryQuery
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.querier.rolled_up import Rollups
+from ingest.querier.rolled_up import RollupQuerier
 from ingest.querier.service import Querier
-from ingest.querier.types import Answer, Selection
+from ingest.querier.types import QueryResult, Selection
 from ingest.reading.blocks import answer_from_blocks
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
 from ingest.retention.service import Retention
@@ -63,7 +63,7 @@ class NoNames:
     def has_any(self, tenants: Sequence[str]) -> bool:
         return False
 
-    def frames(self, tenants: Sequence[str], places: Sequence[Place]) -> Sequence[Sequence[Frame]]:
+    def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> Sequence[Sequence[NativeFrame]]:
         return [() for _ in places]
 
 
@@ -95,10 +95,10 @@ class Scene:
             BlockMerger(self.new_ulid, OrmRetention().limits),
             Scratch(self.folder / "scratch", 0),
             3600,
-            make_rollups or making.Rollups(OrmRollups(), self.bucket, ["version"]).make,
+            make_rollups or making.RollupBuilder(OrmRollups(), self.bucket, ["version"]).make,
         )
         outcomes = []
-        while planned := Planning(jobs, Bounds(HOUR_NS, 1 << 30, 50), at_once=1).round():
+        while planned := Planner(jobs, PlanLimits(HOUR_NS, 1 << 30, 50), at_once=1).round():
             outcomes += [done.outcome for job in planned if (done := compactor.run(job)) is not None]
         return outcomes
 
@@ -126,7 +126,7 @@ class Scene:
     def service(self) -> History:
         return History(OrmRollups(), self.bucket, ["version"], HOUR_MS, lambda: self.now_ns // 1_000_000, 60, lambda: 0)
 
-    def flame_graph(self, first_minute: int, last_minute: int, selector: str = "{}") -> Answer[FlameGraph]:
+    def flame_graph(self, first_minute: int, last_minute: int, selector: str = "{}") -> QueryResult[FlameGraph]:
         """Return the flame graph of the profiles from one minute to another."""
         return self.querier().merge_stacktraces(self.selection(first_minute, last_minute, selector), 0)
 
@@ -139,8 +139,8 @@ class Scene:
     def querier(self) -> Querier:
         """Return what answers questions about the bucket. Ingesters have nothing."""
         catalogue = OrmCatalogue()
-        rollups = Rollups(OrmRollups(), self.bucket, ["version"])
-        gatherer = Gatherer(self, self, catalogue, 1.0, 10_000, deletions=catalogue.deletions, rollups=rollups)
+        rollups = RollupQuerier(OrmRollups(), self.bucket, ["version"])
+        gatherer = QueryFanout(self, self, catalogue, 1.0, 10_000, deletions=catalogue.deletions, rollups=rollups)
         return Querier(gatherer, lambda _: Limits(), lambda: self.now_ns // 1_000_000, NoNames())
 
     def read_set(self, tenant: str) -> ReadSet:

@@ -10,7 +10,7 @@ from ingest.compaction.plan import HOUR_NS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.querier.history import HOUR_MS, HistoryPoint, Span
-from ingest.querier.types import QueryRefused, Unavailable
+from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.parts.interruption import reading_while
@@ -121,14 +121,14 @@ def test_a_bucket_that_is_away_is_no_damage(scene: Scene, small_bytes: int, monk
     monkeypatch.setattr(object_file, "SMALL_BYTES", small_bytes)
     assert scene.totals() == {0: 10}
     is_away = True
-    with pytest.raises(Unavailable, match="away"):
+    with pytest.raises(UnavailableError, match="away"):
         scene.history()
 
 
 def test_a_history_that_was_given_up_ends(scene: Scene) -> None:
     scene.upload([profile(0)])
     scene.compact()
-    with reading_while(lambda: False), pytest.raises(Unavailable, match="stopped waiting"):
+    with reading_while(lambda: False), pytest.raises(UnavailableError, match="stopped waiting"):
         scene.history()
 
 
@@ -178,5 +178,5 @@ def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_delete
 
 
 def test_a_label_that_is_not_kept_is_refused_by_name(scene: Scene) -> None:
-    with pytest.raises(QueryRefused, match=r"label pod\. It keeps: service_name, version\."):
+    with pytest.raises(QueryRejectedError, match=r"label pod\. It keeps: service_name, version\."):
         scene.history(matchers=(Matcher("pod", "=", "1"),))

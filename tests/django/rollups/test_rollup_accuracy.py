@@ -9,7 +9,7 @@ import pytest
 from ingest.adapters.deletion_records import new_deletion, save_deletion
 from ingest.administration.types import Actor
 from ingest.models import BlockRecord, Tenant
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.profiles.labels.selector import parse_selector
 from tests.django.rollups.conftest import HOUR_NS, START_NS, TENANT, Scene, profile
 
@@ -52,7 +52,7 @@ def test_replicas_that_arrive_after_retention_make_their_hour_approximate(compac
         assert result(compacted) == (TOTAL + 45, True)
         assert result(compacted, first_minute=60) == (15, False)
         assert (
-            compacted.querier().costs(compacted.selection(0, 119), CostChoice(CostView.LIBRARIES)).sources.approximate
+            compacted.querier().costs(compacted.selection(0, 119), CostFilter(CostView.LIBRARIES)).sources.approximate
         )
 
 

@@ -9,7 +9,7 @@ import pytest
 from django.db import DatabaseError
 from structlog.testing import capture_logs
 
-from ingest.adapters.tenant_records import Revision, TenantRecords
+from ingest.adapters.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenant_settings import TRUSTED_SECONDS, TenantSettings
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ring.core.shard_sizes import SizeChange
@@ -40,10 +40,10 @@ class Database:
         self.changes += 1
         self.sizes[tenant] = (*self.sizes.get(tenant, ()), SizeChange(self.now_ms + DELAY_MS, size))
 
-    def revision(self) -> Revision:
+    def revision(self) -> SettingsRevision:
         if self.away:
             raise DatabaseError("the server closed the connection")
-        return Revision(self.changes, self.changes, self.now_ms)
+        return SettingsRevision(self.changes, self.changes, self.now_ms)
 
     def load(self) -> TenantRecords:
         self.loads += 1

@@ -9,8 +9,8 @@ import pytest
 from django.test import Client
 
 from ingest.adapters import attention_records
-from ingest.attention.findings import Chart, Finding, Kind
-from ingest.attention.watch import State
+from ingest.attention.findings import Finding, FindingKind, Sparkline
+from ingest.attention.watch import AttentionState
 from ingest.wiring import processes
 from tests.support.site.fakes import FixedInbox
 
@@ -26,11 +26,11 @@ def inbox() -> Iterator[FixedInbox]:
 
 
 def judged(size: float = 10.0, text: str = "shop 1.5 got slower") -> Finding:
-    chart = Chart("share of tax", (None, 0.1, 0.4), "share")
+    chart = Sparkline("share of tax", (None, 0.1, 0.4), "share")
     found = Finding(
-        kind=Kind.RELEASE, subject="shop", text=text, path="/explore?q=a", since_ms=1000, size=size, chart=chart
+        kind=FindingKind.RELEASE, subject="shop", text=text, path="/explore?q=a", since_ms=1000, size=size, chart=chart
     )
-    attention_records.write_state("anonymous", State(judged_ms=time.time_ns() // 1_000_000, hourly=(found,)))
+    attention_records.write_state("anonymous", AttentionState(judged_ms=time.time_ns() // 1_000_000, hourly=(found,)))
     return found
 
 
@@ -53,7 +53,7 @@ def test_before_the_first_profile_it_says_how_to_send_one(client: Client, inbox:
 
 
 def test_nothing_to_say_is_one_line(client: Client, inbox: FixedInbox) -> None:
-    attention_records.write_state("anonymous", State(judged_ms=1))
+    attention_records.write_state("anonymous", AttentionState(judged_ms=1))
     assert "Nothing needs attention." in page(client)
 
 
@@ -78,7 +78,9 @@ def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(clie
 
 
 def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, inbox: FixedInbox) -> None:
-    attention_records.write_state("anonymous", State(judged_ms=1, problem="The limit max_query_length is 1 ms."))
+    attention_records.write_state(
+        "anonymous", AttentionState(judged_ms=1, problem="The limit max_query_length is 1 ms.")
+    )
     found = page(client)
     assert "The profiles cannot be analysed: The limit max_query_length is 1 ms." in found
     assert "Nothing needs attention" not in found

@@ -9,7 +9,7 @@ import pytest
 from django.conf import settings
 from django.test import Client
 
-from ingest.administration.health import HealthChecks, Question
+from ingest.administration.health import ComponentCheck, HealthChecks
 from ingest.wiring import processes
 from ring.core.states import InstanceState
 from tests.django.ui.test_pages import FixedRingView, ring_of
@@ -23,7 +23,8 @@ def refuse() -> str:
 def parts() -> Iterator[None]:
     """A Redis that answers, a bucket that does not, and two ingesters."""
     checks = HealthChecks(
-        [Question("redis", "service", lambda: "version 9"), Question("bucket", "service", refuse)], lambda: 5.0
+        [ComponentCheck("redis", "service", lambda: "version 9"), ComponentCheck("bucket", "service", refuse)],
+        lambda: 5.0,
     )
     ring = FixedRingView(ring_of("ingester-1", "ingester-2"))
     with processes.override(health_checks=checks, ring_view=ring, source_probe=lambda source: ""):

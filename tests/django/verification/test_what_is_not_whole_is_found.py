@@ -18,7 +18,7 @@ from ingest.adapters.orm_verification import OrmVerification, described
 from ingest.adapters.unreadable_blocks import put_back, set_aside
 from ingest.management.commands import verify
 from ingest.models import BlockRecord
-from ingest.retention.plan import BlockState, Waits
+from ingest.retention.plan import BlockState, StateDelays
 from ingest.storage.block.reader import read_meta
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.files.bucket import Bucket, LocalBucket
@@ -57,7 +57,7 @@ def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def use(monkeypatch: pytest.MonkeyPatch, bucket: Bucket) -> None:
-    waits = Waits(delay_ns=HOUR_NS, grace_ns=HOUR_NS, held_ns=HOUR_NS)
+    waits = StateDelays(delay_ns=HOUR_NS, grace_ns=HOUR_NS, held_ns=HOUR_NS)
     monkeypatch.setattr(
         verify, "get_verifier", lambda is_thorough: Verifier(OrmVerification(), bucket, waits, described, is_thorough)
     )

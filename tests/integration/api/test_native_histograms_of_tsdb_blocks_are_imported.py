@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from ingest.importing import tsdb_files
-from ingest.importing.staging import Room
+from ingest.importing.staging import MemoryLimits
 from ingest.importing.tsdb_block import DELETED
 from ingest.profiles.histograms import GAUGE, KEY_BASE
 from ingest.storage.metrics.block import SampleBlock
@@ -71,7 +71,7 @@ def test_integers_floats_gauges_ends_and_deletions(tmp_path: Path, monkeypatch: 
         del sent["coarse"][10:20]
 
     monkeypatch.setattr(tsdb_files, "_BUCKETS_AT_ONCE", 3000)
-    target = Target(tmp_path, room=Room(samples=8000, runs=2))
+    target = Target(tmp_path, room=MemoryLimits(samples=8000, runs=2))
     receipt = target.run(tmp_path / "data" / block.name)
 
     assert (receipt.samples, receipt.left_out) == (4 * SAMPLES - 10 + len(ended) + 1, {DELETED: 10})

@@ -13,7 +13,7 @@ import pytest
 from ingest.adapters.keys import BLOCKS_QUEUE
 from ingest.adapters.redis_sources import RedisSources
 from ingest.querier.ports import BUCKET
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.reading.slices import SLICE_BYTES
 from ingest.storage.parts.interruption import reading_while
@@ -57,7 +57,7 @@ class Asker:
         self._block = BlockRef(block.part_id, block.tenant, block.prefix, SLICE_BYTES)
 
     def ask(self, slices: int) -> ReadReply:
-        """Return the answer; raises Unavailable when he left before."""
+        """Return the answer; raises UnavailableError when he left before."""
         request = ReadRequest(ReadOp.DIGESTS, self._block.tenant, "[]", 0, 2**62, blocks=[self._block])
         (digest,) = self._answer(request).digests
         parts = [PartSelection(digest.part_id, whole=digest.fingerprint)]
@@ -95,6 +95,6 @@ def test_others_are_answered_meanwhile_and_nobody_works_for_those_who_left(
         finally:
             for one in askers:
                 one.leave.set()
-        assert all(isinstance(one.exception(), Unavailable) for one in long)
+        assert all(isinstance(one.exception(), UnavailableError) for one in long)
     wait_for(lambda: not client_of(cluster).llen(BLOCKS_QUEUE), 120, "no message is left")
     assert reads(cluster) - before < len(askers) * SLICES / 2

@@ -18,7 +18,7 @@ from django.test import override_settings
 
 from ingest import tasks
 from ingest.adapters.keys import GENERAL_QUEUE
-from ingest.compaction.rollups import Rollups
+from ingest.compaction.rollups import RollupBuilder
 from ingest.models import CompactionJob
 from ingest.wiring import catalogue, compaction, installation
 from ingest.wiring.once import override
@@ -45,7 +45,7 @@ def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client: redis.Redis) 
         made.upload(PROFILES, f"ingester-{number}")
     for module in (compaction, catalogue, installation):
         monkeypatch.setattr(module, "blocks_bucket", lambda: made.bucket)
-    monkeypatch.setattr(Rollups, "make", lambda *_: None)  # nothing can be summed in these blocks
+    monkeypatch.setattr(RollupBuilder, "make", lambda *_: None)  # nothing can be summed in these blocks
     config = replace(settings.INGEST, data_dir=tmp_path, min_free_disk_bytes=0)
     with override(redis=client, merger=SetMerger()), override_settings(INGEST=config):
         yield made

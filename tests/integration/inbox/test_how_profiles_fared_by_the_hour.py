@@ -8,7 +8,7 @@ import redis
 from ingest.adapters.keys import inbox_hours_key
 from ingest.adapters.redis_inbox import HOURS_KEPT
 from ingest.distributor.types import Outcome
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from tests.integration.inbox.test_inboxes_are_bounded_and_followed import Process
 from tests.integration.ring.conftest import Server
 
@@ -94,5 +94,5 @@ def test_the_counts_end_a_day_after_the_last_push(client: redis.Redis) -> None:
 def test_a_redis_that_is_away_is_said(server: Server, client: redis.Redis) -> None:
     process = Process(client)
     server.kill()
-    with pytest.raises(Unavailable):
+    with pytest.raises(UnavailableError):
         process.inbox.hours("team-a", 0)

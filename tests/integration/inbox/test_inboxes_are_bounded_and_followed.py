@@ -17,7 +17,7 @@ from ingest.adapters.redis_inbox import BUSY_PERIOD_SECONDS, BUSY_ROWS, PERIOD_S
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.buffer import InboxBuffer
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from tests.integration.ring.conftest import Server, eventually
 
 pytestmark = pytest.mark.integration
@@ -181,7 +181,7 @@ def test_without_redis_pushes_are_noted_at_once_and_the_writer_goes_on_afterward
     for number in range(5000):
         process.buffer.note_unread(f"tenant-{number}", "rest", "", 0, Rejection(Reason.BAD_GZIP, "cut off"))
     assert not process.writer.write()
-    with pytest.raises(Unavailable):
+    with pytest.raises(UnavailableError):
         process.inbox.rows("team-a")
     server.start()
     process.push(1)

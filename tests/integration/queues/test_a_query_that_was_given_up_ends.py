@@ -11,13 +11,13 @@ import redis
 
 from ingest.adapters import query_progress
 from ingest.adapters.block_turns import take_turn
-from ingest.adapters.given_up import GivenUpQueries
+from ingest.adapters.given_up import CancelledQueries
 from ingest.adapters.keys import BLOCKS_QUEUE, TURNS_KEY, read_queue
 from ingest.adapters.query_progress import QueryProgress
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_sources import RedisSources, send_reply
 from ingest.querier.ports import BUCKET
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.reading.progress import telling
 from ingest.reading.slices import SLICE_BLOCKS
@@ -33,7 +33,7 @@ REQUEST = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
 def ask(client: redis.Redis, query: UUID) -> object:
     """Ask an ingester and the bucket, neither of which answers."""
     bucket = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
-    with reading_while(GivenUpQueries(client).watch(query)):
+    with reading_while(CancelledQueries(client).watch(query)):
         return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda silent: False)
 
 
@@ -43,15 +43,15 @@ def test_the_asking_process_stops_within_a_second_and_takes_its_requests_back(cl
         wait_for(lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE), 90, "both are asked")
         assert len(client.keys("phlare:payload:*")) == 2
         started = time.monotonic()
-        GivenUpQueries(client).add(QUERY)
-        assert isinstance(asked.exception(30), Unavailable)
+        CancelledQueries(client).add(QUERY)
+        assert isinstance(asked.exception(30), UnavailableError)
         assert time.monotonic() - started < 1.0
     assert client.keys("phlare:payload:*") == []
 
 
 def test_another_query_goes_on(client: redis.Redis) -> None:
-    GivenUpQueries(client).add(UUID(int=8))
-    watch = GivenUpQueries(client).watch(QUERY)
+    CancelledQueries(client).add(UUID(int=8))
+    watch = CancelledQueries(client).watch(QUERY)
     with reading_while(watch):
         replies = RedisSources(client).ask({"ingester-0": REQUEST}, 1.0, lambda silent: False)
     assert not isinstance(replies["ingester-0"], ReadReply)
@@ -72,8 +72,8 @@ def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytes
         asked = pool.submit(ask_bucket)
         for read in (SLICE_BLOCKS, len(blocks)):
             wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
-            taken = take_turn(RedisLine(client))
+            taken = take_turn(PinnedConnection(client))
             assert taken is not None
-            send_reply(RedisLine(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
+            send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
             wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "it is told")
         assert asked.result(30)

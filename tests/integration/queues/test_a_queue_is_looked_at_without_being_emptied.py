@@ -8,7 +8,7 @@ import redis
 from ingest.adapters.celery_messages import parse_task_message, task_message
 from ingest.adapters.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.redis_queues import QueueInfo, RedisQueues
-from ingest.distributor.reroute import QueuesUnreachable
+from ingest.distributor.reroute import QueuesUnreachableError
 from tests.integration.ring.conftest import Server
 
 pytestmark = pytest.mark.integration
@@ -139,5 +139,5 @@ def test_a_redis_that_is_away_is_said_to_be(server: Server, queues: RedisQueues)
         lambda: queues.drop("a"),
         lambda: queues.payloads(["p"]),
     ):
-        with pytest.raises(QueuesUnreachable):
+        with pytest.raises(QueuesUnreachableError):
             call()

@@ -13,11 +13,11 @@ import pytest
 import redis
 
 from ingest.adapters.keys import read_queue
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_sources import RedisSources, send_reply
-from ingest.adapters.unuploaded import KEEP_SECONDS, Unuploaded, publish_oldest
-from ingest.querier.asking import Asking, Group
-from ingest.querier.types import Unavailable
+from ingest.adapters.unuploaded import KEEP_SECONDS, PendingUploads, publish_oldest
+from ingest.querier.asking import QuorumGroup, QuorumReadTracker
+from ingest.querier.types import UnavailableError
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
 from tests.integration.ring.conftest import Server
 
@@ -46,9 +46,9 @@ def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str
             (name, request, reply_to), *_rest = json.loads(base64.b64decode(json.loads(found[1])["body"]))
             asked.append(name)
             if behaviour[source] == ANSWERS:
-                send_reply(RedisLine(client), reply_to, name, ReadReply(rows=ord(name)), request)
+                send_reply(PinnedConnection(client), reply_to, name, ReadReply(rows=ord(name)), request)
             elif behaviour[source] == BREAKS:
-                send_reply(RedisLine(client), reply_to, name, "it broke", request)
+                send_reply(PinnedConnection(client), reply_to, name, "it broke", request)
         client.close()
 
     threads = [threading.Thread(target=serve, args=(source,)) for source in SOURCES]
@@ -63,7 +63,9 @@ def answering(server: Server, behaviour: Mapping[str, str]) -> Iterator[list[str
 
 
 def ask(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: float = 60.0) -> Mapping[str, object]:
-    asking = Asking([Group(source, (source,)) for source in SOURCES], needed=2, hedge_seconds=hedge_seconds)
+    asking = QuorumReadTracker(
+        [QuorumGroup(source, (source,)) for source in SOURCES], needed=2, hedge_seconds=hedge_seconds
+    )
     replies = RedisSources(client).ask_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, asking)
     return {source: reply if isinstance(reply, str) else reply.rows for source, reply in replies.items()}
 
@@ -96,13 +98,13 @@ def test_at_the_deadline_what_is_there_is_the_answer(server: Server, client: red
 
 def test_without_redis_nobody_can_be_asked(server: Server, client: redis.Redis) -> None:
     server.kill()
-    with pytest.raises(Unavailable, match="Redis cannot be reached"):
+    with pytest.raises(UnavailableError, match="Redis cannot be reached"):
         ask(client)
 
 
 def test_the_oldest_data_that_waits_for_the_bucket_is_that_of_any_ingester_of_the_ring(client: redis.Redis) -> None:
     clock = itertools.count(step=KEEP_SECONDS)
-    unuploaded = Unuploaded(client, lambda: next(clock))
+    unuploaded = PendingUploads(client, lambda: next(clock))
     assert unuploaded.oldest_ms(SOURCES) is None
     for instance, oldest_ms in (("a", 300), ("b", 200), ("gone", 100)):
         publish_oldest(client, instance, oldest_ms)

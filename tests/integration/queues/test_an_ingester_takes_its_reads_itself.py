@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from ingest.adapters.celery_messages import task_message
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.task_queue import TaskQueue
 
 pytestmark = pytest.mark.integration
@@ -24,7 +24,7 @@ def test_messages_are_followed_in_their_order_and_a_bad_one_keeps_nobody_waiting
     tasks: dict[str, Callable[..., object]] = {"read": followed.put, "fail": fail}
     client.lpush("reads", task_message("read", [1], "reads"), b"no message", task_message("unknown", [], "reads"))
     client.lpush("reads", task_message("fail", [2], "reads"), task_message("read", [3], "reads"))
-    taking = TaskQueue(RedisLine(client), "reads", tasks)
+    taking = TaskQueue(PinnedConnection(client), "reads", tasks)
     taking.start()
     try:
         assert [followed.get(timeout=30) for _ in range(2)] == [1, 3]

@@ -15,14 +15,14 @@ from structlog.testing import capture_logs
 
 from ingest.adapters.celery_messages import parse_task_message
 from ingest.adapters.keys import GENERAL_QUEUE, RECEIVERS_KEY
-from ingest.adapters.receiver_records import TEST_TASK, Kind, Subject
+from ingest.adapters.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind
 from ingest.wiring import processes, receivers
 from tests.support.clients.scripted_server import Answer, Script, serving
 
 pytestmark = pytest.mark.integration
 
 PASSWORD = "hunter-2"
-TAXES = Subject("team-a", "SlowTaxes")
+TAXES = NotificationSubject("team-a", "SlowTaxes")
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def carry_out_one(client: redis.Redis) -> None:
 def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, client: redis.Redis) -> None:
     assert receivers.listed() is None
     receivers.announce()
-    (endpoint,) = receivers.endpoints(Kind.WEBHOOK)
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
     with capture_logs() as lines:
         for _ in range(3):
             receivers.get_sender().deliver(endpoint, TAXES, {})
@@ -78,10 +78,10 @@ def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, 
 
 
 def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script, client: redis.Redis) -> None:
-    other = Subject("team-a", "Busy")
+    other = NotificationSubject("team-a", "Busy")
     chat.answers = [Answer(status, "so") for status in (400, 200, 400, 200, 200)]
     receivers.announce()
-    (endpoint,) = receivers.endpoints(Kind.WEBHOOK)
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
     with capture_logs() as lines:
         for subject in (TAXES, other, TAXES, other):
             receivers.get_sender().deliver(endpoint, subject, {})

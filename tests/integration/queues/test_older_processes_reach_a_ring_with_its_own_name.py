@@ -10,7 +10,7 @@ import pytest
 import redis
 
 from ingest.adapters.celery_messages import task_message
-from ingest.adapters.earlier_queues import EarlierQueues
+from ingest.adapters.earlier_queues import LegacyQueues
 from ingest.adapters.keys import UNUPLOADED_KEY, acks_key, new_name, payload_key, reply_key, write_queue
 from ingest.adapters.orphans import Orphans
 from ingest.adapters.redis_queues import RedisQueues
@@ -35,11 +35,11 @@ def message(reply_to: str, number: int = 0) -> bytes:
 
 
 @pytest.fixture
-def earlier(client: redis.Redis) -> EarlierQueues:
-    return EarlierQueues(client, "prod/", KEEP_SECONDS, [OURS])
+def earlier(client: redis.Redis) -> LegacyQueues:
+    return LegacyQueues(client, "prod/", KEEP_SECONDS, [OURS])
 
 
-def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: EarlierQueues) -> None:
+def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: LegacyQueues) -> None:
     pushes = [message(acks_key("0a1b"), number) for number in range(250)]
     waiting = [*pushes, message(reply_key("0a1b")), task_message("ingest.maintain", [False], EARLIER)]
     client.lpush(EARLIER, *waiting)
@@ -48,7 +48,7 @@ def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: Earl
     assert not client.exists(EARLIER)
 
 
-def test_messages_that_name_a_ring_stay_and_hide_none_behind_them(client: redis.Redis, earlier: EarlierQueues) -> None:
+def test_messages_that_name_a_ring_stay_and_hide_none_behind_them(client: redis.Redis, earlier: LegacyQueues) -> None:
     foreign = [*(message(acks_key(new_name()), number) for number in range(150)), b"no message"]
     client.lpush(EARLIER, *foreign, message(reply_key("0a1b")))
     assert earlier.take([OURS]) == 1
@@ -56,7 +56,7 @@ def test_messages_that_name_a_ring_stay_and_hide_none_behind_them(client: redis.
 
 
 def test_nothing_is_taken_from_a_cluster_with_the_default_name_until_its_pushes_have_expired(
-    client: redis.Redis, earlier: EarlierQueues
+    client: redis.Redis, earlier: LegacyQueues
 ) -> None:
     store = RedisRingStore(client, DEFAULT_NAME)
     assert store.publish(Instance("a", EARLIER, "", InstanceState.ACTIVE, (1,), registered_ms=1), None, "it starts")
@@ -66,19 +66,17 @@ def test_nothing_is_taken_from_a_cluster_with_the_default_name_until_its_pushes_
     earlier.take_marks(["a"])
     assert earlier.take([OURS]) == 0
     assert client.zscore(UNUPLOADED_KEY, "a") == 5
-    assert EarlierQueues(client, "prod/", keep_seconds=0).take([OURS]) == 1
+    assert LegacyQueues(client, "prod/", keep_seconds=0).take([OURS]) == 1
 
 
-def test_it_is_known_since_when_an_ingester_that_is_down_holds_data(
-    client: redis.Redis, earlier: EarlierQueues
-) -> None:
+def test_it_is_known_since_when_an_ingester_that_is_down_holds_data(client: redis.Redis, earlier: LegacyQueues) -> None:
     client.zadd(UNUPLOADED_KEY, {"a": 5, "somebody": 6})
     earlier.take_marks(["a", "b"])
     assert client.zrange(f"prod/{UNUPLOADED_KEY}", 0, -1, withscores=True) == [(b"a", 5.0)]
     assert client.zrange(UNUPLOADED_KEY, 0, -1) == [b"somebody"]
 
 
-def test_a_thread_takes_what_comes(client: redis.Redis, earlier: EarlierQueues) -> None:
+def test_a_thread_takes_what_comes(client: redis.Redis, earlier: LegacyQueues) -> None:
     earlier.start()
     try:
         for number in range(3):
@@ -89,7 +87,7 @@ def test_a_thread_takes_what_comes(client: redis.Redis, earlier: EarlierQueues) 
 
 
 def test_what_is_left_for_an_ingester_that_is_gone_is_taken_to_be_rerouted(
-    client: redis.Redis, earlier: EarlierQueues
+    client: redis.Redis, earlier: LegacyQueues
 ) -> None:
     ring = RingClient(client, RingConfig(name="prod"))
     for instance in ("a", "gone"):

@@ -7,7 +7,7 @@ import redis
 
 from ingest.adapters.keys import write_times_key
 from ingest.adapters.write_times import WriteTimes
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 
 pytestmark = pytest.mark.integration
 
@@ -51,5 +51,5 @@ def test_what_redis_did_not_take_is_noted_later(client: redis.Redis) -> None:
 
 
 def test_nothing_is_guessed_while_redis_is_away() -> None:
-    with pytest.raises(Unavailable):
+    with pytest.raises(UnavailableError):
         WriteTimes(redis.Redis(unix_socket_path="/nowhere", retry=None), lambda: 0.0).since("shop", 0)

@@ -6,18 +6,18 @@ import pytest
 import redis
 
 from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from tests.integration.ring.conftest import Server
 
 pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
-def line(server: Server) -> RedisLine:
-    return RedisLine(redis_client(f"unix://{server.socket}", 5.0, 5.0))
+def line(server: Server) -> PinnedConnection:
+    return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
 
 
-def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: RedisLine) -> None:
+def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: PinnedConnection) -> None:
     stored, refused, found = line.ask_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
     assert isinstance(refused, redis.ResponseError)
@@ -26,13 +26,13 @@ def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: RedisL
     assert line.ask(("GET", "key")) == [b"\x00\xff"]
 
 
-def test_a_connection_that_the_server_closed_is_made_again(line: RedisLine, client: redis.Redis) -> None:
+def test_a_connection_that_the_server_closed_is_made_again(line: PinnedConnection, client: redis.Redis) -> None:
     line.ask(("SET", "key", "here"))
     client.execute_command("CLIENT", "KILL", "TYPE", "normal")
     assert line.ask(("GET", "key")) == [b"here"]
 
 
-def test_without_a_server_it_says_so_and_goes_on_with_the_next(line: RedisLine, server: Server) -> None:
+def test_without_a_server_it_says_so_and_goes_on_with_the_next(line: PinnedConnection, server: Server) -> None:
     line.ask(("PING",))
     server.kill()
     with pytest.raises(redis.ConnectionError):

@@ -14,13 +14,13 @@ from ingest.adapters.block_cache import BlockCache
 from ingest.adapters.block_turns import Slice, take_turn
 from ingest.adapters.celery_messages import parse_task_message
 from ingest.adapters.keys import BLOCKS_QUEUE, payload_key, reply_key
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_sources import RedisSources
 from ingest.adapters.workers import BlockWorker, ReadOutcome
 from ingest.querier.ports import BUCKET
 from ingest.reading.messages import BlockRef, ReadOp, ReadRequest, encode_request
 from ingest.reading.slices import LIGHT_TIMES, SLICE_BLOCKS
-from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.head.head import Head
 from ingest.storage.head.view import HeadView
 from tests.support.reading.compacting_cluster import profile
@@ -34,7 +34,7 @@ BLOCKS_A_SLICE = LIGHT_TIMES * SLICE_BLOCKS
 class Unwritten(HeadView):
     """Stands in for a block, and keeps no answers."""
 
-    answers = KeptAnswers(0)
+    answers = BlockResultCache(0)
 
 
 class Cache:
@@ -137,13 +137,13 @@ def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, wo
 def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sent, ask_each = [], RedisLine.ask_each
+    sent, ask_each = [], PinnedConnection.ask_each
 
     def noting(line, *commands, **options):
         sent.append([command[0] for command in commands])
         return ask_each(line, *commands, **options)
 
-    monkeypatch.setattr(RedisLine, "ask_each", noting)
+    monkeypatch.setattr(PinnedConnection, "ask_each", noting)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     RedisSources(client).ask({BUCKET: request}, 0.3, lambda silent: False)
     assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
@@ -178,4 +178,4 @@ def test_workers_that_know_no_turns_find_a_call_for_every_slice(client: redis.Re
         Slice(*(parse_task_message(raw) or ("", []))[1]).request_name for raw in client.lrange(BLOCKS_QUEUE, 0, -1)
     }
     assert {payload_key(name).encode() for name in called} >= set(client.keys("phlare:payload:*"))
-    assert take_turn(RedisLine(client)) is not None
+    assert take_turn(PinnedConnection(client)) is not None

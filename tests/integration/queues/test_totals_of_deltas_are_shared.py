@@ -7,7 +7,7 @@ import redis
 
 from ingest.adapters.keys import totals_key
 from ingest.adapters.redis_totals import RedisTotals
-from ingest.distributor.deltas import KEEP_SECONDS, TotalsAway
+from ingest.distributor.deltas import KEEP_SECONDS, TotalsUnavailableError
 
 pytestmark = pytest.mark.integration
 
@@ -30,7 +30,7 @@ def test_a_total_from_another_run_of_redis_is_lost(client: redis.Redis) -> None:
 
 def test_nothing_is_guessed_while_redis_is_away() -> None:
     away = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
-    with pytest.raises(TotalsAway):
+    with pytest.raises(TotalsUnavailableError):
         away.read("team-a", ["0"])
-    with pytest.raises(TotalsAway):
+    with pytest.raises(TotalsUnavailableError):
         away.swap("team-a", [("0", b"", b"new")])

@@ -10,7 +10,7 @@ from ingest.adapters import redis_publisher
 from ingest.adapters.keys import payload_key, write_queue
 from ingest.adapters.redis_acks import AckReader, ack_commands
 from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_memory import HINTS_BELOW, PUSHES_BELOW, RedisMemory, share_of
 from ingest.adapters.redis_publisher import RedisPublisher
 from ingest.distributor.ports import Batch
@@ -71,7 +71,7 @@ def test_a_payload_goes_once_its_answer_was_read(
     reader.start()
     try:
         stored = Ack("batch0", "a", {"batch0.0": bytes([AckCode.STORED])})
-        RedisLine(client).ask(*ack_commands([("phlare:acks:me", stored)]))
+        PinnedConnection(client).ask(*ack_commands([("phlare:acks:me", stored)]))
         eventually(lambda: not client.exists(payload_key("batch0.0")), "it is dropped")
         assert client.exists(payload_key("batch1.0")), "the other is still wanted"
     finally:

@@ -14,14 +14,14 @@ from ingest.adapters.keys import write_queue
 from ingest.adapters.push_queue import PushQueue
 from ingest.adapters.redis_acks import AckReader
 from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_memory import RedisMemory
 from ingest.adapters.redis_publisher import RedisPublisher
 from ingest.distributor.batcher import Batcher, PushWait, Write
 from ingest.distributor.ports import ReplicaSet
 from ingest.ingester.committer import Committer
 from ingest.profiles.record.acks import AckCode
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 from tests.integration.ring.conftest import Server
 
 pytestmark = pytest.mark.integration
@@ -59,7 +59,7 @@ def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
         stack.callback(reader.close)
         for one in instances:
             committer = Committer(one, Log(), lambda codes: None, lambda error: None)
-            queue = PushQueue(RedisLine(client()), write_queue(one), committer.commit)
+            queue = PushQueue(PinnedConnection(client()), write_queue(one), committer.commit)
             queue.start()
             stack.callback(queue.close)
         yield batcher
@@ -74,7 +74,7 @@ def commands_a_batch(server: Server, client: redis.Redis, copies: int, writes: i
             sent = [Write(b"record", replicas, wait) for _ in range(writes)]
             assert batcher.submit(sent)
             assert batcher.wait(wait, 30)
-            assert {write.verdict for write in sent} == {Verdict.OK}
+            assert {write.verdict for write in sent} == {QuorumOutcome.OK}
             if not number:
                 before = int(client.info("stats")["total_commands_processed"])
         return (int(client.info("stats")["total_commands_processed"]) - before) / BATCHES

@@ -10,7 +10,7 @@ import pytest
 import redis
 
 from ingest.adapters.keys import RETENTION_KEY
-from ingest.retention.service import Round
+from ingest.retention.service import RetentionResult
 from ingest.wiring import processes, retention
 from tests.integration.ring.conftest import Server
 
@@ -22,19 +22,19 @@ class Counted:
 
     def __init__(self) -> None:
         self.rounds = 0
-        self.meanwhile: list[Round | None] = []
+        self.meanwhile: list[RetentionResult | None] = []
 
-    def round(self, budget_ns: int) -> Round:
+    def round(self, budget_ns: int) -> RetentionResult:
         self.rounds += 1
         self.meanwhile.append(retention.retain())
-        return Round()
+        return RetentionResult()
 
 
 class Idle:
     """Stands for the same of roll-ups and metrics: has nothing to do."""
 
-    def round(self, budget_ns: int) -> Round:
-        return Round()
+    def round(self, budget_ns: int) -> RetentionResult:
+        return RetentionResult()
 
 
 @pytest.fixture
@@ -49,8 +49,8 @@ def client() -> Iterator[redis.Redis]:
 def test_a_round_keeps_others_away_until_it_ends(client: redis.Redis) -> None:
     counted = Counted()
     with processes.override(redis=client, retention=counted, rollup_retention=Idle(), metric_retention=Idle()):
-        assert retention.retain() == Round()
-        assert retention.retain() == Round()
+        assert retention.retain() == RetentionResult()
+        assert retention.retain() == RetentionResult()
     assert (counted.rounds, counted.meanwhile) == (2, [None, None])
     assert not client.exists(RETENTION_KEY)
 
@@ -62,7 +62,7 @@ def test_the_turn_of_a_worker_that_was_killed_ends_by_itself(client: redis.Redis
         assert retention.retain() is None
         assert 0 < client.pttl(RETENTION_KEY) <= retention.LOCK_SECONDS * 1000
         client.pexpire(RETENTION_KEY, 0)
-        assert retention.retain() == Round()
+        assert retention.retain() == RetentionResult()
 
 
 def test_without_redis_nothing_is_run(client: redis.Redis) -> None:

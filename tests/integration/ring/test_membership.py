@@ -11,7 +11,7 @@ import pytest
 from ring.client import RingClient
 from ring.core.replication import ReplicaSet
 from ring.core.states import WRITE, InstanceState
-from ring.errors import NotReady, RingConfigError
+from ring.errors import NotReadyError, RingConfigError
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
 from tests.integration.ring.conftest import Cluster, Server, eventually, wait_until_active
@@ -231,7 +231,7 @@ def test_a_start_without_redis_waits_for_it(cluster: Cluster) -> None:
     member = cluster.member("a")
     eventually(lambda: member.failures > 0, "it tries")
     assert member.state is None
-    with pytest.raises(NotReady, match="was not ready"):
+    with pytest.raises(NotReadyError, match="was not ready"):
         reader.wait_until_ready(0.05)
     cluster.server.start()
     wait_until_active(member, 10)

@@ -11,7 +11,7 @@ import redis
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.entry import decode_entry, encode_entry
-from ring.errors import EntryDamaged
+from ring.errors import EntryDamagedError
 from ring.redis_store import HISTORY_ENTRIES, RedisRingStore
 from tests.integration.ring.conftest import Server
 
@@ -216,7 +216,7 @@ def test_a_client_that_decodes_answers_reads_the_same(store: RedisRingStore, ser
     ],
 )
 def test_an_entry_without_a_known_state_or_with_impossible_tokens_is_damaged(text: str) -> None:
-    with pytest.raises(EntryDamaged, match="of a cannot be read"):
+    with pytest.raises(EntryDamagedError, match="of a cannot be read"):
         decode_entry("a", text, 0)
 
 

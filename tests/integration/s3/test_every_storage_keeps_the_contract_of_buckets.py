@@ -13,7 +13,7 @@ from ingest.adapters import s3_blocks
 from ingest.adapters.s3_blocks import S3Blocks
 from ingest.adapters.storages_bucket import StorageBucket
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import BucketError, InvalidKey, NotFound
+from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
 from tests.support.cluster.s3_server import PAGE_KEYS, S3Server
 
 pytestmark = pytest.mark.integration
@@ -88,7 +88,7 @@ def test_what_is_not_there_is_not_found(bucket: Bucket, key: str, tmp_path: Path
         lambda key: bucket.read(key, 0, 1),
         lambda key: bucket.download(key, tmp_path / "out"),
     ):
-        with pytest.raises(NotFound) as caught:
+        with pytest.raises(ObjectNotFoundError) as caught:
             read(key)
         assert not caught.value.transient
     assert not (tmp_path / "out").exists()
@@ -134,20 +134,20 @@ def test_a_key_that_could_leave_its_place_is_refused(bucket: Bucket, tmp_path: P
     )
     for key in ("", "/a", "a/", "a//b", "..", "a/../b", ".hidden", "a/.tmp", "a\\b", "/etc/passwd"):
         for call in calls:
-            with pytest.raises(InvalidKey):
+            with pytest.raises(InvalidKeyError):
                 call(key)
 
 
 def test_a_prefix_cannot_lead_outside(bucket: Bucket) -> None:
     for prefix in ("../", "a/../../", "/etc/"):
-        with pytest.raises(InvalidKey):
+        with pytest.raises(InvalidKeyError):
             list(bucket.list(prefix))
 
 
 def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
     with pytest.raises(BucketError) as caught:
         bucket.put("t/a", tmp_path / "absent")
-    assert not isinstance(caught.value, NotFound)
+    assert not isinstance(caught.value, ObjectNotFoundError)
     assert not caught.value.transient
     assert list(bucket.list("")) == []
 
@@ -177,7 +177,7 @@ def test_a_server_that_is_away_may_come_back_and_one_that_refuses_will_not(s3: S
         with pytest.raises(BucketError) as caught:
             call()
         assert caught.value.transient
-        assert not isinstance(caught.value, NotFound), "a server that is away says nothing of the object"
+        assert not isinstance(caught.value, ObjectNotFoundError), "a server that is away says nothing of the object"
     s3.gate.open()
     assert bucket.get("t/a") == b"x"
     elsewhere = StorageBucket(S3Blocks(**{**s3.options(), "bucket_name": "no-such-bucket"}))

@@ -14,7 +14,7 @@ from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import ingester_status_key, payload_key, read_queue, write_queue
 from ingest.adapters.redis_acks import WireAck
 from ingest.adapters.redis_orders import RedisIngesters
-from ingest.administration.types import Order, Outcome
+from ingest.administration.types import ActionOutcome, IngesterCommand
 from ingest.profiles.record.acks import AckCode
 from ring.redis_store import RedisRingStore
 from tests.integration.worker.conftest import Machine, Worker
@@ -64,17 +64,17 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
     machine.settings["PHLARE_RING_UNREGISTER_ON_SHUTDOWN"] = "0"
     first = started(machine)
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, Order.GET_PREPARED, SECONDS).details == {"state": "unset"}
-    outcomes = [ingesters.tell(ID, Order.PREPARE_SHUTDOWN, SECONDS).outcome for _ in range(2)]
-    assert outcomes == [Outcome.DONE, Outcome.UNCHANGED]
+    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
+    outcomes = [ingesters.tell(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS).outcome for _ in range(2)]
+    assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
     first.process.kill()
     first.process.wait()
     second = started(machine)
-    assert ingesters.tell(ID, Order.GET_PREPARED, SECONDS).details == {"state": "set"}
-    outcomes = [ingesters.tell(ID, Order.CANCEL_SHUTDOWN, SECONDS).outcome for _ in range(2)]
-    assert outcomes == [Outcome.DONE, Outcome.UNCHANGED]
-    assert ingesters.tell(ID, Order.GET_PREPARED, SECONDS).details == {"state": "unset"}
-    ingesters.tell(ID, Order.PREPARE_SHUTDOWN, SECONDS)
+    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "set"}
+    outcomes = [ingesters.tell(ID, IngesterCommand.CANCEL_SHUTDOWN, SECONDS).outcome for _ in range(2)]
+    assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
+    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
+    ingesters.tell(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS)
     stopped(second)
     assert entry(client) is None, "it unregistered although its settings keep it"
     assert token_files(machine) == []
@@ -84,9 +84,9 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
 def test_whether_a_stop_unregisters_is_switched_while_it_runs(machine: Machine, client: redis.Redis) -> None:
     worker = started(machine)
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, Order.GET_UNREGISTER, SECONDS).details == {"unregister": True}
-    assert ingesters.tell(ID, Order.KEEP_REGISTERED, SECONDS).outcome is Outcome.DONE
-    assert ingesters.tell(ID, Order.KEEP_REGISTERED, SECONDS).outcome is Outcome.UNCHANGED
+    assert ingesters.tell(ID, IngesterCommand.GET_UNREGISTER, SECONDS).details == {"unregister": True}
+    assert ingesters.tell(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.tell(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.UNCHANGED
     stopped(worker)
     assert entry(client) is not None
     assert entry(client).state == "LEAVING"
@@ -98,11 +98,11 @@ def test_a_shutdown_leaves_the_ring_and_the_process_stays_takes_nothing_and_is_n
     worker = started(machine)
     wait_for(lambda: ready_reason(client) == "", 60, "it says that it is ready")
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, Order.SHUTDOWN, SECONDS).outcome is Outcome.DONE
+    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
     assert entry(client) is None
     assert worker.process.poll() is None
     wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), 60, "it says that it has left")
-    assert ingesters.tell(ID, Order.SHUTDOWN, SECONDS).outcome is Outcome.UNCHANGED
+    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.UNCHANGED
     client.set(payload_key("late.0"), b"anything")
     queue = write_queue(ID)
     client.lpush(queue, task_message("ingest.write", ["late", "phlare:acks:test", ["late.0"]], queue))
@@ -116,21 +116,21 @@ def test_a_shutdown_leaves_the_ring_and_the_process_stays_takes_nothing_and_is_n
 def test_a_restart_ends_only_a_process_that_was_shut_down(machine: Machine, client: redis.Redis) -> None:
     worker = started(machine)
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, Order.RESTART, SECONDS).outcome is Outcome.UNCHANGED
-    assert ingesters.tell(ID, Order.SHUTDOWN, SECONDS).outcome is Outcome.DONE
-    assert ingesters.tell(ID, Order.RESTART, SECONDS).outcome is Outcome.ACCEPTED
+    assert ingesters.tell(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.UNCHANGED
+    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.tell(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.ACCEPTED
     assert worker.end() == 0
 
 
 def test_an_order_whose_asker_gave_up_is_never_carried_out(machine: Machine, client: redis.Redis) -> None:
     ingesters = RedisIngesters(client)
-    given_up = ingesters.tell(ID, Order.SHUTDOWN, 0.3)
-    assert given_up.outcome is Outcome.NO_ANSWER
+    given_up = ingesters.tell(ID, IngesterCommand.SHUTDOWN, 0.3)
+    assert given_up.outcome is ActionOutcome.NO_ANSWER
     assert "was withdrawn" in given_up.message
     assert client.llen(read_queue(ID)) == 1, "the message waits for an ingester"
     worker = started(machine)
     wait_for(lambda: client.llen(read_queue(ID)) == 0, 60, "the message is taken")
-    assert ingesters.tell(ID, Order.GET_PREPARED, SECONDS).outcome is Outcome.DONE
+    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
     wait_for(lambda: entry(client) is not None, 60, "it joins the ring")
     assert "ingester_ordered" not in [event["event"] for event in worker.events() if event.get("order") == "shutdown"]
 
@@ -138,5 +138,5 @@ def test_an_order_whose_asker_gave_up_is_never_carried_out(machine: Machine, cli
 def test_a_flush_can_be_waited_for(machine: Machine, client: redis.Redis) -> None:
     started(machine)
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, Order.FLUSH, SECONDS).outcome is Outcome.ACCEPTED
-    assert ingesters.tell(ID, Order.FLUSH_AND_WAIT, SECONDS).outcome is Outcome.DONE
+    assert ingesters.tell(ID, IngesterCommand.FLUSH, SECONDS).outcome is ActionOutcome.ACCEPTED
+    assert ingesters.tell(ID, IngesterCommand.FLUSH_AND_WAIT, SECONDS).outcome is ActionOutcome.DONE

@@ -14,7 +14,7 @@ from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import payload_key, write_queue
 from ingest.adapters.redis_acks import WireAck
 from ingest.adapters.redis_orders import RedisIngesters
-from ingest.administration.types import Order, Outcome
+from ingest.administration.types import ActionOutcome, IngesterCommand
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ring.core.states import InstanceState
@@ -84,7 +84,7 @@ def test_flushing_and_leaving_are_two_settings(
 def test_a_prepared_shutdown_that_cannot_upload_stays_prepared(machine: Machine, client: redis.Redis) -> None:
     break_the_bucket(machine)
     worker = started_with_a_profile(machine, client)
-    RedisIngesters(client).tell(ID, Order.PREPARE_SHUTDOWN, 60)
+    RedisIngesters(client).tell(ID, IngesterCommand.PREPARE_SHUTDOWN, 60)
     assert state_after_stop(worker, client) is InstanceState.LEAVING
     assert (machine.folder / "data" / "ingesters" / ID / "prepare-shutdown").exists(), "the next stop tries again"
     assert list((machine.folder / "data" / "ring").iterdir()), "and it comes back as itself"
@@ -94,9 +94,9 @@ def test_a_shutdown_that_cannot_upload_says_so_and_can_be_repeated(machine: Mach
     break_the_bucket(machine)
     worker = started_with_a_profile(machine, client)
     for _ in range(2):
-        result = RedisIngesters(client).tell(ID, Order.SHUTDOWN, 60)
-        assert result.outcome is Outcome.FAILED
+        result = RedisIngesters(client).tell(ID, IngesterCommand.SHUTDOWN, 60)
+        assert result.outcome is ActionOutcome.FAILED
         assert "stays in the ring" in result.message
     (machine.folder / "file").unlink()
-    assert RedisIngesters(client).tell(ID, Order.SHUTDOWN, 60).outcome is Outcome.DONE
+    assert RedisIngesters(client).tell(ID, IngesterCommand.SHUTDOWN, 60).outcome is ActionOutcome.DONE
     assert state_after_stop(worker, client) is None

@@ -8,7 +8,7 @@ from typing import Any
 
 from playwright.sync_api import Page, Route
 
-from ingest.administration.facts import Facts, Service
+from ingest.administration.facts import HealthFacts, Service
 from ingest.administration.verdict import judge
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
@@ -35,7 +35,7 @@ def ring_document(
     """Return the document with tokens; ``said`` is what single ingesters say of themselves."""
     document = ring_status(snapshot, NOW_MS, "ingesters", 7, stale_seconds).as_json()
     missing = {Service.REDIS: NOW_MS - round(1000 * stale_seconds)} if stale_seconds else {}
-    verdict = judge(Facts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing))
+    verdict = judge(HealthFacts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing))
     document |= {"verdict": verdict.as_json(), "problems": verdict.problems}
     tokens = {one.id: list(one.tokens) for one in snapshot.instances}
     for number, row in enumerate(document["instances"]):

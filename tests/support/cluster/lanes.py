@@ -10,12 +10,12 @@ import redis
 
 from ingest.adapters.keys import acks_key, new_name, write_queue
 from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.queue_redises import QueueRedises
+from ingest.adapters.queue_redises import RedisShardMonitor
 from ingest.adapters.redis_acks import AckReader
 from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_line import RedisLine
+from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_publisher import RedisPublisher
-from ingest.adapters.spread_publisher import MAX_WAITING_BYTES, Lane, SpreadPublisher
+from ingest.adapters.spread_publisher import MAX_WAITING_BYTES, RedisShard, ShardedPublisher
 from ingest.distributor.batcher import Batcher, PushWait, Write
 from ingest.distributor.ports import ReplicaSet
 from ingest.ingester.committer import Committer
@@ -43,7 +43,7 @@ class Lanes:
         ring = RingDesc.of(
             Instance(one, write_queue(one), "", InstanceState.ACTIVE, queue_redis=name) for one, name in placed.items()
         )
-        self.redises = QueueRedises({name: self.client(name) for name in urls}, 1 << 30, lambda: ring)
+        self.redises = RedisShardMonitor({name: self.client(name) for name in urls}, 1 << 30, lambda: ring)
 
     def client(self, name: str) -> redis.Redis:
         """Return a new client of a Redis."""
@@ -56,8 +56,10 @@ class Lanes:
             name: RedisPublisher(self.client(name), acks_key(new_name()), 600, 1000, memory)
             for name, memory in memories.items()
         }
-        lanes = {name: Lane(name, publishers[name], memory, max_waiting_bytes) for name, memory in memories.items()}
-        made = Batcher(SpreadPublisher(lanes, self.redises.name_for), new_name, time.monotonic, 1 << 28, 600)
+        lanes = {
+            name: RedisShard(name, publishers[name], memory, max_waiting_bytes) for name, memory in memories.items()
+        }
+        made = Batcher(ShardedPublisher(lanes, self.redises.name_for), new_name, time.monotonic, 1 << 28, 600)
         for name, lane in lanes.items():
             lane.start(made)
             self._stack.callback(lane.close)
@@ -72,7 +74,7 @@ class Lanes:
         queues = []
         for one in instances:
             committer = Committer(one, Log(), lambda codes: None, lambda error: None)
-            line = RedisLine(self.client(self.redises.name_for(one)))
+            line = PinnedConnection(self.client(self.redises.name_for(one)))
             queues.append(PushQueue(line, write_queue(one), committer.commit))
             queues[-1].start()
             self._stack.callback(queues[-1].close)

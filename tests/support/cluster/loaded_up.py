@@ -27,7 +27,7 @@ from ingest.profiles import kernel_cache
 from ingest.profiles.warm_up import warm_up_core_once
 from phlareweb.up import fork_server, loading
 from phlareweb.up.ending import run_and_end
-from phlareweb.up.forks import FORK_SERVER, Forked, Forks, bury_strangers
+from phlareweb.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
 from phlareweb.up.launch import die_with_parent
 
 #: Bytes of a request, most of them the environment.
@@ -187,7 +187,7 @@ class ForksOfOneWaiting(Forks):
         super().__init__()
         self._waiting: WaitingForkServer | None = waiting
 
-    def start(self, command: Sequence[str], environment: Mapping[str, str]) -> Forked | None:
+    def start(self, command: Sequence[str], environment: Mapping[str, str]) -> ForkedProcess | None:
         """Start the fork server, or have it fork a process."""
         if self._waiting is None or (theirs := self.pass_socket(command, environment)) is None:
             return super().start(command, environment)
@@ -196,7 +196,7 @@ class ForksOfOneWaiting(Forks):
         with theirs:
             waiting.begin(environment, writer, theirs)
         os.close(writer)
-        return Forked(waiting.pid, open(reader, "rb", buffering=0))
+        return ForkedProcess(waiting.pid, open(reader, "rb", buffering=0))
 
 
 if __name__ == "__main__":

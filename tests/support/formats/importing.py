@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import ImportedFile, import_file
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
@@ -21,7 +21,7 @@ def imported(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_L
     return answer
 
 
-def only(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = "") -> Converted:
+def only(data: bytes, hints: ImportHints = HINTS, limits: Limits = DEFAULT_LIMITS, named: str = "") -> ConvertedProfile:
     (one,) = imported(data, hints, limits, named).profiles
     return one
 

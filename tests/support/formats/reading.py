@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections import Counter
 
 from ingest.api.proto import profile_pb2
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 
 
-def profile_of(converted: Converted) -> profile_pb2.Profile:
+def profile_of(converted: ConvertedProfile) -> profile_pb2.Profile:
     return profile_pb2.Profile.FromString(converted.pprof)
 
 
-def types_of(converted: Converted) -> list[tuple[str, str]]:
+def types_of(converted: ConvertedProfile) -> list[tuple[str, str]]:
     profile = profile_of(converted)
     return [(profile.string_table[one.type], profile.string_table[one.unit]) for one in profile.sample_type]
 
 
-def folded(converted: Converted, column: int = 0) -> Counter[str]:
+def folded(converted: ConvertedProfile, column: int = 0) -> Counter[str]:
     """Return the values by folded stack, from the root to the leaf."""
     profile = profile_of(converted)
     names = {one.id: profile.string_table[one.name] for one in profile.function}
@@ -29,7 +29,7 @@ def folded(converted: Converted, column: int = 0) -> Counter[str]:
     return stacks
 
 
-def frames_of(converted: Converted) -> set[tuple[str, str, int]]:
+def frames_of(converted: ConvertedProfile) -> set[tuple[str, str, int]]:
     """Return every frame as (name, file, line)."""
     profile = profile_of(converted)
     functions = {one.id: one for one in profile.function}

@@ -34,7 +34,7 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.querier.asking import Asking
+from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.reading.answer import answer_ahead
 from ingest.reading.blocks import answer_from_blocks
@@ -87,7 +87,7 @@ class _Network:
         return {source: self._reply(source, request) for source, request in requests.items()}
 
     def ask_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: Asking
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         replies: dict[str, ReadReply | str] = {}
         waiting = list(asking.started(0).ask)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
 from ingest.reading.answer import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
@@ -133,9 +133,9 @@ class CompactingCluster:
     def read_slice(self, request: ReadRequest) -> ReadReply:
         return answer(request, [self.bucket[ref.part_id].part.snapshot() for ref in request.blocks])
 
-    def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], Gathered]:
+    def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], FanoutResult]:
         """Return how often each profile counts in a query, by the name of its stack, and what the query gathered."""
-        gatherer = Gatherer(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
+        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
         gathered = gatherer.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
         profiles = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]
         merged = read_profile(merge_profiles(profiles)) if profiles else {}

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ingest.profiles.limits import Limits
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.reading.answer import answer
@@ -66,4 +66,4 @@ class MemorySources:
 
     def querier(self, limits: Limits | None = None) -> Querier:
         chosen = limits if limits is not None else Limits()
-        return Querier(Gatherer(self, self, self, 1.0, max_blocks=100), lambda tenant: chosen, lambda: NOW_MS)
+        return Querier(QueryFanout(self, self, self, 1.0, max_blocks=100), lambda tenant: chosen, lambda: NOW_MS)

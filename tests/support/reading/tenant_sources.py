@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from ingest.profiles.limits import Limits
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.querier.types import MissingSource
@@ -45,5 +45,5 @@ class TenantSources:
         self, limits: Mapping[str, Limits] | None = None, now_ms: Callable[[], int] = lambda: NOW_MS
     ) -> Querier:
         chosen = limits or {}
-        gatherer = Gatherer(self, self, self, 1.0, max_blocks=100)
+        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=100)
         return Querier(gatherer, lambda tenant: chosen.get(tenant, Limits()), now_ms)

@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 import numpy as np
 from google.protobuf.message import DecodeError
 
-from ingest.adapters.receiver_records import Kind, Named, Record
-from ingest.adapters.tenant_records import Revision, TenantRecords
+from ingest.adapters.receiver_records import ReceiverInfo, ReceiverKind, ReceiverState
+from ingest.adapters.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenant_settings import TenantSettings
-from ingest.adapters.webhook import Answer as Told
+from ingest.adapters.webhook import DeliveryResult
 from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.documents import decode_document, encode_document
-from ingest.inbox.types import Cause, HourCount, Latest
+from ingest.inbox.types import Cause, HourCount, LatestPush
 from ingest.inbox.types import Row as InboxRow
 from ingest.profiles.comparison.comparison import Comparison, compare
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
@@ -32,19 +32,19 @@ from ingest.profiles.sample_choice import ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.querier.types import (
-    Answer,
-    Exemplar,
+    DataStats,
     Extent,
     Heatmap,
     HeatmapSeries,
     HeatmapSlot,
-    Holding,
+    ProfileExemplar,
     QueryCost,
-    QueryRefused,
+    QueryRejectedError,
+    QueryResult,
     Selection,
     SourceReport,
     TimeSeries,
-    Unavailable,
+    UnavailableError,
 )
 from ingest.reading.progress import Progress
 from tests.support.comparing.sides import side
@@ -137,7 +137,7 @@ class FixedInbox:
     is_away: bool = False
 
     def add(self, cause: Cause, item: ItemResult) -> None:
-        document = decode_document(encode_document(cause, Latest(5_000, 99, item)))
+        document = decode_document(encode_document(cause, LatestPush(5_000, 99, item)))
         assert document is not None
         self.kept.insert(0, InboxRow(len(self.kept) + 1, 3, 4_000, document))
 
@@ -152,15 +152,15 @@ class FixedInbox:
     def rows(self, tenant: str) -> list[InboxRow]:
         self.asked.append(tenant)
         if self.is_away:
-            raise Unavailable("Redis cannot be reached: gone")
+            raise UnavailableError("Redis cannot be reached: gone")
         return self.kept
 
 
 class NoTenants:
     """A database in which no tenant has settings of its own."""
 
-    def revision(self) -> Revision:
-        return Revision(0, 0, 0)
+    def revision(self) -> SettingsRevision:
+        return SettingsRevision(0, 0, 0)
 
     def load(self) -> TenantRecords:
         return TenantRecords({}, {})
@@ -191,16 +191,18 @@ class MemoryReceivers:
 
     tests: list[tuple[str, str]] = field(default_factory=list)
 
-    def announce(self, receivers: Sequence[Named]) -> None:
+    def announce(self, receivers: Sequence[ReceiverInfo]) -> None:
         """It is there whatever workers say."""
 
-    def listed(self) -> list[tuple[Named, Record]]:
-        record = Record(failing_ms=1_800_000_000_000, failures=3, problem="It failed (HTTP 500).", advice="Look.")
-        return [(Named("x", Kind.WEBHOOK, "http://chat.example", "0"), record)]
+    def listed(self) -> list[tuple[ReceiverInfo, ReceiverState]]:
+        record = ReceiverState(
+            failing_ms=1_800_000_000_000, failures=3, problem="It failed (HTTP 500).", advice="Look."
+        )
+        return [(ReceiverInfo("x", ReceiverKind.WEBHOOK, "http://chat.example", "0"), record)]
 
-    def test(self, receiver: Named, tenant: str, by: str) -> Told:
+    def test(self, receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
         self.tests.append((tenant, by))
-        return Told(200, "ok")
+        return DeliveryResult(200, "ok")
 
 
 class NoProgress:
@@ -236,31 +238,35 @@ class MemoryQuerier:
     refuse: Exception | None = None
     asked: list[tuple[object, ...]] = field(default_factory=list)
 
-    def profile_types(self, tenants: tuple[str, ...], start_ms: int, end_ms: int) -> Answer[tuple[ProfileType, ...]]:
+    def profile_types(
+        self, tenants: tuple[str, ...], start_ms: int, end_ms: int
+    ) -> QueryResult[tuple[ProfileType, ...]]:
         selection = Selection(tenants, (), None, start_ms, end_ms)
         types = {dict(row.labels)["__profile_type__"] for row in self._rows("profile_types", selection)}
         parsed = [parse_profile_type(one) for one in sorted(types)]
         return self._answer(tuple(one for one in parsed if isinstance(one, ProfileType)))
 
-    def extent(self, tenant: str) -> Answer[Extent | None]:
+    def extent(self, tenant: str) -> QueryResult[Extent | None]:
         times = [row.time_ms for row in self._rows("extent", Selection((tenant,), (), None, 1, 2**62))]
         return self._answer(Extent(min(times), max(times)) if times else None)
 
-    def cost(self, sel: Selection) -> Answer[QueryCost]:
+    def cost(self, sel: Selection) -> QueryResult[QueryCost]:
         rows = list(self._rows("cost", sel))
-        return self._answer(QueryCost(Holding(1, 1, 2, len(rows), 4, 5), Holding(size_bytes=6), 2, has_replicas=True))
+        return self._answer(
+            QueryCost(DataStats(1, 1, 2, len(rows), 4, 5), DataStats(size_bytes=6), 2, has_replicas=True)
+        )
 
-    def count(self, sel: Selection) -> Answer[int]:
+    def count(self, sel: Selection) -> QueryResult[int]:
         return self._answer(len(list(self._rows("count", sel))))
 
-    def label_names(self, sel: Selection) -> Answer[tuple[str, ...]]:
+    def label_names(self, sel: Selection) -> QueryResult[tuple[str, ...]]:
         return self._answer(tuple(sorted({name for row in self._rows("label_names", sel) for name, _ in row.labels})))
 
-    def label_values(self, sel: Selection, name: str) -> Answer[tuple[str, ...]]:
+    def label_values(self, sel: Selection, name: str) -> QueryResult[tuple[str, ...]]:
         rows = self._rows("label_values", sel, name)
         return self._answer(tuple(sorted({value for row in rows for key, value in row.labels if key == name})))
 
-    def series(self, sel: Selection, label_names: tuple[str, ...]) -> Answer[tuple[Labels, ...]]:
+    def series(self, sel: Selection, label_names: tuple[str, ...]) -> QueryResult[tuple[Labels, ...]]:
         rows = self._rows("series", sel, label_names)
         projected = {
             tuple((name, value) for name, value in row.labels if not label_names or name in label_names) for row in rows
@@ -270,23 +276,25 @@ class MemoryQuerier:
     def over(self, catalogue: object, deletions: object) -> MemoryQuerier:
         return self
 
-    def samples(self, sel: Selection, op: str, label_names: Sequence[str] = (), page: object = None) -> Answer[tuple]:
+    def samples(
+        self, sel: Selection, op: str, label_names: Sequence[str] = (), page: object = None
+    ) -> QueryResult[tuple]:
         return self._answer(())
 
-    def merge_tree(self, sel: Selection, max_nodes: int) -> Answer[bytes]:
+    def merge_tree(self, sel: Selection, max_nodes: int) -> QueryResult[bytes]:
         rows = list(self._rows("merge_tree", sel, max_nodes))
         return self._answer(encode_tree(_merged(rows), max_nodes), len(rows))
 
-    def merge_stacktraces(self, sel: Selection, max_nodes: int) -> Answer[FlameGraph]:
+    def merge_stacktraces(self, sel: Selection, max_nodes: int) -> QueryResult[FlameGraph]:
         rows = list(self._rows("merge_stacktraces", sel, max_nodes))
         return self._answer(naive_flamegraph(rows), len(rows))
 
-    def diff(self, left: Selection, right: Selection, max_nodes: int) -> Answer[FlameGraphDiff]:
+    def diff(self, left: Selection, right: Selection, max_nodes: int) -> QueryResult[FlameGraphDiff]:
         sides = [list(self._rows("diff", sel, max_nodes)) for sel in (left, right)]
         profiles = [_merged(rows) for rows in sides]
         return self._answer(build_diff(profiles[0], profiles[1], max_nodes), sum(map(len, sides)))
 
-    def compare(self, left: Selection, right: Selection, smallest_change: float) -> Answer[Comparison]:
+    def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Each profile is a step of its own, and all are of one instance."""
         rows = [
             sorted(self._rows("compare", sel, smallest_change), key=lambda row: row.time_ms) for sel in (left, right)
@@ -294,15 +302,15 @@ class MemoryQuerier:
         sides = [side([{";".join(stack): value for stack, value in row.stacks.items()} for row in one]) for one in rows]
         return self._answer(compare(sides[0], sides[1], smallest_change), sum(map(len, rows)))
 
-    def merge_by_name(self, sel: Selection, max_nodes: int | None) -> Answer[StackProfile]:
+    def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
         rows = list(self._rows("merge_by_name", sel, max_nodes))
         return self._answer(truncate_nodes(_merged(rows), max_nodes or 0), len(rows))
 
-    def merge_by_location(self, sel: Selection) -> Answer[StackProfile]:
+    def merge_by_location(self, sel: Selection) -> QueryResult[StackProfile]:
         rows = list(self._rows("merge_by_location", sel))
         return self._answer(build_profile([stack for row in rows for stack in _located(row.raw)]), len(rows))
 
-    def merge_profile(self, sel: Selection, max_nodes: int | None) -> Answer[bytes]:
+    def merge_profile(self, sel: Selection, max_nodes: int | None) -> QueryResult[bytes]:
         rows = list(self._rows("merge_profile", sel, max_nodes))
         return self._answer(rows[0].raw if rows else b"", len(rows))
 
@@ -314,7 +322,7 @@ class MemoryQuerier:
         limit: int | None,
         average: bool,
         exemplars: ExemplarKind = ExemplarKind.NONE,
-    ) -> Answer[tuple[TimeSeries, ...]]:
+    ) -> QueryResult[tuple[TimeSeries, ...]]:
         lines: dict[Labels, dict[int, float]] = {}
         count = 0
         for row in self._rows("select_series", sel, step_ms, group_by, limit, average, before_ms=step_ms - 1):
@@ -334,7 +342,7 @@ class MemoryQuerier:
         limit: int | None,
         counted: ExemplarKind,
         exemplars: bool,
-    ) -> Answer[Heatmap]:
+    ) -> QueryResult[Heatmap]:
         rows = list(self._rows("heatmap", sel, step_ms, group_by, limit, counted, exemplars))
         slots = [HeatmapSlot(row.time_ms, [1, *[0] * 19], [_exemplar(row)] if exemplars else []) for row in rows]
         return self._answer(Heatmap([0] * 20, (HeatmapSeries((), slots),)), len(rows))
@@ -346,9 +354,9 @@ class MemoryQuerier:
         if asked not in ("profile_types", "label_names", "label_values", "series", "cost") and not (
             sel.start_ms and sel.end_ms
         ):
-            raise QueryRefused(Rejection(Reason.MISSING_TIME_RANGE, "start and end are needed"))
+            raise QueryRejectedError(Rejection(Reason.MISSING_TIME_RANGE, "start and end are needed"))
         if sel.start_ms > sel.end_ms:
-            raise QueryRefused(Rejection(Reason.INVALID_TIME_RANGE, "start is after end"))
+            raise QueryRejectedError(Rejection(Reason.INVALID_TIME_RANGE, "start is after end"))
         for row in self.rows:
             labels = dict(row.labels)
             if (
@@ -359,13 +367,13 @@ class MemoryQuerier:
             ):
                 yield row
 
-    def _answer(self, value: object, profiles: int = 0) -> Answer:
-        return Answer(value, self.sources, profiles)
+    def _answer(self, value: object, profiles: int = 0) -> QueryResult:
+        return QueryResult(value, self.sources, profiles)
 
 
-def _exemplar(row: Row) -> Exemplar:
+def _exemplar(row: Row) -> ProfileExemplar:
     labels = tuple(pair for pair in row.labels if pair[0] == "service_name")
-    return Exemplar(row.time_ms, (7).to_bytes(16, "big"), 42, bytes(16), sum(row.stacks.values()), labels)
+    return ProfileExemplar(row.time_ms, (7).to_bytes(16, "big"), 42, bytes(16), sum(row.stacks.values()), labels)
 
 
 def _merged(rows: Sequence[Row]) -> StackProfile:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.administration.facts import Facts
+from ingest.administration.facts import HealthFacts
 from ingest.administration.verdict import judge
 from ring.core.hashring import Snapshot
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
@@ -14,7 +14,7 @@ class FixedHealth:
     """What a watch knows that found these facts, by default those of three ingesters in three zones."""
 
     def __init__(self, ring: Snapshot | None = None, now_ms: int = NOW_MS, **more: object) -> None:
-        """``more`` are fields of :class:`ingest.administration.facts.Facts`."""
+        """``more`` are fields of :class:`ingest.administration.facts.HealthFacts`."""
         members = snapshot(spaced("AAA", "abc"), zones=True) if ring is None else ring
-        self.facts = Facts(members, now_ms, SILENCE_MS, **more)  # type: ignore[arg-type]
+        self.facts = HealthFacts(members, now_ms, SILENCE_MS, **more)  # type: ignore[arg-type]
         self.verdict = judge(self.facts)

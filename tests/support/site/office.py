@@ -5,17 +5,26 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from ingest.administration.actions import RingActions
-from ingest.administration.ports import Entry
-from ingest.administration.types import Action, Actor, Order, Outcome, QueueAction, Result, Timeouts, Unreachable
+from ingest.administration.ports import RingEntry
+from ingest.administration.types import (
+    ActionOutcome,
+    ActionResult,
+    Actor,
+    IngesterCommand,
+    QueueAction,
+    RingAction,
+    ServiceUnreachableError,
+    Timeouts,
+)
 
-ALIVE = Entry(is_alive=True, read_only=False, read_only_updated_ms=0)
+ALIVE = RingEntry(is_alive=True, read_only=False, read_only_updated_ms=0)
 SILENT = replace(ALIVE, is_alive=False)
-AS_YOU_WISH = Result(Outcome.DONE, "As you wish.", {"state": "set", "unregister": True})
+AS_YOU_WISH = ActionResult(ActionOutcome.DONE, "As you wish.", {"state": "set", "unregister": True})
 #: What ingesters tell beside the outcome, and after which orders.
 _TOLD = {
-    "state": {Order.GET_PREPARED, Order.PREPARE_SHUTDOWN, Order.CANCEL_SHUTDOWN},
+    "state": {IngesterCommand.GET_PREPARED, IngesterCommand.PREPARE_SHUTDOWN, IngesterCommand.CANCEL_SHUTDOWN},
     "unregister": {
-        Order.GET_UNREGISTER, Order.UNREGISTER, Order.KEEP_REGISTERED, Order.UNREGISTER_AS_CONFIGURED,
+        IngesterCommand.GET_UNREGISTER, IngesterCommand.UNREGISTER, IngesterCommand.KEEP_REGISTERED, IngesterCommand.UNREGISTER_AS_CONFIGURED,
     },
 }  # fmt: skip
 
@@ -24,14 +33,14 @@ _TOLD = {
 class MemoryRing:
     """Entries by id. The clock stands at ``now_ms``."""
 
-    entries: dict[str, Entry]
+    entries: dict[str, RingEntry]
     now_ms: int = 5000
     changes: list[str] = field(default_factory=list)
     is_away: bool = False
 
-    def find(self, instance: str) -> Entry | None:
+    def find(self, instance: str) -> RingEntry | None:
         if self.is_away:
-            raise Unreachable("Redis is away")
+            raise ServiceUnreachableError("Redis is away")
         return self.entries.get(instance)
 
     def is_registered(self, instance: str) -> bool:
@@ -57,14 +66,14 @@ class MemoryRing:
 class ScriptedIngesters:
     """Answer every order with ``answer`` and remember it."""
 
-    answer: Result = field(default=AS_YOU_WISH)
+    answer: ActionResult = field(default=AS_YOU_WISH)
     heard: set[str] = field(default_factory=set)
-    told: list[tuple[str, Order, float]] = field(default_factory=list)
+    told: list[tuple[str, IngesterCommand, float]] = field(default_factory=list)
 
     def is_heard(self, instance: str) -> bool:
         return instance in self.heard
 
-    def tell(self, instance: str, order: Order, timeout_seconds: float) -> Result:
+    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
         self.told.append((instance, order, timeout_seconds))
         details = {name: value for name, value in self.answer.details.items() if order in _TOLD[name]}
         return replace(self.answer, details=details)
@@ -85,16 +94,16 @@ class RecordedQueues:
 class MemoryAudit:
     """Lines of (actor, action, instance, outcome, detail)."""
 
-    lines: list[tuple[str, Action, str, str, str]] = field(default_factory=list)
+    lines: list[tuple[str, RingAction, str, str, str]] = field(default_factory=list)
     is_away: bool = False
 
-    def begin(self, actor: Actor, action: Action, instance: str) -> int:
+    def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
         if self.is_away:
-            raise Unreachable("the audit log cannot be written")
+            raise ServiceUnreachableError("the audit log cannot be written")
         self.lines.append((actor.name, action, instance, "begun", ""))
         return len(self.lines) - 1
 
-    def end(self, number: int, outcome: Outcome, detail: str) -> None:
+    def end(self, number: int, outcome: ActionOutcome, detail: str) -> None:
         self.lines[number] = (*self.lines[number][:3], outcome.value, detail)
 
 
@@ -112,6 +121,6 @@ class Office:
         return RingActions(self.ring, self.ingesters, self.queues, self.audit, Timeouts(1.0, 60.0))
 
 
-def office(**entries: Entry) -> Office:
+def office(**entries: RingEntry) -> Office:
     """Return an office over these entries; ``a`` is alive unless given."""
     return Office(MemoryRing({"a": ALIVE, **entries}))

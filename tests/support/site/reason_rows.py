@@ -15,8 +15,7 @@ from dataclasses import dataclass
 from django.contrib.auth.models import User
 
 from ingest.adapters.redis_memory import PUSHES_BELOW, RedisMemory
-from ingest.administration.types import Outcome as ActionOutcome
-from ingest.administration.types import Result
+from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.limits import HOUR_NS
 from ingest.profiles.reasons import Reason
@@ -179,7 +178,7 @@ class UnreadTokens:
         return None
 
 
-def ordered(path: str, answer: Result | None = None) -> Callable[[Scene], Answers]:
+def ordered(path: str, answer: ActionResult | None = None) -> Callable[[Scene], Answers]:
     """Have the ring obey with the token of the administration."""
 
     def send(scene: Scene) -> Answers:
@@ -361,11 +360,11 @@ ROWS = (
     ),
     Row(
         Reason.NO_ANSWER, "deadline_exceeded", 4, {"rest": 504}, 0, "",
-        ordered("alive/shutdown", Result(ActionOutcome.NO_ANSWER, "Nothing came.")), "an ingester that does not answer",
+        ordered("alive/shutdown", ActionResult(ActionOutcome.NO_ANSWER, "Nothing came.")), "an ingester that does not answer",
     ),
     Row(
         Reason.NOT_FINISHED, "unavailable", 14, {"rest": 503}, 0, "",
-        ordered("alive/shutdown", Result(ActionOutcome.FAILED, "The bucket is away.")), "an upload that failed",
+        ordered("alive/shutdown", ActionResult(ActionOutcome.FAILED, "The bucket is away.")), "an upload that failed",
     ),
     Row(Reason.INTERNAL, "internal", 13, everywhere(500), 0, "", through(Defective()), "a defect of ours"),
 )  # fmt: skip

@@ -18,9 +18,9 @@ from ingest.adapters.orm_compaction import OrmCompaction
 from ingest.adapters.orm_retention import OrmRetention
 from ingest.adapters.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import DAY_NS, HOUR_NS, Bounds
-from ingest.compaction.planning import Planning
-from ingest.compaction.rollups import Rollups, rollups_folder
+from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
+from ingest.compaction.planning import Planner
+from ingest.compaction.rollups import RollupBuilder, rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
 from ingest.ingester.committer import Committer
 from ingest.ingester.maintenance import Maintenance, MaintenanceConfig
@@ -29,7 +29,7 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.reading.answer import answer
@@ -114,10 +114,10 @@ class Installation:
             BlockMerger(self.new_ulid, OrmRetention().limits),
             Scratch(self.folder / "scratch", 0),
             3600,
-            Rollups(self._watched(OrmRollups()), bucket, ["version"]).make,
+            RollupBuilder(self._watched(OrmRollups()), bucket, ["version"]).make,
         )
         outcomes = []
-        while planned := Planning(jobs, Bounds(HOUR_NS, 1 << 30, 50), at_once=2).round():
+        while planned := Planner(jobs, PlanLimits(HOUR_NS, 1 << 30, 50), at_once=2).round():
             outcomes += [done.outcome for job in planned if (done := compactor.run(job)) is not None]
         return outcomes
 
@@ -136,7 +136,7 @@ class Installation:
     def querier(self) -> Querier:
         """Return what answers queries of all sources."""
         catalogue = OrmCatalogue()
-        gatherer = Gatherer(self, self, catalogue, 1.0, max_blocks=10_000, deletions=catalogue.deletions)
+        gatherer = QueryFanout(self, self, catalogue, 1.0, max_blocks=10_000, deletions=catalogue.deletions)
         return Querier(gatherer, lambda _: Limits(), lambda: self.now_ns // 10**6)
 
     def read_set(self, tenant: str) -> ReadSet:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ingest.storage.files.bucket import NotFound, check_key
+from ingest.storage.files.bucket import ObjectNotFoundError, check_key
 
 
 class MemoryBucket:
@@ -33,19 +33,19 @@ class MemoryBucket:
     def get(self, key: str) -> bytes:
         with self._call("get", key):
             if key not in self.objects:
-                raise NotFound(key)
+                raise ObjectNotFoundError(key)
             return self.objects[key]
 
     def read(self, key: str, start: int, size: int) -> bytes:
         with self._call("read", key):
             if key not in self.objects:
-                raise NotFound(key)
+                raise ObjectNotFoundError(key)
             return self.objects[key][start : start + size]
 
     def download(self, key: str, target: Path) -> None:
         with self._call("download", key):
             if key not in self.objects:
-                raise NotFound(key)
+                raise ObjectNotFoundError(key)
             target.write_bytes(self.objects[key])
 
     def exists(self, key: str) -> bool:
@@ -55,7 +55,7 @@ class MemoryBucket:
     def size(self, key: str) -> int:
         with self._call("size", key):
             if key not in self.objects:
-                raise NotFound(key)
+                raise ObjectNotFoundError(key)
             return len(self.objects[key])
 
     def list(self, prefix: str) -> Iterator[str]:

@@ -11,7 +11,7 @@ import numpy as np
 from ingest.profiles.labels.labels import row_labels
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.record.record import PushRecord
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, StackProfile
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part
@@ -141,7 +141,7 @@ class Model:
                     sums[sample.stack] = sums.get(sample.stack, 0) + sample.values[0]
         return sums
 
-    def chosen(self, row: Row, choice: SampleChoice) -> list[Sample]:
+    def chosen(self, row: Row, choice: SampleFilter) -> list[Sample]:
         """Return the samples of a row that a choice picks."""
         return [
             sample
@@ -182,7 +182,7 @@ def read_stacks(
     """Return the sums per stack over the selected rows."""
     part = view_of(part)
     rows = part.rows(part.select_series(matchers), start_ns, end_ns)
-    choice = EVERY_SAMPLE if spans is None else SampleChoice(spans=tuple(sorted(spans)))
+    choice = EVERY_SAMPLE if spans is None else SampleFilter(spans=tuple(sorted(spans)))
     return read_profile(part.merge(rows.row_index, by_name=False, choice=choice))
 
 

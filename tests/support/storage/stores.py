@@ -6,7 +6,7 @@ import itertools
 from collections import Counter
 from pathlib import Path
 
-from ingest.ingester.store import IngesterStore, Opened, StoreConfig
+from ingest.ingester.store import IngesterStore, StoreConfig, StoreOpenResult
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ingest.storage.files.fs import DISK, Files
@@ -29,7 +29,7 @@ class Ingesters:
         self.window_ns = 10**9
         self.config: dict[str, int] = {}
         self.files: Files = DISK
-        self.opened: Opened | None = None
+        self.opened: StoreOpenResult | None = None
 
     def open(self) -> IngesterStore:
         limits = {

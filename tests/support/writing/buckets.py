@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ingest.distributor.rates import Lease
-from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registered
+from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
 
 
 @dataclass
@@ -54,7 +54,7 @@ class MemoryRegistry:
         window = int(self.clock.seconds // WINDOW_SECONDS)
         return sum(one == tenant and last >= window - 1 for (one, _), last in self.last_window.items())
 
-    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registered | None:
+    def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
         if self.away:
             return None
         self.asked.append(len(groups))
@@ -67,4 +67,4 @@ class MemoryRegistry:
             else:
                 self.last_window.update({(tenant, one): window for one in group.members})
         left_seconds = (window + 1) * WINDOW_SECONDS - self.clock.seconds
-        return Registered(tuple(refused), self.active(tenant), window, left_seconds)
+        return Registration(tuple(refused), self.active(tenant), window, left_seconds)

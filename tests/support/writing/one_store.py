@@ -41,7 +41,7 @@ class OneStore(ScriptedIngesters):
 
 
 class MemoryTotals:
-    """See :class:`ingest.distributor.deltas.Totals`. ``meanwhile`` happens once, between reading and swapping."""
+    """See :class:`ingest.distributor.deltas.DeltaTotals`. ``meanwhile`` happens once, between reading and swapping."""
 
     def __init__(self) -> None:
         self.kept: dict[tuple[str, str], bytes] = {}

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import threading
 
-from ingest.adapters.body_room import BodyRoom
+from ingest.adapters.body_room import InflightUploadLimiter
 from tests.support.cluster.cluster import wait_for
 
 
 def test_a_body_waits_until_there_is_room() -> None:
-    room = BodyRoom(100, 10, 20.0)
+    room = InflightUploadLimiter(100, 10, 20.0)
     received: list[bool] = []
 
     def receive() -> None:
@@ -29,7 +29,7 @@ def test_a_body_waits_until_there_is_room() -> None:
 
 
 def test_there_is_none_after_the_time() -> None:
-    room = BodyRoom(100, 10, 0.0)
+    room = InflightUploadLimiter(100, 10, 0.0)
     with room.take(60), room.take(60) as second:
         assert not second
     with room.take(60) as third:
@@ -37,12 +37,12 @@ def test_there_is_none_after_the_time() -> None:
 
 
 def test_what_is_larger_than_all_room_gets_all_of_it() -> None:
-    room = BodyRoom(100, 10, 0.0)
+    room = InflightUploadLimiter(100, 10, 0.0)
     with room.take(1000) as large, room.take(1) as small:
         assert (large, small) == (True, False)
 
 
 def test_only_so_many_wait() -> None:
-    room = BodyRoom(100, 1, 60.0)
+    room = InflightUploadLimiter(100, 1, 60.0)
     with room.take(1), room.take(1) as second:
         assert not second

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.adapters.ingester_words import Heard, PeriodicWork, parsed, word_of
-from ingest.administration.facts import Service, Word
+from ingest.adapters.ingester_words import PeriodicWork, StatusSnapshot, parsed, word_of
+from ingest.administration.facts import IngesterReport, Service
 
 KEEP_SECONDS, PATIENCE_SECONDS = 3600, 60
 NOW_MS = 10_000_000
 
 
-def heard(age_seconds: float | None, waiting: int = 0) -> Heard:
+def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
     """Return what is heard when the last round was so long ago; None: there is no word of one."""
-    return Heard({}, None if age_seconds is None else round(1000 * (KEEP_SECONDS - age_seconds)), waiting)
+    return StatusSnapshot({}, None if age_seconds is None else round(1000 * (KEEP_SECONDS - age_seconds)), waiting)
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ def heard(age_seconds: float | None, waiting: int = 0) -> Heard:
         (heard(None), {}),
     ],
 )
-def test_what_waits_tells_whose_part_is_missing(found: Heard, away: dict[Service, int]) -> None:
+def test_what_waits_tells_whose_part_is_missing(found: StatusSnapshot, away: dict[Service, int]) -> None:
     work = PeriodicWork(KEEP_SECONDS, PATIENCE_SECONDS, listens_anew=False)
     assert work.away(found, NOW_MS) == away
 
@@ -44,12 +44,15 @@ def test_patience_begins_with_the_process_and_again_after_redis_was_away() -> No
 @pytest.mark.parametrize(
     ("said", "word"),
     [
-        (None, Word()),
-        (b"[]", Word()),
-        (b'{"phase": "starting"}', Word(is_starting=True)),
-        (b'{"phase": "serving", "read_only_reason": "Full."}', Word(refusal="Full.")),
-        (b'{"read_only_reason": "Full.", "read_only_since_ms": 7}', Word(refusal="Full.", refuses_since_ms=7)),
+        (None, IngesterReport()),
+        (b"[]", IngesterReport()),
+        (b'{"phase": "starting"}', IngesterReport(is_starting=True)),
+        (b'{"phase": "serving", "read_only_reason": "Full."}', IngesterReport(refusal="Full.")),
+        (
+            b'{"read_only_reason": "Full.", "read_only_since_ms": 7}',
+            IngesterReport(refusal="Full.", refuses_since_ms=7),
+        ),
     ],
 )
-def test_ingesters_of_every_version_are_understood(said: bytes | None, word: Word) -> None:
+def test_ingesters_of_every_version_are_understood(said: bytes | None, word: IngesterReport) -> None:
     assert word_of(parsed(said)) == word

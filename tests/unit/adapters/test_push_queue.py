@@ -13,7 +13,7 @@ from ingest.adapters import push_queue
 from ingest.adapters.celery_messages import task_message
 from ingest.adapters.keys import payload_key
 from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.redis_line import Command, RedisLine
+from ingest.adapters.redis_line import Command, PinnedConnection
 from ingest.ingester.committer import AddressedAck, WriteMessage
 from ingest.profiles.record.acks import Ack
 
@@ -75,7 +75,9 @@ class Scene:
     commits: list[list[WriteMessage]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.queue = PushQueue(cast(RedisLine, self.line), "queue", self.write, self.fetch_seconds, pause_seconds=0.0)
+        self.queue = PushQueue(
+            cast(PinnedConnection, self.line), "queue", self.write, self.fetch_seconds, pause_seconds=0.0
+        )
 
     def write(self, messages: Sequence[WriteMessage]) -> list[AddressedAck]:
         self.commits.append(list(messages))

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.adapters.ring_membership import RingPlacement, RingReaders
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
-from ingest.querier.types import Unavailable
+from ingest.querier.types import UnavailableError
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
 from ring.core.tenant_shards import write_shard
@@ -141,7 +141,7 @@ def test_who_is_asked_and_who_is_missing(states: str, asked: list[str], missing:
 
 
 def test_an_empty_ring_cannot_be_asked() -> None:
-    with pytest.raises(Unavailable, match="no ingester"):
+    with pytest.raises(UnavailableError, match="no ingester"):
         readers([]).read_set(TENANT)
 
 

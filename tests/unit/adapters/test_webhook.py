@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from ingest.adapters import webhook
-from ingest.adapters.webhook import Answer, post
+from ingest.adapters.webhook import DeliveryResult, post
 from ingest.addresses import parse_address
 from tests.support.clients.scripted_server import Answer as Scripted
 from tests.support.clients.scripted_server import serving
@@ -50,7 +50,7 @@ def test_a_server_that_never_answers_is_left(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         answer = post(parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}"), "", {}, {})
-    assert answer == Answer(problem="The receiver did not respond in time.", advice=webhook._AWAY)
+    assert answer == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
 
 
 def test_an_answer_without_an_end_is_one() -> None:
@@ -64,4 +64,4 @@ def test_an_answer_without_an_end_is_one() -> None:
         begun = pool.submit(begin, endless)
         answer = post(parse_address(f"http://127.0.0.1:{endless.getsockname()[1]}"), "", {}, {})
         begun.result().close()
-    assert answer == Answer(200, "ok")
+    assert answer == DeliveryResult(200, "ok")

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from ingest.administration.health import SLOW_SECONDS, Health, HealthChecks, Question, worst
+from ingest.administration.health import SLOW_SECONDS, ComponentCheck, Health, HealthChecks, worst
 
 
 def fine() -> str:
@@ -16,7 +16,7 @@ def fine() -> str:
 
 def test_answers_come_in_the_order_of_the_questions() -> None:
     checks = HealthChecks(
-        [Question("a", "service", fine), Question("b", "process", fine, is_timed=False)], time.monotonic
+        [ComponentCheck("a", "service", fine), ComponentCheck("b", "process", fine, is_timed=False)], time.monotonic
     )
     first, second = checks.components()
     assert (first.name, first.kind, first.health, first.detail) == ("a", "service", Health.OK, "all well")
@@ -36,7 +36,7 @@ def test_a_part_that_fails_is_down_with_its_reason_in_one_line(error: Exception,
     def fail() -> str:
         raise error
 
-    (found,) = HealthChecks([Question("a", "service", fail)], time.monotonic).components()
+    (found,) = HealthChecks([ComponentCheck("a", "service", fail)], time.monotonic).components()
     assert (found.health, found.latency_ms, found.detail) == (Health.DOWN, None, detail)
 
 
@@ -49,7 +49,7 @@ def test_what_never_answered_may_be_starting_while_the_process_is_young() -> Non
             return ""
         raise TimeoutError("silent")
 
-    checks = HealthChecks([Question("a", "service", ask)], time.monotonic, is_young=lambda: next(ages))
+    checks = HealthChecks([ComponentCheck("a", "service", ask)], time.monotonic, is_young=lambda: next(ages))
     found = [checks.components()[0] for _ in range(4)]
     assert [one.health for one in found] == [Health.CHANGING, Health.OK, Health.DOWN, Health.DOWN]
     assert found[0].detail == "Starting: silent"
@@ -66,7 +66,7 @@ def test_an_answer_that_took_long_is_slow(seconds: float, is_timed: bool, health
         now[0] += seconds
         return ""
 
-    (found,) = HealthChecks([Question("a", "service", take_a_while, is_timed)], lambda: now[0]).components()
+    (found,) = HealthChecks([ComponentCheck("a", "service", take_a_while, is_timed)], lambda: now[0]).components()
     assert found.health is health
 
 
@@ -78,7 +78,9 @@ def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
         assert released.wait(60)
         return "back"
 
-    checks = HealthChecks([Question("a", "service", hang), Question("b", "service", fine)], time.monotonic, 0.05)
+    checks = HealthChecks(
+        [ComponentCheck("a", "service", hang), ComponentCheck("b", "service", fine)], time.monotonic, 0.05
+    )
     for _ in range(3):
         hanging, other = checks.components()
         assert (hanging.health, hanging.detail) == (Health.DOWN, "No response for 0 s.")
@@ -90,8 +92,8 @@ def test_a_part_that_hangs_is_down_and_keeps_one_thread() -> None:
 
 
 def test_parts_that_come_and_go_are_asked_beside_the_others_even_with_the_same_name() -> None:
-    checks = HealthChecks([Question("a", "service", fine)], time.monotonic)
-    found = checks.components([Question("a", "ingester", lambda: "another")])
+    checks = HealthChecks([ComponentCheck("a", "service", fine)], time.monotonic)
+    found = checks.components([ComponentCheck("a", "ingester", lambda: "another")])
     assert [(one.kind, one.detail) for one in found] == [("service", "all well"), ("ingester", "another")]
     assert len(checks.components()) == 1
 

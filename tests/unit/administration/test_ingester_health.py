@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.administration.facts import Word
+from ingest.administration.facts import IngesterReport
 from ingest.administration.health import Component, Health
-from ingest.administration.ingester_health import KIND, Seen, judge_ingester
+from ingest.administration.ingester_health import KIND, IngesterObservation, judge_ingester
 from ring.status import InstanceStatus
 
 MEMBER = InstanceStatus("i0", "i0", "", "ACTIVE", True, "ACTIVE", True, True, 2.0, None, 128, 1.0, False, None, ())
-WELL = Seen(MEMBER, Word(), why_not_ready="", stale_seconds=0, is_young=False)
+WELL = IngesterObservation(MEMBER, IngesterReport(), why_not_ready="", stale_seconds=0, is_young=False)
 SILENT = replace(WELL, member=replace(MEMBER, shown_state="UNHEALTHY"))
 
 
@@ -28,11 +28,13 @@ def answer(health: Health, detail: str = "") -> Component:
         pytest.param(WELL, answer(Health.DOWN, "no response"), Health.DOWN, "reads: no response", id="without answer"),
         pytest.param(SILENT, None, Health.DOWN, "UNHEALTHY, heartbeat", id="silent"),
         pytest.param(replace(SILENT, is_young=True), None, Health.CHANGING, "UNHEALTHY", id="may be starting"),
-        pytest.param(replace(SILENT, word=Word(is_starting=True)), None, Health.CHANGING, "", id="says it starts"),
+        pytest.param(
+            replace(SILENT, word=IngesterReport(is_starting=True)), None, Health.CHANGING, "", id="says it starts"
+        ),
         pytest.param(replace(WELL, stale_seconds=12), None, Health.DOWN, "not answered for 12 s", id="no Redis"),
         pytest.param(replace(WELL, why_not_ready="It waits."), None, Health.CHANGING, "It waits.", id="not ready"),
         pytest.param(
-            replace(WELL, word=Word(refusal="The disk is full.")),
+            replace(WELL, word=IngesterReport(refusal="The disk is full.")),
             answer(Health.OK),
             Health.DOWN,
             "stores no pushes: The disk is full.",
@@ -40,7 +42,9 @@ def answer(health: Health, detail: str = "") -> Component:
         ),
     ],
 )
-def test_the_worst_of_what_is_known_counts(seen: Seen, read: Component | None, health: Health, detail: str) -> None:
+def test_the_worst_of_what_is_known_counts(
+    seen: IngesterObservation, read: Component | None, health: Health, detail: str
+) -> None:
     found = judge_ingester(seen, read)
     assert found.health is health
     assert detail in found.detail

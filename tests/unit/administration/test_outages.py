@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ingest.administration.facts import Service
-from ingest.administration.health import HealthChecks, Question
+from ingest.administration.health import ComponentCheck, HealthChecks
 from ingest.administration.outages import PERIOD_SECONDS, Outages
 
 
@@ -19,7 +19,7 @@ class Scene:
     outages: Outages = field(init=False)
 
     def __post_init__(self) -> None:
-        checks = HealthChecks([Question(Service.DATABASE.value, "service", self.ask)], lambda: self.now_seconds)
+        checks = HealthChecks([ComponentCheck(Service.DATABASE.value, "service", self.ask)], lambda: self.now_seconds)
         self.outages = Outages(checks, lambda: self.now_seconds, lambda: round(self.now_seconds * 1000))
 
     def ask(self) -> str:

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from ingest.administration.rounds import OwnThread, Rounds
+from ingest.administration.rounds import BackgroundRunner, PeriodicRunner
 
 
 class Clock:
@@ -18,7 +18,7 @@ class Clock:
 
 def test_rounds_that_waited_are_one_and_the_next_in_time_is_run() -> None:
     clock = Clock()
-    rounds = Rounds(10.0, clock)
+    rounds = PeriodicRunner(10.0, clock)
     assert [rounds.run(lambda: None) for _ in range(3)] == [True, False, False]
     clock.seconds += 9.5
     assert rounds.run(lambda: None), "the scheduler is never quite on time"
@@ -26,7 +26,7 @@ def test_rounds_that_waited_are_one_and_the_next_in_time_is_run() -> None:
 
 def test_the_pause_counts_from_the_end_so_that_slow_rounds_leave_no_queue() -> None:
     clock = Clock()
-    rounds = Rounds(10.0, clock)
+    rounds = PeriodicRunner(10.0, clock)
 
     def slow() -> None:
         clock.seconds += 60
@@ -38,7 +38,7 @@ def test_the_pause_counts_from_the_end_so_that_slow_rounds_leave_no_queue() -> N
 
 def test_a_round_that_fails_keeps_no_later_one_away() -> None:
     clock = Clock()
-    rounds = Rounds(10.0, clock)
+    rounds = PeriodicRunner(10.0, clock)
     with pytest.raises(ZeroDivisionError):
         rounds.run(lambda: 1 // 0)
     clock.seconds += 10
@@ -53,7 +53,7 @@ def test_a_round_on_its_own_thread_holds_up_nobody_and_goes_on_after_a_failure()
         assert may_end.wait(10)
         raise ZeroDivisionError
 
-    rounds = OwnThread("slow", work)
+    rounds = BackgroundRunner("slow", work)
     rounds.start_round()
     assert done.acquire(timeout=10)
     for _ in range(3):
@@ -70,6 +70,6 @@ def test_a_round_may_ask_for_the_next_one_itself() -> None:
         done.release()
         return next(pauses)
 
-    OwnThread("eager", work).start_round()
+    BackgroundRunner("eager", work).start_round()
 
     assert [done.acquire(timeout=seconds) for seconds in (10, 10, 0.1)] == [True, True, False]

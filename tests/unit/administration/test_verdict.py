@@ -9,25 +9,25 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ingest.administration.facts import Facts, RedisFault, Service, Shards, Trouble, Word
-from ingest.administration.verdict import State, judge, judge_without
-from ring.core.availability import Extent
+from ingest.administration.facts import HealthFacts, IngesterReport, RedisFault, RedisFaultKind, Service, Shards
+from ingest.administration.verdict import HealthState, judge, judge_without
+from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
-from ring.core.replication import Refusal
+from ring.core.replication import RingRejection
 from ring.core.states import WRITE
 from ring.core.tenant_shards import write_shard
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, spaced
 
-ALL, SOME, NONE = Extent.ALL, Extent.SOME, Extent.NONE
+ALL, SOME, NONE = Coverage.ALL, Coverage.SOME, Coverage.NONE
 SILENCE_MS = 15_000
-DISK = Word(
+DISK = IngesterReport(
     refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.", refuses_since_ms=NOW_MS - 5_000
 )
 
 
-def facts(ring: Snapshot | None = None, **more: object) -> Facts:
+def facts(ring: Snapshot | None = None, **more: object) -> HealthFacts:
     """Return the facts of a ring, three ingesters in three zones unless told otherwise."""
-    return Facts(three() if ring is None else ring, NOW_MS, SILENCE_MS, **more)  # type: ignore[arg-type]
+    return HealthFacts(three() if ring is None else ring, NOW_MS, SILENCE_MS, **more)  # type: ignore[arg-type]
 
 
 def three(states: str = "AAA", read_only: Sequence[int] = ()) -> Snapshot:
@@ -51,101 +51,105 @@ def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
     return snapshot(placed, copies, zones=zones)
 
 
-AWAY, FULL, UNKNOWN = RedisFault(Trouble.AWAY, NOW_MS - 7_000), RedisFault(Trouble.FULL), RedisFault(Trouble.UNKNOWN)
-CUT_OFF = Word(queue_problem="Its queue on Redis x cannot be read: wrong password")
+AWAY, FULL, UNKNOWN = (
+    RedisFault(RedisFaultKind.AWAY, NOW_MS - 7_000),
+    RedisFault(RedisFaultKind.FULL),
+    RedisFault(RedisFaultKind.UNKNOWN),
+)
+CUT_OFF = IngesterReport(queue_problem="Its queue on Redis x cannot be read: wrong password")
 
 #: Facts, what can be done, and words that have to be told.
 FAULTS = {
-    "all is well": (facts(), State.OK, ALL, ALL, []),
+    "all is well": (facts(), HealthState.OK, ALL, ALL, []),
     "two are read-only": (
-        facts(three(read_only=(0, 1))), State.DOWN, NONE, ALL,
+        facts(three(read_only=(0, 1))), HealthState.DOWN, NONE, ALL,
         ["i0, i1 are read-only.", "`manage.py ring read-only i0 --off`"],
     ),
     "one stopped, one read-only": (
-        facts(three("SAA", read_only=(1,))), State.DOWN, NONE, ALL,
+        facts(three("SAA", read_only=(1,))), HealthState.DOWN, NONE, ALL,
         ["i0 has sent no heartbeat for over 15 s. Start i0 again", "i1 is read-only."],
     ),
-    "one is read-only": (facts(three(read_only=(1,))), State.DEGRADED, ALL, ALL, ["i1 is read-only"]),
+    "one is read-only": (facts(three(read_only=(1,))), HealthState.DEGRADED, ALL, ALL, ["i1 is read-only"]),
     "no disk has room": (
-        facts(words=dict.fromkeys(("i0", "i1", "i2"), DISK)), State.DOWN, NONE, ALL,
+        facts(words=dict.fromkeys(("i0", "i1", "i2"), DISK)), HealthState.DOWN, NONE, ALL,
         ["i0, i1, i2 store no pushes. /srv has 400 MiB free, less", "PHLARE_MIN_FREE_DISK_BYTES"],
     ),
-    "one disk has no room": (facts(words={"i1": DISK}), State.DEGRADED, ALL, ALL, ["i1 stores no pushes."]),
-    "one zone is gone": (facts(three("SAA")), State.DEGRADED, ALL, ALL, ["i0 has sent no heartbeat"]),
-    "two zones are gone": (facts(three("SSA")), State.DOWN, NONE, SOME, ["i0, i1 have sent no heartbeat"]),
-    "all are gone": (facts(three("SSS")), State.DOWN, NONE, NONE, ["i0, i1, i2 have sent no heartbeat"]),
-    "no bucket": (facts(away={Service.BUCKET: 5}), State.DEGRADED, ALL, SOME, ["The bucket cannot", "/status"]),
+    "one disk has no room": (facts(words={"i1": DISK}), HealthState.DEGRADED, ALL, ALL, ["i1 stores no pushes."]),
+    "one zone is gone": (facts(three("SAA")), HealthState.DEGRADED, ALL, ALL, ["i0 has sent no heartbeat"]),
+    "two zones are gone": (facts(three("SSA")), HealthState.DOWN, NONE, SOME, ["i0, i1 have sent no heartbeat"]),
+    "all are gone": (facts(three("SSS")), HealthState.DOWN, NONE, NONE, ["i0, i1, i2 have sent no heartbeat"]),
+    "no bucket": (facts(away={Service.BUCKET: 5}), HealthState.DEGRADED, ALL, SOME, ["The bucket cannot", "/status"]),
     "no database": (
-        facts(away={Service.DATABASE: 5}), State.DOWN, ALL, NONE, ["The database does not", "PHLARE_DATABASE_URL"]
+        facts(away={Service.DATABASE: 5}), HealthState.DOWN, ALL, NONE, ["The database does not", "PHLARE_DATABASE_URL"]
     ),
-    "no Redis": (facts(away={Service.REDIS: 5}), State.DOWN, NONE, NONE, ["Redis does not", "PHLARE_REDIS_URL"]),
-    "a full Redis": (facts(is_redis_full=True), State.DOWN, NONE, ALL, ["nearly full", "manage.py queues"]),
-    "a Redis for each zone": (facts(on("x", "y", "z")), State.OK, ALL, ALL, []),
-    "two Redis for each zone": (facts(on("u", "v", "w", "x", "y", "z")), State.OK, ALL, ALL, []),
-    "two zones on the main Redis": (facts(on("x", "main", "main")), State.OK, ALL, ALL, []),
+    "no Redis": (facts(away={Service.REDIS: 5}), HealthState.DOWN, NONE, NONE, ["Redis does not", "PHLARE_REDIS_URL"]),
+    "a full Redis": (facts(is_redis_full=True), HealthState.DOWN, NONE, ALL, ["nearly full", "manage.py queues"]),
+    "a Redis for each zone": (facts(on("x", "y", "z")), HealthState.OK, ALL, ALL, []),
+    "two Redis for each zone": (facts(on("u", "v", "w", "x", "y", "z")), HealthState.OK, ALL, ALL, []),
+    "two zones on the main Redis": (facts(on("x", "main", "main")), HealthState.OK, ALL, ALL, []),
     "two zones on another Redis": (
-        facts(on("x", "x", "y")), State.DEGRADED, ALL, ALL,
+        facts(on("x", "x", "y")), HealthState.DEGRADED, ALL, ALL,
         ["Pushes fail if Redis x is lost: it has the queues of a, b. Give each zone"],
     ),
     "two ingesters without zones on one Redis": (
-        facts(on("x", "y", "z", "x", zones=False)), State.DEGRADED, ALL, ALL, ["x is lost: it has the queues of i0, i3"]
+        facts(on("x", "y", "z", "x", zones=False)), HealthState.DEGRADED, ALL, ALL, ["x is lost: it has the queues of i0, i3"]
     ),
-    "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), State.OK, ALL, ALL, []),
+    "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
-        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["Redis x does not respond, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
     ),
     "the Redis of two zones is away": (
-        facts(on("x", "x", "y"), redis_faults={"x": AWAY}), State.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
+        facts(on("x", "x", "y"), redis_faults={"x": AWAY}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
     ),
     "a Redis is away, and an ingester on another": (
-        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i1": DISK}), State.DOWN, NONE, ALL,
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
         ["no pushes reach i0.", "i1 stores no pushes"],
     ),
     "one Redis of several is full": (
-        facts(on("main", "y", "z"), redis_faults={"main": FULL}), State.DEGRADED, ALL, ALL,
+        facts(on("main", "y", "z"), redis_faults={"main": FULL}), HealthState.DEGRADED, ALL, ALL,
         ["Redis main is nearly full, so no pushes reach i0."],
     ),
     "the main Redis is away, the queues are not": (
-        facts(on("x", "y", "main"), away={Service.REDIS: 5}), State.DOWN, ALL, NONE, ["Redis does not respond"]
+        facts(on("x", "y", "main"), away={Service.REDIS: 5}), HealthState.DOWN, ALL, NONE, ["Redis does not respond"]
     ),
     "this process knows the main Redis only": (
-        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), State.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), HealthState.DEGRADED, ALL, ALL,
         ["does not know Redis x, so its pushes for i0 go through the main one. Restart it with x in"],
     ),
     "and that is away": (
         facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
-        State.DOWN, NONE, NONE, ["Redis does not respond"],
+        HealthState.DOWN, NONE, NONE, ["Redis does not respond"],
     ),
     "an ingester cannot read its Redis": (
-        facts(on("x", "y", "z"), words={"i0": CUT_OFF}), State.DEGRADED, ALL, ALL,
+        facts(on("x", "y", "z"), words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
         ["i0 gets no pushes. i0: Its queue on Redis x cannot be read: wrong password"],
     ),
-    "no worker": (facts(away={Service.WORKER: 5}), State.DEGRADED, ALL, SOME, ["No worker"]),
-    "no beat": (facts(away={Service.BEAT: 5}), State.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
+    "no worker": (facts(away={Service.WORKER: 5}), HealthState.DEGRADED, ALL, SOME, ["No worker"]),
+    "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
     "two are too slow": (
-        facts(words=dict.fromkeys(("i0", "i2"), Word(is_behind=True))), State.DOWN, NONE, ALL, ["i0, i2 are too slow"]
+        facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL, ["i0, i2 are too slow"]
     ),
-    "nobody joined": (facts(snapshot([])), State.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"]),
+    "nobody joined": (facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"]),
     "one of three joined": (
-        facts(snapshot(spaced("A"))), State.DOWN, NONE, ALL, ["has 1 instance: 2 copies are needed"]
+        facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 copies are needed"]
     ),
-    "one is enough": (facts(snapshot(spaced("A"), 1)), State.OK, ALL, ALL, []),
-    "nobody joined yet": (facts(snapshot([]), is_young=True), State.STARTING, NONE, NONE, ["No ingester"]),
-    "all start after a crash": (facts(three("SSS"), is_young=True), State.STARTING, NONE, NONE, ["no heartbeat"]),
+    "one is enough": (facts(snapshot(spaced("A"), 1)), HealthState.OK, ALL, ALL, []),
+    "nobody joined yet": (facts(snapshot([]), is_young=True), HealthState.STARTING, NONE, NONE, ["No ingester"]),
+    "all start after a crash": (facts(three("SSS"), is_young=True), HealthState.STARTING, NONE, NONE, ["no heartbeat"]),
     "two replay their logs": (
-        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), Word(is_starting=True))), State.STARTING, NONE, SOME,
+        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))), HealthState.STARTING, NONE, SOME,
         ["i0, i1 are starting and replay"],
     ),
-    "two are joining": (facts(three("JPA")), State.STARTING, NONE, ALL, ["i0, i1 are joining"]),
-    "read-only is no start": (facts(three(read_only=(0, 1)), is_young=True), State.DOWN, NONE, ALL, ["read-only"]),
-    "kernels are loaded": (facts(unprepared=("Loading.",), is_young=True), State.STARTING, NONE, NONE, ["Loading."]),
+    "two are joining": (facts(three("JPA")), HealthState.STARTING, NONE, ALL, ["i0, i1 are joining"]),
+    "read-only is no start": (facts(three(read_only=(0, 1)), is_young=True), HealthState.DOWN, NONE, ALL, ["read-only"]),
+    "kernels are loaded": (facts(unprepared=("Loading.",), is_young=True), HealthState.STARTING, NONE, NONE, ["Loading."]),
 }  # fmt: skip
 
 
 @pytest.mark.parametrize(("given", "state", "pushes", "queries", "words"), FAULTS.values(), ids=FAULTS)
 def test_each_fault_is_told_with_what_to_do(
-    given: Facts, state: State, pushes: Extent, queries: Extent, words: list[str]
+    given: HealthFacts, state: HealthState, pushes: Coverage, queries: Coverage, words: list[str]
 ) -> None:
     found = judge(given)
     assert (found.state, found.pushes, found.queries) == (state, pushes, queries), found
@@ -165,7 +169,9 @@ def takers(ring: Snapshot, tenant: str, size: int, refusing: frozenset[str]) -> 
     """Return for some series of a tenant whether a push would find a quorum, as a distributor would see it."""
     keys = np.random.default_rng(len(tenant)).integers(0, 2**32, 200).astype(np.uint32)
     sets = write_shard(ring, tenant, size).replica_sets(keys, WRITE, NOW_MS)
-    return [not isinstance(found, Refusal) and len(set(found.ids) - refusing) >= found.min_success for found in sets]
+    return [
+        not isinstance(found, RingRejection) and len(set(found.ids) - refusing) >= found.min_success for found in sets
+    ]
 
 
 @pytest.mark.parametrize("zones", ["abc", ""])
@@ -206,7 +212,7 @@ def test_the_part_that_is_rejected_is_told() -> None:
         pytest.param(facts(three("SAA")), NOW_MS - 120_000 + SILENCE_MS + 1, id="since its silence was noticed"),
     ],
 )
-def test_since_when_is_known_without_having_watched(given: Facts, since_ms: int | None) -> None:
+def test_since_when_is_known_without_having_watched(given: HealthFacts, since_ms: int | None) -> None:
     assert judge(given).since_ms == since_ms
 
 
@@ -214,13 +220,13 @@ def test_what_an_action_would_refuse_is_known_before() -> None:
     now = facts(three(read_only=(0,)))
     assert judge(now).pushes is ALL
     for then in (judge_without(now, read_only=("i1",)), judge_without(now, stopped=("i1",))):
-        assert (then.state, then.pushes, then.queries) == (State.DOWN, NONE, ALL)
+        assert (then.state, then.pushes, then.queries) == (HealthState.DOWN, NONE, ALL)
     assert judge_without(facts(), read_only=("i1",)).pushes is ALL
 
 
 def test_sizes_and_ages_are_no_news_and_ingesters_are() -> None:
     def key(name: str, free: str) -> object:
-        return judge(facts(words={name: Word(refusal=f"{free} free.")})).news
+        return judge(facts(words={name: IngesterReport(refusal=f"{free} free.")})).news
 
     assert key("i1", "400 MiB") == key("i1", "399 MiB")
     assert key("i1", "400 MiB") != key("i2", "400 MiB")

@@ -7,7 +7,7 @@ import threading
 import pytest
 from structlog.testing import capture_logs
 
-from ingest.administration.facts import Facts, Service, Word
+from ingest.administration.facts import HealthFacts, IngesterReport, Service
 from ingest.administration.watch import HealthWatch
 from tests.support.site.health import FixedHealth
 
@@ -15,8 +15,8 @@ WELL = FixedHealth().facts
 YOUNG = FixedHealth(away={Service.REDIS: 1}, is_young=True).facts
 
 
-def full(free: str, *names: str) -> Facts:
-    return FixedHealth(words={name: Word(refusal=f"{free} MiB free.") for name in names}).facts
+def full(free: str, *names: str) -> HealthFacts:
+    return FixedHealth(words={name: IngesterReport(refusal=f"{free} MiB free.") for name in names}).facts
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def full(free: str, *names: str) -> Facts:
         pytest.param([full("9", "i0"), full("9", "i1")], ["degraded", "degraded"], id="another one"),
     ],
 )
-def test_each_change_is_logged_once(found: list[Facts], states: list[str]) -> None:
+def test_each_change_is_logged_once(found: list[HealthFacts], states: list[str]) -> None:
     looks = iter(found)
     watch = HealthWatch(lambda: next(looks), YOUNG)
     with capture_logs() as lines:
@@ -52,7 +52,7 @@ def test_it_looks_by_itself_and_survives_a_look_that_fails() -> None:
     looks = iter([ValueError("a defect"), WELL])
     is_done = threading.Event()
 
-    def look() -> Facts:
+    def look() -> HealthFacts:
         found = next(looks)
         if isinstance(found, Exception):
             raise found

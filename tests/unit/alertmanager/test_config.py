@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from ingest.alertmanager.config import CONFIG_FILE, BadConfig, Config, files_of, parse_config
+from ingest.alertmanager.config import CONFIG_FILE, AlertmanagerConfig, InvalidConfigError, files_of, parse_config
 
 
 def integration(fields: str) -> str:
@@ -21,7 +21,7 @@ receivers:
     email_configs: [&mail {to: a@example.com, auth_password_file: ""}, {<<: *mail, to: b@example.com}]
 time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_time: 17:00}]}]}]
 """
-    files = files_of(Config(text, {"a.tmpl": "C", "/home/me/a.tmpl": "B", "../..": "A"}))
+    files = files_of(AlertmanagerConfig(text, {"a.tmpl": "C", "/home/me/a.tmpl": "B", "../..": "A"}))
     assert {name: text for name, text in files.items() if name != CONFIG_FILE} == {
         "templates/0/unnamed.tmpl": "A",
         "templates/1/a.tmpl": "B",
@@ -62,8 +62,8 @@ time_intervals: [{name: work, time_intervals: [{times: [{start_time: 09:00, end_
     ],
 )
 def test_what_is_not_taken_is_named(text: str, words: str) -> None:
-    with pytest.raises(BadConfig, match=words):
-        files_of(Config(text))
+    with pytest.raises(InvalidConfigError, match=words):
+        files_of(AlertmanagerConfig(text))
 
 
 @pytest.mark.parametrize(
@@ -76,15 +76,15 @@ def test_what_is_not_taken_is_named(text: str, words: str) -> None:
     ],
 )
 def test_keys_of_a_payload_are_data(fields: str) -> None:
-    written = yaml.safe_load(files_of(Config(integration(fields)))[CONFIG_FILE])
+    written = yaml.safe_load(files_of(AlertmanagerConfig(integration(fields)))[CONFIG_FILE])
     assert written["receivers"] == yaml.safe_load(integration(fields))["receivers"]
 
 
 @pytest.mark.parametrize("templates", ["", "template_files: {}\n", "template_files: null\n"])
 def test_a_request_need_not_have_templates(templates: str) -> None:
-    assert parse_config(f"{templates}alertmanager_config: |\n    route: {{}}\n") == Config("route: {}\n")
+    assert parse_config(f"{templates}alertmanager_config: |\n    route: {{}}\n") == AlertmanagerConfig("route: {}\n")
 
 
 def test_a_configuration_sent_without_its_wrapping_is_refused_with_a_hint() -> None:
-    with pytest.raises(BadConfig, match="needs alertmanager_config"):
+    with pytest.raises(InvalidConfigError, match="needs alertmanager_config"):
         parse_config("route: {receiver: a}")

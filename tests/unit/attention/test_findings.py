@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from ingest.attention.findings import Finding, Kind, PutAside, worst_first
+from ingest.attention.findings import Dismissal, Finding, FindingKind, worst_first
 
-SLOWER = Finding(kind=Kind.RELEASE, subject="shop 1.5", text="slower", path="/explore", since_ms=1000, size=10.0)
-SEEN = PutAside(SLOWER.id, SLOWER.size, 2000)
+SLOWER = Finding(kind=FindingKind.RELEASE, subject="shop 1.5", text="slower", path="/explore", since_ms=1000, size=10.0)
+SEEN = Dismissal(SLOWER.id, SLOWER.size, 2000)
 
 
 @dataclass
@@ -37,6 +37,6 @@ def test_it_is_hidden_until_it_changes(later: Later) -> None:
 
 def test_the_server_comes_first_and_of_one_kind_the_worst() -> None:
     more = msgspec.structs.replace(SLOWER, subject="other", size=40.0)
-    server = msgspec.structs.replace(SLOWER, kind=Kind.SERVER, size=1.0)
-    silent = msgspec.structs.replace(SLOWER, kind=Kind.SILENT, size=99.0)
+    server = msgspec.structs.replace(SLOWER, kind=FindingKind.SERVER, size=1.0)
+    silent = msgspec.structs.replace(SLOWER, kind=FindingKind.SILENT, size=99.0)
     assert worst_first([silent, SLOWER, more, server]) == [server, more, SLOWER, silent]

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from ingest.attention.releases import Judged, judge_releases
-from ingest.profiles.comparison.comparison import Change, Comparison, Finding, Size, Verdict
+from ingest.attention.releases import ReleaseAssessment, judge_releases
+from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.releases import Release
-from ingest.querier.types import Answer, SourceReport
+from ingest.querier.types import QueryResult, SourceReport
 
 MINUTE_MS = 60_000
 NOW_MS = 1_800_000_000_000
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
-TAX = Finding("tax", Change.NEW, 0.0, 0.44, ("price",), True, True)
-SLOWER = Comparison(Size(9, 90), Size(9, 99), Verdict.SLOWER, (replace(TAX, function="old", right_share=-0.5), TAX))
+TAX = FunctionChange("tax", ChangeKind.NEW, 0.0, 0.44, ("price",), True, True)
+SLOWER = Comparison(
+    SideSize(9, 90), SideSize(9, 99), ComparisonVerdict.SLOWER, (replace(TAX, function="old", right_share=-0.5), TAX)
+)
 
 
 @dataclass
@@ -24,21 +26,21 @@ class Scene:
     releases: list[Release]
     profiles: int = 100
     verdict: Comparison = SLOWER
-    known: dict[str, Judged] = field(default_factory=dict)
+    known: dict[str, ReleaseAssessment] = field(default_factory=dict)
     compared: int = 0
 
     def profile_types(self, tenants, start_ms, end_ms):
-        return Answer((CPU,), SourceReport(), 0)
+        return QueryResult((CPU,), SourceReport(), 0)
 
     def of(self, sel, label):
-        return Answer(tuple(self.releases), SourceReport(), 0)
+        return QueryResult(tuple(self.releases), SourceReport(), 0)
 
     def count(self, sel):
-        return Answer(self.profiles, SourceReport(), 0)
+        return QueryResult(self.profiles, SourceReport(), 0)
 
     def compare(self, left, right, smallest_change):
         self.compared += 1
-        return Answer(self.verdict, SourceReport(), 0)
+        return QueryResult(self.verdict, SourceReport(), 0)
 
     def look(self, after_minutes: int = 0) -> list[str]:
         """Return what is said."""
@@ -71,7 +73,7 @@ def test_it_is_compared_again_with_twice_the_profiles() -> None:
     scene.profiles = 199
     scene.look(5)
     assert scene.compared == 1
-    scene.profiles, scene.verdict = 200, replace(SLOWER, verdict=Verdict.EQUAL, findings=())
+    scene.profiles, scene.verdict = 200, replace(SLOWER, verdict=ComparisonVerdict.EQUAL, findings=())
     assert (scene.look(6), scene.compared) == ([], 2)
 
 
@@ -80,5 +82,8 @@ def test_one_that_is_hours_old_is_still_told_until_the_next_begins() -> None:
     scene.look()
     scene.releases = []
     assert len(scene.look(600)) == 1
-    scene.releases, scene.verdict = [release("1.4", -580, before="1.5")], replace(SLOWER, verdict=Verdict.UNSURE)
+    scene.releases, scene.verdict = (
+        [release("1.4", -580, before="1.5")],
+        replace(SLOWER, verdict=ComparisonVerdict.UNSURE),
+    )
     assert scene.look(600) == []

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from ingest.attention.watch import State
+from ingest.attention.watch import AttentionState
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 #: Half past an hour: the next one ends in half an hour.
@@ -34,6 +34,6 @@ class Case:
     ids=["new profiles", "came during the look", "it takes long", "after a while", "nothing new", "an hour is over"],
 )
 def test_it_is_time_for_a_look(case: Case) -> None:
-    state = State(judged_ms=TRIED_MS, tried_ms=TRIED_MS, took_ms=case.took_ms)
+    state = AttentionState(judged_ms=TRIED_MS, tried_ms=TRIED_MS, took_ms=case.took_ms)
     last_push_ms, now_ms = (TRIED_MS + minutes * MINUTE_MS for minutes in (case.last_push_after, case.minutes))
     assert state.is_due(last_push_ms, now_ms, MINUTE_MS) == case.is_due

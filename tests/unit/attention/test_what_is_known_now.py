@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ingest.administration.facts import Facts, Word
+from ingest.administration.facts import HealthFacts, IngesterReport
 from ingest.administration.verdict import judge
 from ingest.attention.current import of_alerts, of_inbox, of_server
-from ingest.inbox.types import HourCount, Row, Verdict
+from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.templates import Piece
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
@@ -16,8 +16,8 @@ MINUTE_MS = 60_000
 
 
 def test_a_full_disk_comes_with_what_to_do() -> None:
-    words = {"i1": Word(refusal="/srv has 400 MiB free.", refuses_since_ms=NOW_MS - 5_000)}
-    verdict = judge(Facts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, words))
+    words = {"i1": IngesterReport(refusal="/srv has 400 MiB free.", refuses_since_ms=NOW_MS - 5_000)}
+    verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, words))
     (found,) = of_server(verdict)
     assert "i1 stores no pushes. /srv has 400 MiB free." in found.text
     assert "Free space on that disk" in found.advice
@@ -33,7 +33,7 @@ def test_alerts_that_fire_lead_to_the_profiles_of_their_service() -> None:
     assert found.path.startswith("/explore?query=%7Bservice_name%3D%22shop")
 
 
-def row(verdict: Verdict, count: int, at_ms: int = NOW_MS, **more: Any) -> Row:
+def row(verdict: PushStatus, count: int, at_ms: int = NOW_MS, **more: Any) -> Row:
     document = {
         "verdict": verdict,
         "at_ms": at_ms,
@@ -49,8 +49,8 @@ REFUSED = {"reason": "malformed_profile", "message": 'not a profile; the series 
 
 
 def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
-    hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, Verdict.REJECTED, "malformed_profile", 3, 0)]
-    (found,) = of_inbox([row(Verdict.REJECTED, 3, **REFUSED), row(Verdict.ACCEPTED, 9)], hours, NOW_MS)
+    hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, PushStatus.REJECTED, "malformed_profile", 3, 0)]
+    (found,) = of_inbox([row(PushStatus.REJECTED, 3, **REFUSED), row(PushStatus.ACCEPTED, 9)], hours, NOW_MS)
     assert found.text == "Profiles of shop are rejected: not a profile"
     assert found.path == "/inbox?show=rejected&service_name=shop"
     assert found.chart is not None
@@ -58,8 +58,8 @@ def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
 
 
 def test_a_few_refusals_among_many_and_those_of_this_morning_are_no_news() -> None:
-    few = [row(Verdict.REJECTED, 1, **REFUSED), row(Verdict.ACCEPTED, 1000)]
-    old = [row(Verdict.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REFUSED)]
-    ours = [row(Verdict.FAILED, 50, reason="unknown")]
-    mended = [row(Verdict.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REFUSED), row(Verdict.ACCEPTED, 9)]
+    few = [row(PushStatus.REJECTED, 1, **REFUSED), row(PushStatus.ACCEPTED, 1000)]
+    old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REFUSED)]
+    ours = [row(PushStatus.FAILED, 50, reason="unknown")]
+    mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REFUSED), row(PushStatus.ACCEPTED, 9)]
     assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, mended)] == [[]] * 4

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
 from ingest.cli.main import cli
-from ingest.cli.server import Parameters, Refusal, Server, Unreachable
+from ingest.cli.server import Parameters, RejectedError, Server, ServerUnreachableError
 
 EVIL = "a`b|c<script>\x1b[31m"
 
@@ -64,7 +64,7 @@ def test_labels_selectors_and_times_name_a_side(asked: dict[str, str]) -> None:
     assert (wrong.exit_code, "version=" in wrong.output) == (2, True)
 
 
-@pytest.mark.parametrize("error", [Refusal(503, "unavailable", "later"), Unreachable("nobody")])
+@pytest.mark.parametrize("error", [RejectedError(503, "unavailable", "later"), ServerUnreachableError("nobody")])
 def test_a_server_that_does_not_answer_is_no_regression(monkeypatch: pytest.MonkeyPatch, error: Exception) -> None:
     def get(*_: object, **__: object) -> None:
         raise error

@@ -8,30 +8,30 @@ from typing import Any
 import pytest
 
 from ingest.cli.doctor import _ADVICE_BY_REASON as ADVICE
-from ingest.cli.doctor import SERVICE, Verdict, _advice, judge_clock, judge_data, judge_reading
-from ingest.cli.server import Answer, Refusal
+from ingest.cli.doctor import SERVICE, CheckStatus, _advice, judge_clock, judge_data, judge_reading
+from ingest.cli.server import RejectedError, ServerResponse
 from ingest.profiles.reasons import Reason
 
 
 @pytest.mark.parametrize(
     ("offset_seconds", "verdict"),
     [
-        (None, Verdict.OK),
-        (0.0, Verdict.OK),
-        (-29.9, Verdict.OK),
-        (30.0, Verdict.WARNING),
-        (-599.0, Verdict.WARNING),
-        (600.0, Verdict.FAILED),
-        (-86_400.0, Verdict.FAILED),
+        (None, CheckStatus.OK),
+        (0.0, CheckStatus.OK),
+        (-29.9, CheckStatus.OK),
+        (30.0, CheckStatus.WARNING),
+        (-599.0, CheckStatus.WARNING),
+        (600.0, CheckStatus.FAILED),
+        (-86_400.0, CheckStatus.FAILED),
     ],
 )
 def test_clocks_that_differ_are_named_and_fail_where_profiles_are_refused(
-    offset_seconds: float | None, verdict: Verdict
+    offset_seconds: float | None, verdict: CheckStatus
 ):
     finding = judge_clock("phlareweb", offset_seconds)
 
     assert finding.verdict is verdict
-    assert bool(finding.advice) is (verdict is not Verdict.OK)
+    assert bool(finding.advice) is (verdict is not CheckStatus.OK)
 
 
 def graph(total: int, *missing: str) -> dict[str, Any]:
@@ -41,15 +41,15 @@ def graph(total: int, *missing: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("answer", "verdict", "said"),
     [
-        (graph(7), Verdict.OK, "once"),
-        (graph(7, "ingester-1"), Verdict.WARNING, "ingester-1"),
-        (graph(14), Verdict.FAILED, "14"),
-        (graph(0), Verdict.FAILED, "missing"),
-        (graph(0, "ingester-1"), Verdict.FAILED, "missing"),
-        ({}, Verdict.FAILED, "missing"),
+        (graph(7), CheckStatus.OK, "once"),
+        (graph(7, "ingester-1"), CheckStatus.WARNING, "ingester-1"),
+        (graph(14), CheckStatus.FAILED, "14"),
+        (graph(0), CheckStatus.FAILED, "missing"),
+        (graph(0, "ingester-1"), CheckStatus.FAILED, "missing"),
+        ({}, CheckStatus.FAILED, "missing"),
     ],
 )
-def test_a_profile_has_to_count_exactly_once(answer: dict[str, Any], verdict: Verdict, said: str):
+def test_a_profile_has_to_count_exactly_once(answer: dict[str, Any], verdict: CheckStatus, said: str):
     finding = judge_reading("read", answer, 7)
 
     assert finding.verdict is verdict
@@ -64,15 +64,15 @@ def test_only_faults_of_agents_are_warnings_and_many_services_are_counted():
     ]
 
     assert [(one.verdict, one.message, one.advice) for one in judge_data(findings)] == [
-        (Verdict.WARNING, "Known fault: a, b, c, d, e and 2 more", "Upgrade."),
-        (Verdict.NOTE, "Nothing received: a", "Look at its log."),
+        (CheckStatus.WARNING, "Known fault: a, b, c, d, e and 2 more", "Upgrade."),
+        (CheckStatus.NOTE, "Nothing received: a", "Look at its log."),
     ]
 
 
 @pytest.mark.parametrize(("hop", "are_blamed"), [("push", True), ("agent push", True), ("access", False)])
 def test_ingesters_are_not_blamed_for_whatever_a_query_lacks(hop: str, are_blamed: bool):
-    ready = SimpleNamespace(request=lambda *_: Answer(200, {}, b"ready"))
-    advice = _advice(ready, Refusal(503, "ingester_unavailable", "It is away."), hop)
+    ready = SimpleNamespace(request=lambda *_: ServerResponse(200, {}, b"ready"))
+    advice = _advice(ready, RejectedError(503, "ingester_unavailable", "It is away."), hop)
     assert ("Too few ingesters" in advice) == are_blamed
 
 

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from ingest.cli.forks import Profiled, without_sampler
+from ingest.cli.forks import ProfiledProcess, without_sampler
 
 SECOND_NS = 10**9
-MASTER = Profiled(10, 1, True, SECOND_NS)
+MASTER = ProfiledProcess(10, 1, True, SECOND_NS)
 
 
 def test_busy_forks_without_a_sampler_are_counted_by_their_parent() -> None:
-    forks = [Profiled(pid, 10, False, 3 * SECOND_NS) for pid in (11, 12)]
+    forks = [ProfiledProcess(pid, 10, False, 3 * SECOND_NS) for pid in (11, 12)]
     (found,) = without_sampler([*forks, MASTER])
 
     assert (found.parent, found.count, found.cpu_ns) == (10, 2, 6 * SECOND_NS)
 
 
 def test_nobody_is_blamed_who_samples_rests_or_has_stopped() -> None:
-    sampling = Profiled(11, 10, True, 9 * SECOND_NS)
-    resting = Profiled(12, 10, False, SECOND_NS // 100)
-    stopped = Profiled(20, 1, False, 9 * SECOND_NS)
-    its_child = Profiled(21, 20, False, 9 * SECOND_NS)
+    sampling = ProfiledProcess(11, 10, True, 9 * SECOND_NS)
+    resting = ProfiledProcess(12, 10, False, SECOND_NS // 100)
+    stopped = ProfiledProcess(20, 1, False, 9 * SECOND_NS)
+    its_child = ProfiledProcess(21, 20, False, 9 * SECOND_NS)
 
     assert without_sampler([MASTER, sampling, resting, stopped, its_child]) == []

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from ingest.cli.output import amount, printable, say_json, share, table
-from ingest.cli.server import Answer
+from ingest.cli.server import ServerResponse
 
 
 @pytest.mark.parametrize(
@@ -55,4 +55,4 @@ def test_json_for_programs_is_harmless_on_a_terminal_and_keeps_its_values(capsys
 
 @pytest.mark.parametrize("body", [HOSTILE.encode(), json.dumps({"reason": HOSTILE, "message": HOSTILE}).encode()])
 def test_what_another_server_says_is_shown_and_not_obeyed(body: bytes):
-    assert Answer(502, {}, body).refusal.format_message().isprintable()
+    assert ServerResponse(502, {}, body).refusal.format_message().isprintable()

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.pushing import Pushed, verdict
-from ingest.cli.server import Answer, pause_seconds
+from ingest.cli.pushing import FileResult, verdict
+from ingest.cli.server import ServerResponse, pause_seconds
 from ingest.cli.watching import row_line, used
 
 STORED = {"profile_ids": ["a", "b"], "series": 2, "samples": 10}
 
 
-def answer(status: int, **headers_or_document: Any) -> Answer:
+def answer(status: int, **headers_or_document: Any) -> ServerResponse:
     headers = headers_or_document.pop("headers", {})
-    return Answer(status, headers, json.dumps(headers_or_document).encode())
+    return ServerResponse(status, headers, json.dumps(headers_or_document).encode())
 
 
 @pytest.mark.parametrize(
@@ -24,18 +24,24 @@ def answer(status: int, **headers_or_document: Any) -> Answer:
     [
         (
             answer(200, stored=[STORED, STORED], rejected=[], format="jfr"),
-            Pushed("f", 4, 4, 20, "jfr"),
+            FileResult("f", 4, 4, 20, "jfr"),
         ),
         (
             answer(200, stored=[STORED], rejected=[{"reason": "invalid_labels", "message": "no"}], format="pprof"),
-            Pushed("f", 2, 2, 10, "pprof", "invalid_labels", "no"),
+            FileResult("f", 2, 2, 10, "pprof", "invalid_labels", "no"),
         ),
         (answer(200, stored=[], rejected=[], empty=True, format="pprof"), None),
-        (answer(400, reason="malformed_profile", message="bad"), Pushed("f", 0, 0, 0, "", "malformed_profile", "bad")),
-        (Answer(502, {}, b"<html>gateway</html>"), Pushed("f", 0, 0, 0, "", "status 502", "<html>gateway</html>")),
+        (
+            answer(400, reason="malformed_profile", message="bad"),
+            FileResult("f", 0, 0, 0, "", "malformed_profile", "bad"),
+        ),
+        (
+            ServerResponse(502, {}, b"<html>gateway</html>"),
+            FileResult("f", 0, 0, 0, "", "status 502", "<html>gateway</html>"),
+        ),
     ],
 )
-def test_an_answer_becomes_a_verdict(given: Answer, expected: Pushed | None):
+def test_an_answer_becomes_a_verdict(given: ServerResponse, expected: FileResult | None):
     found = verdict("f", given)
 
     if expected is None:
@@ -48,7 +54,7 @@ def test_an_answer_becomes_a_verdict(given: Answer, expected: Pushed | None):
     ("retry_after", "seconds"), [("3", 3.0), ("", 1.0), ("soon", 1.0), ("9999999", 1.0), ("-1", 1.0)]
 )
 def test_a_pause_is_as_long_as_the_server_asks(retry_after: str, seconds: float):
-    assert pause_seconds(Answer(503, {"retry-after": retry_after}, b"")) == seconds
+    assert pause_seconds(ServerResponse(503, {"retry-after": retry_after}, b"")) == seconds
 
 
 def row(**more: Any) -> dict[str, Any]:

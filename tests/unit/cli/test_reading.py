@@ -7,7 +7,7 @@ from typing import Any
 import click
 import pytest
 
-from ingest.cli.reading import Chosen, call_tree, earlier
+from ingest.cli.reading import QueryOptions, call_tree, earlier
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 HEAP = [f"memory:{kind}:space:bytes" for kind in ("alloc_space:bytes", "inuse_space:bytes")]
@@ -26,7 +26,7 @@ class Served:
 
 
 def chosen_type(selector: str, served: Served) -> str:
-    return dict(Chosen(selector, "", "now-1h", "now").parameters(served))["profile_type"]  # type: ignore[arg-type]
+    return dict(QueryOptions(selector, "", "now-1h", "now").parameters(served))["profile_type"]  # type: ignore[arg-type]
 
 
 def test_the_type_is_that_of_the_selected_series() -> None:

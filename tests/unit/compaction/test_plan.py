@@ -10,19 +10,31 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.compaction.plan import DAY_NS, HOUR_NS, HOURS_BYTES, MANY, WINDOW_NS, Bounds, Candidate, plan_jobs, turn_ns
+from ingest.compaction.plan import (
+    DAY_NS,
+    HOUR_NS,
+    HOURS_BYTES,
+    MANY,
+    WINDOW_NS,
+    CompactionCandidate,
+    PlanLimits,
+    plan_jobs,
+    turn_ns,
+)
 
 SETTLE_NS = HOUR_NS
 DAY = 20_000 * DAY_NS  #: a midnight
 MIB = 1 << 20
-BOUNDS = Bounds(SETTLE_NS, 1000, 50)
+BOUNDS = PlanLimits(SETTLE_NS, 1000, 50)
 
 
-def block(ulid: str, level: int, first_hour: float, last_hour: float, size: int = 10) -> Candidate:
-    return Candidate(ulid, level, DAY + round(first_hour * HOUR_NS), DAY + round(last_hour * HOUR_NS), size)
+def block(ulid: str, level: int, first_hour: float, last_hour: float, size: int = 10) -> CompactionCandidate:
+    return CompactionCandidate(ulid, level, DAY + round(first_hour * HOUR_NS), DAY + round(last_hour * HOUR_NS), size)
 
 
-def planned(blocks: Iterable[Candidate], hour: float, busy: Iterable[str] = (), bounds: Bounds = BOUNDS) -> list[str]:
+def planned(
+    blocks: Iterable[CompactionCandidate], hour: float, busy: Iterable[str] = (), bounds: PlanLimits = BOUNDS
+) -> list[str]:
     """Return each job as ``level: its sources``."""
     jobs = plan_jobs(blocks, set(busy), DAY + round(hour * HOUR_NS), bounds)
     return [f"{job.level}: {' '.join(job.sources)}" for job in jobs]
@@ -62,11 +74,11 @@ HOURS = [block(f"h{hour:02d}", 2, hour, hour + 0.9) for hour in range(24)]
         pytest.param([block(one, 1, 0, 24.1) for one in "xy"], 25, ["2: x y"], id="over a day has a job of its own"),
         pytest.param([block("wide", 1, 0, 24.1)], 99, ["3: wide"], id="which makes days if it is old"),
         pytest.param([block("wide", 1, 0, 63 * 24)], 9999, [], id="what spans months stays as it is"),
-        pytest.param([Candidate("empty", 1, 0, -1, 1)], 99, [], id="what has no profile stays as it is"),
+        pytest.param([CompactionCandidate("empty", 1, 0, -1, 1)], 99, [], id="what has no profile stays as it is"),
         pytest.param([block("huge", 1, 1, 1.5, 1001), *REPLICAS], 99, ["2: a b c"], id="what no job may hold stays"),
     ],
 )
-def test_what_is_due(blocks: Sequence[Candidate], hour: float, expected: list[str]) -> None:
+def test_what_is_due(blocks: Sequence[CompactionCandidate], hour: float, expected: list[str]) -> None:
     assert planned(blocks, hour) == expected
 
 
@@ -89,13 +101,13 @@ def test_old_days_that_have_no_turn_wait_and_are_not_cut_into_hours() -> None:
 
 def test_a_job_has_no_more_bytes_than_allowed_and_keeps_replicas_together() -> None:
     blocks = [block(f"{minute:02d}{owner}", 1, 9 + minute / 60, 9.9) for owner in "xyz" for minute in (0, 10, 20)]
-    assert planned(blocks, 12, bounds=Bounds(SETTLE_NS, 65, 50)) == ["2: 00x 00y 00z 10x 10y 10z"]
+    assert planned(blocks, 12, bounds=PlanLimits(SETTLE_NS, 65, 50)) == ["2: 00x 00y 00z 10x 10y 10z"]
 
 
 def test_hours_that_are_large_together_become_several_blocks() -> None:
     hours = [block(f"h{hour:02d}", 2, hour, hour + 0.9, HOURS_BYTES // 10) for hour in range(24)]
     large = [block("huge", 2, 4, 4.9, HOURS_BYTES + 1)]
-    first = planned([*hours[:4], *hours[5:], *large], 99, bounds=Bounds(SETTLE_NS, 1 << 40, 50))
+    first = planned([*hours[:4], *hours[5:], *large], 99, bounds=PlanLimits(SETTLE_NS, 1 << 40, 50))
     assert first == ["3: h00 h01 h02 h03 h05 h06 h07 h08 h09 h10"]
 
 
@@ -119,14 +131,16 @@ class Model:
         name = f"{next(iter(self.names)):06d}"
         self.profiles[name], self.levels[name] = frozenset(times), level
 
-    def blocks(self) -> list[Candidate]:
+    def blocks(self) -> list[CompactionCandidate]:
         minute = HOUR_NS // 60
         return [
-            Candidate(name, self.levels[name], DAY + min(times) * minute, DAY + max(times) * minute, len(times))
+            CompactionCandidate(
+                name, self.levels[name], DAY + min(times) * minute, DAY + max(times) * minute, len(times)
+            )
             for name, times in self.profiles.items()
         ]
 
-    def merge(self, now_ns: int, bounds: Bounds) -> int:
+    def merge(self, now_ns: int, bounds: PlanLimits) -> int:
         """Carry out all that is planned now; returns the number of jobs."""
         jobs = plan_jobs(self.blocks(), (), now_ns, bounds)
         sources = [ulid for job in jobs for ulid in job.sources]
@@ -155,7 +169,7 @@ def test_planning_ends_loses_nothing_and_leaves_few_blocks(
         for _ in range(3):
             model.put(1, range(first, first + count))
     everything = frozenset().union(*model.profiles.values())
-    bounds, rounds = Bounds(SETTLE_NS, job_bytes, jobs), 0
+    bounds, rounds = PlanLimits(SETTLE_NS, job_bytes, jobs), 0
     while model.merge(DAY + 10 * DAY_NS, bounds):
         rounds += 1
         assert rounds < 1000
@@ -170,7 +184,7 @@ def test_late_profiles_do_not_rewrite_their_day_each_time() -> None:
     for late in range(200):
         for _ in range(3):
             model.put(1, [late * 7])
-        while model.merge(DAY + 10 * DAY_NS, Bounds(SETTLE_NS, 10**6, 50)):
+        while model.merge(DAY + 10 * DAY_NS, PlanLimits(SETTLE_NS, 10**6, 50)):
             pass
     assert model.written < 200 * 12
     assert len(model.profiles) < 40

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ingest.debuginfo.names import NativeNames
+from ingest.debuginfo.names import SymbolCache
 from ingest.debuginfo.types import DebugFile, DebugState, object_key
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.stacks.places import Frame, Place
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.debug_files import MemoryDebugFiles
 
@@ -28,22 +28,22 @@ class Scene:
             self.files.put("team-a", DebugFile(build_id, "", DebugState.READY, has_names=True, changed_at_ms=1))
             self.bucket.put(object_key("team-a", build_id, "symbols"), build_id.encode())
 
-    def find(self, symbols: bytes, places: list[tuple[int, bool]]) -> list[list[Frame]] | Rejection:
+    def find(self, symbols: bytes, places: list[tuple[int, bool]]) -> list[list[NativeFrame]] | Rejection:
         self.asked.append((symbols, places))
         if symbols == b"damaged":
             return Rejection(Reason.BAD_REQUEST, "damaged")
-        return [[Frame(f"{symbols.decode()}{number}")] if number else [] for number, _ in places]
+        return [[NativeFrame(f"{symbols.decode()}{number}")] if number else [] for number, _ in places]
 
-    def names(self, max_kept: int = 100) -> NativeNames:
+    def names(self, max_kept: int = 100) -> SymbolCache:
         told = self.trouble.append
-        return NativeNames(self.files, self.bucket, self.find, lambda: 7, lambda build, _: told(build), max_kept)
+        return SymbolCache(self.files, self.bucket, self.find, lambda: 7, lambda build, _: told(build), max_kept)
 
 
-def place(build_id: str, number: int) -> Place:
-    return Place(build_id, number, False, "libshop.so")
+def place(build_id: str, number: int) -> CodeAddress:
+    return CodeAddress(build_id, number, False, "libshop.so")
 
 
-def named(names: NativeNames, *places: Place) -> list[str]:
+def named(names: SymbolCache, *places: CodeAddress) -> list[str]:
     return [found[0].name if found else "" for found in names.frames(("team-a",), places)]
 
 

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from ingest.api.proto import profile_pb2
-from ingest.demo.client import MAX_ATTEMPTS, MAX_WAIT_SECONDS, PushClient, Verdict, parse_url
+from ingest.demo.client import MAX_ATTEMPTS, MAX_WAIT_SECONDS, DemoPushResult, PushClient, parse_url
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
 from tests.support.clients.scripted_server import STORED, Answer, serving
@@ -31,7 +31,7 @@ class Waits:
         return len(self.seconds) == self._give_up_at
 
 
-def pushed(url: str, waits: Waits, tenant: str = "", token: str = "") -> Verdict:
+def pushed(url: str, waits: Waits, tenant: str = "", token: str = "") -> DemoPushResult:
     with closing(PushClient(url, tenant, waits, token)) as client:
         return client.push(PUSH)
 
@@ -45,7 +45,7 @@ def test_the_labels_are_in_the_address_and_the_time_is_in_the_profile() -> None:
         verdict = pushed(script.url, Waits(), "team-a")
 
     ((path, headers, body),) = script.requests
-    assert verdict == Verdict(stored=True)
+    assert verdict == DemoPushResult(stored=True)
     assert urlsplit(path).path == "/api/v1/profiles"
     assert parse_qs(urlsplit(path).query) == {name: [value] for name, value in LABELS}
     assert headers["X-Scope-OrgID"] == "team-a"
@@ -81,7 +81,7 @@ def test_a_busy_server_gets_the_same_bytes_again_after(retry_after: str, seconds
     with serving(busy(retry_after), Answer(429, {}, (("Retry-After", retry_after),)), STORED) as script:
         verdict = pushed(script.url, waits)
 
-    assert verdict == Verdict(stored=True, attempts=3)
+    assert verdict == DemoPushResult(stored=True, attempts=3)
     assert waits.seconds == [seconds, seconds]
     assert len({body for _, _, body in script.requests}) == 1
 
@@ -90,7 +90,7 @@ def test_a_server_that_stays_busy_is_left_alone_in_the_end() -> None:
     with serving(busy("1")) as script:
         verdict = pushed(script.url, Waits())
 
-    assert verdict == Verdict(False, ("ingester_unavailable",), "busy", MAX_ATTEMPTS)
+    assert verdict == DemoPushResult(False, ("ingester_unavailable",), "busy", MAX_ATTEMPTS)
     assert len(script.requests) == MAX_ATTEMPTS
 
 
@@ -98,19 +98,19 @@ def test_a_refusal_is_not_repeated() -> None:
     with serving(Answer(400, {"reason": "not_in_ingestion_window", "message": "too old"}), STORED) as script:
         verdict = pushed(script.url, Waits())
 
-    assert verdict == Verdict(False, ("not_in_ingestion_window",), "too old", 1)
+    assert verdict == DemoPushResult(False, ("not_in_ingestion_window",), "too old", 1)
     assert len(script.requests) == 1
 
 
 def test_what_was_refused_of_a_stored_profile_is_reported() -> None:
     answer = Answer(200, {"stored": [{"profile_ids": ["a"]}], "rejected": [{"reason": "invalid_labels"}]})
     with serving(answer) as script:
-        assert pushed(script.url, Waits()) == Verdict(True, ("invalid_labels",))
+        assert pushed(script.url, Waits()) == DemoPushResult(True, ("invalid_labels",))
 
 
 def test_an_answer_that_is_not_json_is_named_by_its_status() -> None:
     with serving(Answer(404, "not a document")) as script:
-        assert pushed(script.url, Waits()) == Verdict(False, ("http_404",))
+        assert pushed(script.url, Waits()) == DemoPushResult(False, ("http_404",))
 
 
 def test_giving_up_ends_the_waiting() -> None:

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.demo.library import RECORDINGS_DIR, Recording, load_recordings
+from ingest.demo.library import RECORDINGS_DIR, DemoRecording, load_recordings
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 
 RECORDINGS = load_recordings()
@@ -19,21 +19,21 @@ NOW_NS = 1_800_000_000_000_000_000
 MAX_FOLDER_BYTES = 1_500_000
 
 
-def prepared(recording: Recording, raw: bytes) -> Prepared:
+def prepared(recording: DemoRecording, raw: bytes) -> PreparedProfile:
     labels = prepare_series_labels([*recording.labels.items(), ("service_name", recording.service)], LIMITS)
     assert not isinstance(labels, Rejection), labels
     result = prepare_profile(raw, "anonymous", labels, LIMITS, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
-def totals(result: Prepared) -> tuple[int, ...]:
+def totals(result: PreparedProfile) -> tuple[int, ...]:
     count = len(result.groups[0].sample_types)
     return tuple(sum(int(group.sample_values[i].sum()) for group in result.groups) for i in range(count))
 
 
 @pytest.mark.parametrize("recording", RECORDINGS, ids=lambda one: one.name)
-def test_it_decodes_to_the_totals_of_the_index(recording: Recording) -> None:
+def test_it_decodes_to_the_totals_of_the_index(recording: DemoRecording) -> None:
     result = prepared(recording, recording.raw())
 
     assert totals(result) == recording.totals
@@ -43,7 +43,7 @@ def test_it_decodes_to_the_totals_of_the_index(recording: Recording) -> None:
 
 
 @pytest.mark.parametrize("recording", RECORDINGS, ids=lambda one: one.name)
-def test_its_sample_labels_become_the_series_of_the_index(recording: Recording) -> None:
+def test_its_sample_labels_become_the_series_of_the_index(recording: DemoRecording) -> None:
     routes = {
         f"{name}={value}" for group in prepared(recording, recording.raw()).groups for name, value in group.labels
     }
@@ -52,7 +52,7 @@ def test_its_sample_labels_become_the_series_of_the_index(recording: Recording) 
 
 
 @pytest.mark.parametrize("recording", RECORDINGS[::8], ids=lambda one: one.kind)
-def test_another_time_makes_another_profile_with_the_same_values(recording: Recording) -> None:
+def test_another_time_makes_another_profile_with_the_same_values(recording: DemoRecording) -> None:
     first = prepared(recording, recording.restamped(NOW_NS - 2))
     again = prepared(recording, recording.restamped(NOW_NS - 2))
     later = prepared(recording, recording.restamped(NOW_NS - 1))
@@ -74,7 +74,7 @@ def test_the_folder_stays_small() -> None:
 
 
 @pytest.mark.parametrize("recording", RECORDINGS, ids=lambda one: one.name)
-def test_no_recording_names_somebodys_home(recording: Recording) -> None:
+def test_no_recording_names_somebodys_home(recording: DemoRecording) -> None:
     content = gzip.decompress(recording.raw())
 
     assert not [home for home in (b"/root/", b"/home/", b"/tmp/", b"/Users/") if home in content]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 
-from ingest.demo.client import Verdict
+from ingest.demo.client import DemoPushResult
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
-from ingest.demo.sending import Tally, send_all
+from ingest.demo.sending import PushTally, send_all
 
 THREADS = 4
 RECORDING = load_recordings()[0]
@@ -20,11 +20,11 @@ def numbered(count: int) -> Iterator[Push]:
 
 def test_each_push_is_made_and_counted_once() -> None:
     made: list[int] = []
-    tally = Tally()
+    tally = PushTally()
 
     send_all(
         numbered(200),
-        lambda push: made.append(push.time_ns) or Verdict(push.time_ns % 2 == 0, attempts=2),
+        lambda push: made.append(push.time_ns) or DemoPushResult(push.time_ns % 2 == 0, attempts=2),
         THREADS,
         threading.Event(),
         tally.add,
@@ -39,7 +39,7 @@ def test_never_more_are_under_way_than_there_are_threads() -> None:
     meeting = threading.Barrier(THREADS, timeout=30)
     under_way, most = 0, 0
 
-    def push(_push: Push) -> Verdict:
+    def push(_push: Push) -> DemoPushResult:
         nonlocal under_way, most
         with lock:
             under_way += 1
@@ -47,9 +47,9 @@ def test_never_more_are_under_way_than_there_are_threads() -> None:
         meeting.wait()  # passes only when as many are under way as there are threads
         with lock:
             under_way -= 1
-        return Verdict(True)
+        return DemoPushResult(True)
 
-    send_all(numbered(THREADS * 10), push, THREADS, threading.Event(), Tally().add)
+    send_all(numbered(THREADS * 10), push, THREADS, threading.Event(), PushTally().add)
 
     assert most == THREADS
 
@@ -59,11 +59,11 @@ def test_a_stop_waits_for_what_is_under_way_and_starts_nothing_new() -> None:
     made: list[int] = []
     done: list[int] = []
 
-    def push(one: Push) -> Verdict:
+    def push(one: Push) -> DemoPushResult:
         made.append(one.time_ns)
         if one.time_ns == 10:
             stop.set()
-        return Verdict(True)
+        return DemoPushResult(True)
 
     send_all(numbered(10_000), push, THREADS, stop, lambda one, _verdict: done.append(one.time_ns))
 
@@ -72,11 +72,11 @@ def test_a_stop_waits_for_what_is_under_way_and_starts_nothing_new() -> None:
 
 
 def test_the_summary_names_every_kind_and_every_reason() -> None:
-    tally = Tally()
+    tally = PushTally()
     push = next(numbered(1))
-    tally.add(push, Verdict(True))
-    tally.add(push, Verdict(False, ("not_in_ingestion_window",), "too old"))
-    tally.add(push, Verdict(True, ("invalid_labels",), attempts=3))
+    tally.add(push, DemoPushResult(True))
+    tally.add(push, DemoPushResult(False, ("not_in_ingestion_window",), "too old"))
+    tally.add(push, DemoPushResult(True, ("invalid_labels",), attempts=3))
 
     assert tally.lines() == [
         "  checkout     process_cpu       2 stored, 1 not stored",

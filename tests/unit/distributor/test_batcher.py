@@ -12,7 +12,7 @@ import pytest
 from ingest.distributor.batcher import MAX_LINGER_SECONDS, MAX_SENDING_SECONDS, Batcher, PushWait, Write
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.profiles.record.acks import Ack, AckCode
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 
 STORED, FAILED = bytes([AckCode.STORED]), bytes([AckCode.LOG_FAILED])
 THREE = ReplicaSet(("a", "b", "c"), 1)
@@ -84,9 +84,9 @@ def test_a_write_succeeds_with_the_second_of_three_answers(batcher: Batcher, wir
     write = one_write()
     batch = send(batcher, wire, write)
     answer(batcher, batch, "a", STORED)
-    assert write.verdict is Verdict.PENDING
+    assert write.verdict is QuorumOutcome.PENDING
     answer(batcher, batch, "c", STORED)
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
     assert batcher.wait(write.wait, 0)
 
 
@@ -95,7 +95,7 @@ def test_the_same_answer_twice_counts_once(batcher: Batcher, wire: Wire) -> None
     batch = send(batcher, wire, write)
     answer(batcher, batch, "a", STORED)
     answer(batcher, batch, "a", STORED)
-    assert write.verdict is Verdict.PENDING
+    assert write.verdict is QuorumOutcome.PENDING
 
 
 def test_two_server_errors_of_three_fail_the_write_with_their_code(batcher: Batcher, wire: Wire) -> None:
@@ -103,7 +103,7 @@ def test_two_server_errors_of_three_fail_the_write_with_their_code(batcher: Batc
     batch = send(batcher, wire, write)
     answer(batcher, batch, "a", FAILED)
     answer(batcher, batch, "b", FAILED)
-    assert write.verdict is Verdict.FAILED_SERVER
+    assert write.verdict is QuorumOutcome.FAILED_SERVER
     assert write.server_code is AckCode.LOG_FAILED
 
 
@@ -112,8 +112,8 @@ def test_an_answer_for_each_record_goes_to_its_own_write(batcher: Batcher, wire:
     batch = send(batcher, wire, good, bad)
     for instance in ("a", "b"):
         answer(batcher, batch, instance, STORED + FAILED)
-    assert good.verdict is Verdict.OK
-    assert bad.verdict is Verdict.FAILED_SERVER
+    assert good.verdict is QuorumOutcome.OK
+    assert bad.verdict is QuorumOutcome.FAILED_SERVER
 
 
 def test_an_ingester_gets_only_the_payloads_of_its_replica_sets(batcher: Batcher, wire: Wire) -> None:
@@ -131,7 +131,7 @@ def test_an_ingester_that_cannot_be_reached_counts_as_a_server_error(batcher: Ba
     write = one_write()
     assert batcher.submit([write])
     assert batcher.wait(write.wait, 5)
-    assert write.verdict is Verdict.FAILED_SERVER
+    assert write.verdict is QuorumOutcome.FAILED_SERVER
 
 
 def test_a_payload_is_kept_for_the_third_replica_and_discarded_after_its_answer(batcher: Batcher, wire: Wire) -> None:
@@ -250,9 +250,9 @@ def test_writes_of_which_one_replica_refused_some_are_counted_apart_from_there_o
     batch = send(batcher, wire, *writes)
     answer(batcher, batch, "a", STORED)
     answer(batcher, batch, "b", STORED + FAILED + STORED)
-    assert [write.verdict for write in writes] == [Verdict.OK, Verdict.PENDING, Verdict.OK]
+    assert [write.verdict for write in writes] == [QuorumOutcome.OK, QuorumOutcome.PENDING, QuorumOutcome.OK]
     answer(batcher, batch, "c", FAILED + STORED + FAILED)
-    assert [write.verdict for write in writes] == [Verdict.OK] * 3
+    assert [write.verdict for write in writes] == [QuorumOutcome.OK] * 3
 
 
 def test_closing_sends_what_gathered_behind_an_unanswered_batch(patient: Batcher, wire: Wire) -> None:
@@ -289,7 +289,7 @@ def test_while_redis_does_not_answer_one_push_waits_for_it_and_the_others_keep_t
     assert not batcher.wait(second.wait, 0.05)
     wire.may_end.set()
     sending.join(30)
-    assert first.verdict is Verdict.FAILED_SERVER
+    assert first.verdict is QuorumOutcome.FAILED_SERVER
     assert len(wire.batches) == 1, "who has waited for so long does not go on with what others brought"
     assert batcher.wait(second.wait, 30)
-    assert second.verdict is Verdict.FAILED_SERVER
+    assert second.verdict is QuorumOutcome.FAILED_SERVER

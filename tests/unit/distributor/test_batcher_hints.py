@@ -15,7 +15,7 @@ from ingest.distributor import batcher as batcher_module
 from ingest.distributor.batcher import Batcher, PushWait, Write
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.profiles.record.acks import Ack, AckCode
-from ring.core.quorum import Verdict
+from ring.core.quorum import QuorumOutcome
 
 STORED, FAILED = bytes([AckCode.STORED]), bytes([AckCode.LOG_FAILED])
 C_AWAY = ReplicaSet(("a", "b"), 0, ("c",))
@@ -86,9 +86,9 @@ def test_the_message_goes_to_the_queue_of_who_is_away_and_two_answers_are_the_qu
     assert (set(batch.messages), set(batch.hints)) == ({"a", "b"}, {"c"})
     assert batch.hints["c"] == batch.messages["a"]
     answer(batcher, batch, "a")
-    assert write.verdict is Verdict.PENDING
+    assert write.verdict is QuorumOutcome.PENDING
     answer(batcher, batch, "b")
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
 
 
 @pytest.mark.parametrize("code", [STORED, FAILED])
@@ -96,9 +96,9 @@ def test_the_answer_to_a_hint_neither_helps_nor_harms(batcher: Batcher, wire: Wi
     batch, [write] = send(batcher, wire, C_AWAY)
     answer(batcher, batch, "c", code)
     answer(batcher, batch, "a")
-    assert write.verdict is Verdict.PENDING
+    assert write.verdict is QuorumOutcome.PENDING
     answer(batcher, batch, "b")
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
     assert wire.discarded == list(batch.payloads)
 
 
@@ -119,7 +119,7 @@ def test_a_hint_that_was_not_left_is_not_waited_for(batcher: Batcher, wire: Wire
     batch, [write] = send(batcher, wire, C_AWAY)
     answer(batcher, batch, "a")
     answer(batcher, batch, "b")
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
 
@@ -127,9 +127,9 @@ def test_one_that_is_behind_counts_as_an_error_and_gets_its_message_all_the_same
     wire.codes = {"c": AckCode.BACKLOGGED}
     batch, [write] = send(batcher, wire, THREE)
     answer(batcher, batch, "a")
-    assert write.verdict is Verdict.PENDING
+    assert write.verdict is QuorumOutcome.PENDING
     answer(batcher, batch, "b")
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
     assert (wire.discarded, batcher.hinted_batches) == ([], 1)
     answer(batcher, batch, "c")
     assert wire.discarded == list(batch.payloads)
@@ -139,7 +139,7 @@ def test_two_that_are_behind_fail_the_write_at_once(batcher: Batcher, wire: Wire
     wire.codes = {"b": AckCode.BACKLOGGED, "c": AckCode.BACKLOGGED}
     _, [write] = send(batcher, wire, THREE)
     assert batcher.wait(write.wait, 5)
-    assert (write.verdict, write.server_code) == (Verdict.FAILED_SERVER, AckCode.BACKLOGGED)
+    assert (write.verdict, write.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.BACKLOGGED)
 
 
 def test_one_that_is_behind_but_answers_before_that_is_known_counts_as_what_it_said(
@@ -149,7 +149,7 @@ def test_one_that_is_behind_but_answers_before_that_is_known_counts_as_what_it_s
     wire.on_publish = lambda batch: [answer(batcher, batch, one) for one in ("a", "c")]
     batch, [write] = send(batcher, wire, THREE)
     assert batcher.wait(write.wait, 5)
-    assert write.verdict is Verdict.OK
+    assert write.verdict is QuorumOutcome.OK
     answer(batcher, batch, "b")
     assert (wire.discarded, batcher.hinted_batches) == (list(batch.payloads), 0)
 
@@ -162,9 +162,9 @@ def test_an_ingester_that_returned_between_two_writes_of_a_batch_gets_one_messag
     assert sorted(batch.messages["c"]) == sorted(batch.payloads)
     answer(batcher, batch, "c")
     answer(batcher, batch, "a")
-    assert (before.verdict, after.verdict) == (Verdict.PENDING, Verdict.OK)
+    assert (before.verdict, after.verdict) == (QuorumOutcome.PENDING, QuorumOutcome.OK)
     answer(batcher, batch, "b")
-    assert before.verdict is Verdict.OK
+    assert before.verdict is QuorumOutcome.OK
     assert sorted(wire.discarded) == sorted(batch.payloads)
 
 
@@ -225,7 +225,7 @@ def test_in_any_order_of_answers_every_payload_is_discarded_once_and_only_at_the
             assert wire.discarded == [], order[:place]
             answer(batcher, batch, instance)
             stored += instance in asked and instance not in late
-            assert (write.verdict is Verdict.OK) == (stored >= 3)
+            assert (write.verdict is QuorumOutcome.OK) == (stored >= 3)
         assert wire.discarded == list(batch.payloads)
         assert (batcher.outstanding_batches, batcher.hinted_batches, batcher.outstanding_bytes) == (0, 0, 0)
     finally:

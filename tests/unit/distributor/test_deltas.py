@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ingest.distributor.deltas import TotalsAway
+from ingest.distributor.deltas import TotalsUnavailableError
 from ingest.distributor.types import PushResult
 from ingest.profiles.formats.otlp.metrics import read_metrics
 from ingest.profiles.reasons import Reason
@@ -83,7 +83,7 @@ def test_what_another_process_adds_meanwhile_is_not_lost(scene: Scene) -> None:
 
 def test_without_the_totals_the_sender_has_to_try_again(scene: Scene) -> None:
     def fail() -> None:
-        raise TotalsAway("no Redis")
+        raise TotalsUnavailableError("no Redis")
 
     scene.totals.meanwhile = [fail]
     assert (scene.push(sold({1: 5})).failed, scene.held()) == (True, {})

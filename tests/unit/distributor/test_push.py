@@ -15,7 +15,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import iter_records
-from ring.core.replication import Refusal
+from ring.core.replication import RingRejection
 from ring.core.states import WRITE
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.ring.rings import NOW_MS, snapshot
@@ -44,7 +44,7 @@ def test_without_instances_nothing_is_sent_and_the_sender_is_told_that_the_ring_
     willing: ScriptedIngesters,
 ) -> None:
     refusal = snapshot([]).replica_sets([1], WRITE, NOW_MS)[0]
-    assert isinstance(refusal, Refusal)
+    assert isinstance(refusal, RingRejection)
     willing.place = lambda placement: NoReplicaSet(refusal.message)
     result = willing.push(one_series(0, profiles=2))
     assert {(item.outcome, item.reason) for item in result.items} == {(Outcome.FAILED, Reason.INGESTER_UNAVAILABLE)}

@@ -15,7 +15,7 @@ from ingest.distributor import push as module
 from ingest.distributor.ports import ReplicaSet
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import Lease, RateLimiter
-from ingest.distributor.series import Registered, SeriesLimiter
+from ingest.distributor.series import Registration, SeriesLimiter
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.gunzip import gunzip_bounded
@@ -92,11 +92,11 @@ def test_a_question_about_new_series_holds_up_nobody_else(threads: ThreadPoolExe
     class Registry:
         asked = 0
 
-        def register(self, *_: object) -> Registered:
+        def register(self, *_: object) -> Registration:
             self.asked += 1
             if self.asked > 1:
                 gate.pass_through()
-            return Registered((), 1, 1, 600.0)
+            return Registration((), 1, 1, 600.0)
 
     ingesters = ScriptedIngesters(always(STORED, STORED, STORED))
     distributor = ingesters.distributor(series=SeriesLimiter(Registry(), lambda: 0.0))

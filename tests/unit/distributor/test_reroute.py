@@ -12,7 +12,7 @@ from ingest.distributor.reroute import (
     AbsenceWatch,
     QueuedMessage,
     QueueOutcome,
-    QueuesUnreachable,
+    QueuesUnreachableError,
     Rerouter,
     purge,
 )
@@ -55,7 +55,7 @@ class MemoryQueues:
     def _called(self) -> None:
         self.calls += 1
         if 0 < self.fails_at <= self.calls:
-            raise QueuesUnreachable("gone away")
+            raise QueuesUnreachableError("gone away")
 
     def depth(self, instance: str) -> int:
         self._called()

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.distributor.batcher import PushWait, Write
-from ingest.distributor.known_metrics import Identified, MetricsMemory
+from ingest.distributor.known_metrics import IdentifiedSeries, MetricSeriesCache
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.replicas import Replica
 from ingest.distributor.samples import MOST_EXEMPLARS_A_MINUTE
@@ -125,11 +125,11 @@ def test_what_is_known_of_labels_holds_as_long_as_the_limits_and_within_a_bound(
     assert [samples.push("team-a", long, "push").ok for _ in range(2)] == [False, False]
 
     asked: list[bytes] = []
-    memory = MetricsMemory(hash_seed=1, max_bytes=100_000)
+    memory = MetricSeriesCache(hash_seed=1, max_bytes=100_000)
 
-    def identify(key: bytes) -> Identified:
+    def identify(key: bytes) -> IdentifiedSeries:
         asked.append(key)
-        return Identified(key)
+        return IdentifiedSeries(key)
 
     for keys in ([b"a"], [b"a"], [b"%0500d" % number for number in range(200)], [b"a"]):
         memory.series("team-a", "form", DEFAULT_LIMITS, identify).numbers(keys)

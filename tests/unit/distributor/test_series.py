@@ -158,7 +158,7 @@ def test_an_answer_of_a_window_that_has_ended_is_not_remembered(tenant: Tenant) 
     tenant.clock.seconds += WINDOW_SECONDS
     tenant.push(one_series(1))
     limiter = tenant.limiters[0]
-    late = module.Registered((), 1, int(tenant.clock.seconds // WINDOW_SECONDS) - 1, 0.0)
+    late = module.Registration((), 1, int(tenant.clock.seconds // WINDOW_SECONDS) - 1, 0.0)
     limiter._remember("team-a", [123], tenant.clock.seconds, late)
     assert not any(123 in known for known in limiter._known.values())
 

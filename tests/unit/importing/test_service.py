@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 from ulid import ULID
 
-from ingest.importing.admission import NO_TIME, TOO_OLD, Policy
-from ingest.importing.finding import Found
+from ingest.importing.admission import NO_TIME, TOO_OLD, ImportPolicy
+from ingest.importing.finding import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
-from ingest.importing.source import Unreadable
-from ingest.importing.staging import Room
+from ingest.importing.source import UnreadableSourceError
+from ingest.importing.staging import MemoryLimits
 from ingest.profiles.limits import DAY_NS, Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.promql.series import Labels
@@ -40,13 +40,13 @@ class Target:
     folder: Path
     limits: Limits = field(default_factory=Limits)
     labels: Labels = ()
-    room: Room = field(default_factory=Room)
+    room: MemoryLimits = field(default_factory=MemoryLimits)
     blocks: list[Block] = field(default_factory=list)
 
     @property
     def importer(self) -> Importer:
         bucket = self.folder / "bucket"
-        policy = Policy(self.limits, periods_of(self.limits), self.labels, NOW * 10**9)
+        policy = ImportPolicy(self.limits, periods_of(self.limits), self.labels, NOW * 10**9)
 
         def publish(meta, prefix):
             self.blocks.append(Block.open(bucket / prefix / meta["ulid"]))
@@ -72,8 +72,8 @@ class Target:
         }
 
 
-def found(path: Path) -> Found:
-    result = Found()
+def found(path: Path) -> DiscoveredSources:
+    result = DiscoveredSources()
     result.add(path)
     return result
 
@@ -154,7 +154,7 @@ def halve(path: Path) -> None:
 )
 def test_damage_is_named_and_nothing_is_stored(target: Target, block: Path, name: str, harm, said: str) -> None:
     harm(block / name)
-    with pytest.raises(Unreadable, match=f"{name}.*{said}"):
+    with pytest.raises(UnreadableSourceError, match=f"{name}.*{said}"):
         target.run(block)
     assert list(target.folder.glob("bucket/**/*.*")) == []
 
@@ -236,7 +236,7 @@ def test_text_has_escapes_exemplars_quoted_names_and_any_order(target: Target) -
 )
 def test_what_is_wrong_in_a_text_is_named_with_its_line(target: Target, content: bytes, said: str) -> None:
     (target.folder / "given.txt").write_bytes(content)
-    with pytest.raises(Unreadable, match=said):
+    with pytest.raises(UnreadableSourceError, match=said):
         target.run(target.folder / "given.txt")
     assert target.blocks == []
 
@@ -255,7 +255,7 @@ def test_samples_beyond_retention_and_limits_are_counted_and_left_out(target: Ta
 
 def test_many_runs_become_a_block_for_each_day_and_hours_for_a_part_of_one(target: Target, monkeypatch) -> None:
     monkeypatch.setattr("ingest.importing.openmetrics._BYTES_AT_ONCE", 100)
-    target.room = Room(samples=4, runs=2)
+    target.room = MemoryLimits(samples=4, runs=2)
     lines = [f"m{number} {hour} {MIDNIGHT + 3600 * hour}" for number in range(2) for hour in range(26)]
     assert target.text("\n".join(lines + lines[:3])).samples == 52
     assert [(block.meta.level, block.meta.stats.samples) for block in target.blocks] == [(3, 48), (2, 2), (2, 2)]

@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from ingest.importing.source import Unreadable
+from ingest.importing.source import UnreadableSourceError
 from ingest.importing.tsdb_files import Chunks
 from ingest.profiles.formats.sent_histograms import checked
 from tests.support.promql.histograms import Histogram, listed
@@ -80,7 +80,7 @@ def test_xor2_chunks_have_their_times_and_values(tmp_path: Path, kind: str) -> N
 @pytest.mark.parametrize("kind", XOR2_CHUNKS)
 def test_an_xor2_chunk_that_ends_early_is_malformed(tmp_path: Path, kind: str) -> None:
     for length in range(3, len(XOR2_CHUNKS[kind]) - 1):
-        with pytest.raises(Unreadable, match="the chunk at byte 8 is malformed"):
+        with pytest.raises(UnreadableSourceError, match="the chunk at byte 8 is malformed"):
             chunks_of(tmp_path, XOR2_CHUNKS[kind][:length]).floats()
 
 
@@ -92,7 +92,7 @@ def test_custom_buckets_have_their_bounds_and_counts(tmp_path: Path, kind: str) 
 @pytest.mark.parametrize("kind", CHUNKS)
 def test_a_chunk_that_ends_early_is_malformed(tmp_path: Path, kind: str) -> None:
     for length in range(3, len(CHUNKS[kind]) - 1):
-        with pytest.raises(Unreadable, match="the chunk at byte 8 is malformed"):
+        with pytest.raises(UnreadableSourceError, match="the chunk at byte 8 is malformed"):
             read(tmp_path, CHUNKS[kind][:length])
 
 
@@ -102,5 +102,5 @@ def test_any_bytes_give_valid_histograms_or_are_unreadable(tmp_path: Path, kind:
     for _ in range(300):
         chunk = bytearray(CHUNKS[kind])
         chunk[chance.randrange(3, len(chunk))] = chance.randrange(256)
-        with suppress(Unreadable):
+        with suppress(UnreadableSourceError):
             assert all(not one.count < 0 for _, one in read(tmp_path, bytes(chunk)))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.buffer import CLIPPING, MAX_LABELS, InboxBuffer
-from ingest.inbox.types import Cause, Tally, Verdict
+from ingest.inbox.types import Cause, PushStatus, Tally
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.suspects import DEMO_CLIENT, Suspect
 
@@ -33,20 +33,27 @@ def only(**fields: Any) -> Cause:
 @pytest.mark.parametrize(
     ("outcome", "dropped", "verdict", "reason", "is_trouble"),
     [
-        pytest.param(Outcome.STORED, {}, Verdict.ACCEPTED, None, False, id="stored as it came"),
-        pytest.param(Outcome.STORED, {"zero_samples": 9}, Verdict.ACCEPTED, None, False, id="without its zeros"),
+        pytest.param(Outcome.STORED, {}, PushStatus.ACCEPTED, None, False, id="stored as it came"),
+        pytest.param(Outcome.STORED, {"zero_samples": 9}, PushStatus.ACCEPTED, None, False, id="without its zeros"),
         pytest.param(
-            Outcome.STORED, {"dropped_by_relabel_rules": 1}, Verdict.ACCEPTED, None, False, id="without what rules drop"
+            Outcome.STORED,
+            {"dropped_by_relabel_rules": 1},
+            PushStatus.ACCEPTED,
+            None,
+            False,
+            id="without what rules drop",
         ),
         *(
-            pytest.param(Outcome.STORED, {name: 1}, Verdict.CLIPPED, None, True, id=f"with {name}")
+            pytest.param(Outcome.STORED, {name: 1}, PushStatus.CLIPPED, None, True, id=f"with {name}")
             for name in sorted(CLIPPING)
         ),
-        pytest.param(Outcome.EMPTY, {"zero_samples": 1}, Verdict.EMPTY, Reason.EMPTY_PROFILE, True, id="nothing left"),
+        pytest.param(
+            Outcome.EMPTY, {"zero_samples": 1}, PushStatus.EMPTY, Reason.EMPTY_PROFILE, True, id="nothing left"
+        ),
         pytest.param(
             Outcome.EMPTY,
             {"dropped_by_relabel_rules": 2},
-            Verdict.EMPTY,
+            PushStatus.EMPTY,
             Reason.DROPPED_BY_RELABEL_RULES,
             True,
             id="rules left nothing",
@@ -54,16 +61,16 @@ def only(**fields: Any) -> Cause:
     ],
 )
 def test_the_verdict_on_what_was_taken(
-    outcome: Outcome, dropped: dict[str, int], verdict: Verdict, reason: Reason | None, is_trouble: bool
+    outcome: Outcome, dropped: dict[str, int], verdict: PushStatus, reason: Reason | None, is_trouble: bool
 ) -> None:
     cause = only(outcome=outcome, dropped=dropped)
     assert (cause.verdict, cause.reason, cause.is_trouble) == (verdict, reason, is_trouble)
 
 
 @pytest.mark.parametrize(
-    ("outcome", "verdict"), [(Outcome.REJECTED, Verdict.REJECTED), (Outcome.FAILED, Verdict.FAILED)]
+    ("outcome", "verdict"), [(Outcome.REJECTED, PushStatus.REJECTED), (Outcome.FAILED, PushStatus.FAILED)]
 )
-def test_the_verdict_on_what_was_not(outcome: Outcome, verdict: Verdict) -> None:
+def test_the_verdict_on_what_was_not(outcome: Outcome, verdict: PushStatus) -> None:
     cause = only(outcome=outcome, reason=Reason.SAMPLES_LIMIT, message="too many")
     assert (cause.verdict, cause.reason, cause.is_trouble) == (verdict, Reason.SAMPLES_LIMIT, True)
 
@@ -71,12 +78,12 @@ def test_the_verdict_on_what_was_not(outcome: Outcome, verdict: Verdict) -> None
 @pytest.mark.parametrize("reason", [Reason.REDIS_FULL, Reason.INTERNAL, Reason.UNKNOWN, None])
 def test_a_refusal_through_no_fault_of_the_sender_is_a_failure(reason: Reason | None) -> None:
     cause = only(outcome=Outcome.REJECTED, reason=reason)
-    assert (cause.verdict, cause.reason) == (Verdict.FAILED, reason or Reason.UNKNOWN)
+    assert (cause.verdict, cause.reason) == (PushStatus.FAILED, reason or Reason.UNKNOWN)
 
 
 def test_an_odd_profile_is_accepted_and_looked_at() -> None:
     cause = only(outcome=Outcome.STORED, suspects=(Suspect.NO_SYMBOLS,))
-    assert (cause.verdict, cause.suspects, cause.is_trouble) == (Verdict.ACCEPTED, (Suspect.NO_SYMBOLS,), True)
+    assert (cause.verdict, cause.suspects, cause.is_trouble) == (PushStatus.ACCEPTED, (Suspect.NO_SYMBOLS,), True)
 
 
 def test_pushes_that_fared_alike_are_one_row_that_tells_of_the_last() -> None:

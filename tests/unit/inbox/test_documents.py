@@ -18,18 +18,18 @@ from ingest.inbox.documents import (
     row_key,
     words_of,
 )
-from ingest.inbox.types import Cause, Latest, Verdict
+from ingest.inbox.types import Cause, LatestPush, PushStatus
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 
 LABELS = (("__name__", "process_cpu"), ("service_name", "checkout"))
-GOOD = Cause("team-a", "push", "", LABELS, Verdict.ACCEPTED, None, (), ())
-LATEST = Latest(5_000, 99, ItemResult(0, 0, Outcome.STORED))
+GOOD = Cause("team-a", "push", "", LABELS, PushStatus.ACCEPTED, None, (), ())
+LATEST = LatestPush(5_000, 99, ItemResult(0, 0, Outcome.STORED))
 
 
-def document(cause: Cause = GOOD, latest: Latest = LATEST) -> dict[str, Any]:
+def document(cause: Cause = GOOD, latest: LatestPush = LATEST) -> dict[str, Any]:
     found = decode_document(encode_document(cause, latest))
     assert found is not None
     return found
@@ -41,7 +41,7 @@ def test_a_document_holds_what_is_known_of_the_last_push() -> None:
         language=Language.GO, dropped={"zero_samples": 3},
     )  # fmt: skip
     cause = GOOD._replace(user_agent="pyroscope-go/1.2 (linux)", dropped=("zero_samples",))
-    assert document(cause, Latest(5_000, 99, item)) == {
+    assert document(cause, LatestPush(5_000, 99, item)) == {
         "v": 1,
         "verdict": "accepted",
         "reason": "",
@@ -95,17 +95,17 @@ def test_who_sent_it(labels: tuple[tuple[str, str], ...], user_agent: str, clien
     ("cause", "limit"),
     [
         pytest.param(
-            GOOD._replace(verdict=Verdict.REJECTED, reason=Reason.SAMPLES_LIMIT),
+            GOOD._replace(verdict=PushStatus.REJECTED, reason=Reason.SAMPLES_LIMIT),
             "max_profile_stacktrace_samples",
             id="one that refused a profile",
         ),
         pytest.param(
-            GOOD._replace(verdict=Verdict.CLIPPED, dropped=("truncated_stacks",)),
+            GOOD._replace(verdict=PushStatus.CLIPPED, dropped=("truncated_stacks",)),
             "max_profile_stacktrace_depth",
             id="one that clipped it",
         ),
         pytest.param(
-            GOOD._replace(verdict=Verdict.REJECTED, reason=Reason.MALFORMED_PROFILE), "", id="a fault is no limit"
+            GOOD._replace(verdict=PushStatus.REJECTED, reason=Reason.MALFORMED_PROFILE), "", id="a fault is no limit"
         ),
     ],
 )
@@ -127,25 +127,25 @@ def test_every_oddity_and_every_loss_has_a_sentence() -> None:
     [
         pytest.param(GOOD, ItemResult(0, 0, Outcome.STORED), [], id="nothing to say"),
         pytest.param(
-            GOOD._replace(verdict=Verdict.REJECTED, reason=Reason.SAMPLES_LIMIT),
+            GOOD._replace(verdict=PushStatus.REJECTED, reason=Reason.SAMPLES_LIMIT),
             ItemResult(0, 0, Outcome.REJECTED, Reason.SAMPLES_LIMIT, "the profile has 9 samples"),
             ["the profile has 9 samples"],
             id="what the sender was told",
         ),
         pytest.param(
-            GOOD._replace(verdict=Verdict.EMPTY, reason=Reason.EMPTY_PROFILE, suspects=(Suspect.ALL_ZERO,)),
+            GOOD._replace(verdict=PushStatus.EMPTY, reason=Reason.EMPTY_PROFILE, suspects=(Suspect.ALL_ZERO,)),
             ItemResult(0, 0, Outcome.EMPTY, dropped={"zero_samples": 4}),
             ["All values are zero"],
             id="why it is empty, once",
         ),
         pytest.param(
-            GOOD._replace(verdict=Verdict.EMPTY, reason=Reason.DROPPED_BY_RELABEL_RULES),
+            GOOD._replace(verdict=PushStatus.EMPTY, reason=Reason.DROPPED_BY_RELABEL_RULES),
             ItemResult(0, 0, Outcome.EMPTY, dropped={"dropped_by_relabel_rules": 4}),
             ["A relabelling rule"],
             id="which rules left nothing, once",
         ),
         pytest.param(
-            GOOD._replace(verdict=Verdict.CLIPPED, suspects=(Suspect.CLOCK_SKEW,), dropped=("truncated_stacks",)),
+            GOOD._replace(verdict=PushStatus.CLIPPED, suspects=(Suspect.CLOCK_SKEW,), dropped=("truncated_stacks",)),
             ItemResult(0, 0, Outcome.STORED, dropped={"truncated_stacks": 4, "zero_samples": 1}),
             ["time differs", "Stacks deeper"],
             id="everything that is odd and lost",
@@ -153,7 +153,7 @@ def test_every_oddity_and_every_loss_has_a_sentence() -> None:
     ],
 )
 def test_what_people_are_told(cause: Cause, item: ItemResult, begins: list[str]) -> None:
-    words = words_of(document(cause, Latest(1, 0, item)))
+    words = words_of(document(cause, LatestPush(1, 0, item)))
     assert len(words) == len(begins)
     assert all(said.startswith(beginning) for said, beginning in zip(words, begins, strict=True))
 
@@ -161,7 +161,7 @@ def test_what_people_are_told(cause: Cause, item: ItemResult, begins: list[str])
 def test_a_row_has_a_name_of_its_cause_whatever_the_order_of_labels() -> None:
     assert row_key(GOOD) == row_key(GOOD._replace(labels=LABELS[::-1]))
     assert row_key(GOOD) != row_key(GOOD._replace(labels=LABELS[:1]))
-    assert row_key(GOOD) != row_key(GOOD._replace(verdict=Verdict.FAILED))
+    assert row_key(GOOD) != row_key(GOOD._replace(verdict=PushStatus.FAILED))
 
 
 TEXTS = st.text(st.characters(codec=None), max_size=100)
@@ -175,9 +175,9 @@ TEXTS = st.text(st.characters(codec=None), max_size=100)
 def test_a_document_is_bounded_and_read_back_whatever_senders_choose(
     labels: list[tuple[str, str]], user_agent: str, message: str
 ) -> None:
-    cause = GOOD._replace(labels=tuple(labels), user_agent=user_agent, verdict=Verdict.REJECTED)
+    cause = GOOD._replace(labels=tuple(labels), user_agent=user_agent, verdict=PushStatus.REJECTED)
     item = ItemResult(0, 0, Outcome.REJECTED, Reason.INVALID_LABELS, message)
-    encoded = encode_document(cause, Latest(1, 2, item))
+    encoded = encode_document(cause, LatestPush(1, 2, item))
     assert len(encoded) <= MAX_DOCUMENT_BYTES
     found = decode_document(encoded)
     assert found is not None

@@ -7,7 +7,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from ingest.ingester.block_work import BATCH_BLOCKS, SMALL_BYTES, THREADS, BlockWork, OutOfTime, batches
+from ingest.ingester.block_work import (
+    BATCH_BLOCKS,
+    SMALL_BYTES,
+    THREADS,
+    BlockThreadPool,
+    DeadlineExceededError,
+    batches,
+)
 from ingest.storage.files.errors import StorageError
 
 
@@ -27,8 +34,8 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def each(clock: Clock) -> Iterator[BlockWork]:
-    made = BlockWork(clock)
+def each(clock: Clock) -> Iterator[BlockThreadPool]:
+    made = BlockThreadPool(clock)
     yield made
     made.close()
 
@@ -40,13 +47,13 @@ def test_each_large_block_is_a_batch_of_its_own_and_comes_first() -> None:
     assert cut == [[large[0]], [large[1]], small[:BATCH_BLOCKS], small[BATCH_BLOCKS:]]
 
 
-def test_small_blocks_are_under_way_at_once(each: BlockWork) -> None:
+def test_small_blocks_are_under_way_at_once(each: BlockThreadPool) -> None:
     together = threading.Barrier(THREADS, timeout=60)
     each(lambda _: together.wait() and None, range(3 * THREADS))
     assert not together.broken
 
 
-def test_the_first_error_reaches_the_caller_and_nothing_begins_after_it(each: BlockWork) -> None:
+def test_the_first_error_reaches_the_caller_and_nothing_begins_after_it(each: BlockThreadPool) -> None:
     begun: list[int] = []
 
     def fail(number: int) -> None:
@@ -58,7 +65,7 @@ def test_the_first_error_reaches_the_caller_and_nothing_begins_after_it(each: Bl
     assert len(begun) <= THREADS
 
 
-def test_what_has_not_begun_in_time_is_left(each: BlockWork, clock: Clock) -> None:
+def test_what_has_not_begun_in_time_is_left(each: BlockThreadPool, clock: Clock) -> None:
     done: list[int] = []
 
     def take_long(number: int) -> None:
@@ -66,10 +73,10 @@ def test_what_has_not_begun_in_time_is_left(each: BlockWork, clock: Clock) -> No
         clock.seconds += 10
 
     each.end_in(5)
-    with pytest.raises(OutOfTime):
+    with pytest.raises(DeadlineExceededError):
         each(take_long, range(10 * THREADS))
     assert 1 <= len(done) <= THREADS
-    with pytest.raises(OutOfTime):
+    with pytest.raises(DeadlineExceededError):
         each(take_long, [0])
     each.end_in(float("inf"))
     done.clear()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.ingester.directory_lock import DirectoryInUse, DirectoryLock
+from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.storage.files.errors import StorageError
 
 HOLDER = """
@@ -40,7 +40,7 @@ def test_a_second_process_is_refused_by_path_and_holder_until_the_first_is_kille
     directory = tmp_path / "ingester-0"
     holder = start_holder(directory)
     lock = DirectoryLock(directory)
-    with pytest.raises(DirectoryInUse) as caught:
+    with pytest.raises(DirectoryInUseError) as caught:
         lock.acquire()
     assert str(directory) in str(caught.value)
     assert f"process {holder.pid}" in str(caught.value)
@@ -56,7 +56,7 @@ def test_an_orderly_end_lets_go_and_an_old_longer_number_leaves_no_digits(tmp_pa
     (tmp_path / "lock").write_text("12345678901234567890\n")
     first, second = DirectoryLock(tmp_path), DirectoryLock(tmp_path)
     first.acquire()
-    with pytest.raises(DirectoryInUse, match=f"process {os.getpid()}:"):
+    with pytest.raises(DirectoryInUseError, match=f"process {os.getpid()}:"):
         second.acquire()
     first.release()
     first.release()

@@ -14,7 +14,7 @@ from ingest.ingester.store import IngesterStore
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.reading.answer import answer
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.wal.format import SEGMENT_HEADER_BYTES
@@ -271,7 +271,7 @@ def of_trace(store: IngesterStore) -> dict[tuple[str, ...], int]:
     found: dict[tuple[str, ...], int] = {}
     for part in store.parts(TENANT):
         rows = part.rows(part.select_series(()), *ALWAYS).row_index
-        choice = SampleChoice(traces=(TRACE.to_bytes(16, "big"),))
+        choice = SampleFilter(traces=(TRACE.to_bytes(16, "big"),))
         found |= read_names(part.merge(rows, by_name=True, choice=choice))
     return found
 

@@ -5,17 +5,17 @@ from dataclasses import fields
 from pathlib import Path
 
 from ingest.config import IngestConfig
-from phlareweb.env import Declared
+from phlareweb.env import DeclaredVariable
 from phlareweb.settings import PHLARE_ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parents[3]
 ROW = re.compile(r"^\| `(PHLARE_\w+)` \| (.*?) ?\| (.+?) \| (.+) \|$", re.MULTILINE)
 
 
-def documented() -> dict[str, Declared]:
+def documented() -> dict[str, DeclaredVariable]:
     """Return the rows of all tables."""
     text = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
-    rows = [Declared(name, default, unit) for name, default, unit, _ in ROW.findall(text)]
+    rows = [DeclaredVariable(name, default, unit) for name, default, unit, _ in ROW.findall(text)]
     assert len(rows) == len({row.name for row in rows}), "a variable is documented twice"
     return {row.name: row for row in rows}
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from phlareweb import local_servers
-from phlareweb.local_servers import LocalServer, SeveralServers, meant, recorded, running
+from phlareweb.local_servers import AmbiguousServerError, LocalServer, meant, recorded, running
 
 MAIN = LocalServer("http://127.0.0.1:4040", "/checkout/data", "/checkout")
 ONE = LocalServer("http://127.0.0.1:4041", "/tmp/one", "/checkout")
@@ -43,7 +43,9 @@ def test_the_server_that_is_meant(servers: list[LocalServer], home: str, found: 
 
 
 def test_where_it_cannot_be_told_each_is_named() -> None:
-    with pytest.raises(SeveralServers, match=r"PHLARE_URL=http://127.0.0.1:4041 .*\n.*PHLARE_URL=http://\[::1\]:4042"):
+    with pytest.raises(
+        AmbiguousServerError, match=r"PHLARE_URL=http://127.0.0.1:4041 .*\n.*PHLARE_URL=http://\[::1\]:4042"
+    ):
         meant([ONE, OTHER], "/elsewhere")
 
 

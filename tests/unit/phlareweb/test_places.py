@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from phlareweb.postgresql.places import KEEP_SECONDS, NoPlace, Places
+from phlareweb.postgresql.places import KEEP_SECONDS, ConnectionPool, PoolTimeoutError
 
 
 class Connection:
@@ -25,7 +25,7 @@ class Clock:
 
 
 def test_a_connection_that_was_given_back_is_lent_again_and_a_broken_one_is_replaced() -> None:
-    places = Places(2, 0.0, Clock())
+    places = ConnectionPool(2, 0.0, Clock())
     first = places.take(Connection, lambda one: True)
     places.give(first, is_reusable=True)
     assert places.take(Connection, lambda one: True) is first
@@ -38,7 +38,7 @@ def test_a_connection_that_was_given_back_is_lent_again_and_a_broken_one_is_repl
 
 
 def test_there_are_never_more_than_allowed_and_who_waits_gets_the_next() -> None:
-    places, lent, most, lock = Places(3, 60.0, time.monotonic), set(), [], threading.Lock()
+    places, lent, most, lock = ConnectionPool(3, 60.0, time.monotonic), set(), [], threading.Lock()
 
     def work() -> None:
         for _ in range(50):
@@ -68,7 +68,7 @@ def test_who_waits_longest_comes_before_who_has_just_given_one_back() -> None:
             looks.release()
         return time.monotonic()
 
-    places, order = Places(1, 60.0, clock), []
+    places, order = ConnectionPool(1, 60.0, clock), []
     held = places.take(Connection, lambda one: True)
 
     def wait_for_a_turn() -> None:
@@ -93,7 +93,7 @@ def test_a_server_that_is_away_is_told_at_once_and_takes_no_place() -> None:
     def refuse() -> Connection:
         raise ConnectionRefusedError
 
-    places = Places(1, 60.0, Clock())
+    places = ConnectionPool(1, 60.0, Clock())
     for _ in range(3):
         with pytest.raises(ConnectionRefusedError):
             places.take(refuse, lambda one: True)
@@ -101,9 +101,9 @@ def test_a_server_that_is_away_is_told_at_once_and_takes_no_place() -> None:
 
 
 def test_a_thread_that_ended_with_its_connection_leaves_its_place() -> None:
-    places = Places(1, 0.0, Clock())
+    places = ConnectionPool(1, 0.0, Clock())
     held = places.take(Connection, lambda one: True)
-    with pytest.raises(NoPlace):
+    with pytest.raises(PoolTimeoutError):
         places.take(Connection, lambda one: True)
     del held
     assert places.take(Connection, lambda one: True)
@@ -111,7 +111,7 @@ def test_a_thread_that_ended_with_its_connection_leaves_its_place() -> None:
 
 def test_what_nobody_needs_is_closed() -> None:
     clock = Clock()
-    places = Places(2, 0.0, clock)
+    places = ConnectionPool(2, 0.0, clock)
     first, second = (places.take(Connection, lambda one: True) for _ in range(2))
     places.give(first, is_reusable=True)
     clock.seconds += KEEP_SECONDS + 1

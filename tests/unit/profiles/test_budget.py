@@ -19,7 +19,7 @@ from ingest.profiles.budget import (
     check_json_values,
     check_response,
 )
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.gunzip import gunzip_bounded
@@ -38,7 +38,7 @@ def compressed(codec: str, content: bytes) -> bytes:
 
 @pytest.mark.parametrize("codec", ["gzip", "zstd"])
 def test_a_stream_is_limited_by_its_ratio(codec: str) -> None:
-    with pytest.raises(Refused, match="max_decompression_ratio"):
+    with pytest.raises(ConversionError, match="max_decompression_ratio"):
         unpack(compressed(codec, bytes(8 * MIB)), DEFAULT_LIMITS)
 
 
@@ -47,14 +47,14 @@ def test_streams_are_accepted_until_their_total_exceeds_the_budget(codec: str) -
     with RequestBudget(received_bytes=1000):
         for _ in range(MIN_INFLATED_BYTES // MIB):
             assert len(unpack(compressed(codec, bytes(MIB)), DEFAULT_LIMITS)) == MIB
-        with pytest.raises(Refused, match="in total"):
+        with pytest.raises(ConversionError, match="in total"):
             unpack(compressed(codec, b"x"), DEFAULT_LIMITS)
     assert CURRENT_BUDGET.get() is None
 
 
 @pytest.mark.parametrize("codec", CODECS)
 def test_a_damaged_stream_is_charged_too(codec: str) -> None:
-    with RequestBudget() as budget, pytest.raises(Refused):
+    with RequestBudget() as budget, pytest.raises(ConversionError):
         unpack(compressed(codec, bytes(MIB // 2))[:-4] + b"\xff" * 4, DEFAULT_LIMITS)
     assert budget.inflated_bytes >= MIB // 2
 

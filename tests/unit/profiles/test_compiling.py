@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles import compiling, kernel_cache
-from ingest.profiles.compiling import DIRECT_KERNELS, Awaited, Progress, first_kernel_modules
+from ingest.profiles.compiling import DIRECT_KERNELS, CompilationProgress, OptionalKernels, first_kernel_modules
 from phlareweb.manage import share_kernels
 from phlareweb.management.commands.compile_kernels import urgencies
 
@@ -36,7 +36,7 @@ def test_there_is_progress_only_while_somebody_compiles_the_first_kernels() -> N
     assert compiling.progress() is None
     with compiling.announced():
         for done, name in enumerate(first):
-            assert compiling.progress() == Progress(done, len(first))
+            assert compiling.progress() == CompilationProgress(done, len(first))
             kernel_cache.mark_compiled(name)
         assert compiling.progress() is None
         assert compiling.is_under_way()
@@ -45,7 +45,7 @@ def test_there_is_progress_only_while_somebody_compiles_the_first_kernels() -> N
 
 @pytest.mark.usefixtures("empty_cache")
 def test_a_kernel_is_awaited_until_it_is_compiled_or_its_compiler_has_ended() -> None:
-    compiled, abandoned = Awaited(DIRECT_KERNELS), Awaited(first_kernel_modules()[0])
+    compiled, abandoned = OptionalKernels(DIRECT_KERNELS), OptionalKernels(first_kernel_modules()[0])
     with compiling.announced():
         assert compiled
         kernel_cache.mark_compiled(DIRECT_KERNELS)

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.direct import Direct, DirectReader
+from ingest.profiles.direct import FastPathDecoder, FastPathProfile
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, inflate_profile, prepare_message
+from ingest.profiles.prepare import PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.record import record_columns
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import SERIES, Profile, Sample
@@ -25,8 +25,8 @@ OF_SOURCE = (("service_git_ref", 'a "ref"'), ("service_repository", "https://exa
 OF_GO = (("pyroscope_spy", "gospy"),)
 
 
-def read(data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME) -> Direct | None:
-    return DirectReader("alice", labels, limits).read(data, NOW_NS)
+def read(data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME) -> FastPathProfile | None:
+    return FastPathDecoder("alice", labels, limits).read(data, NOW_NS)
 
 
 def assert_same_as_the_long_way(data: bytes, labels: Labels, limits: Limits = ANY_TIME) -> bool:
@@ -35,7 +35,7 @@ def assert_same_as_the_long_way(data: bytes, labels: Labels, limits: Limits = AN
     if direct is None:
         return False
     prepared = prepare_message(data, "alice", labels, limits, NOW_NS)
-    assert isinstance(prepared, Prepared)
+    assert isinstance(prepared, PreparedProfile)
     for name in ("raw_bytes", "time_ns", "language", "dropped", "suspects", "rejected_groups", "damaged_text"):
         assert getattr(direct, name) == getattr(prepared, name)
     for name in ("labels", "sample_types", "period_type", "profile_id", "placement", "samples"):

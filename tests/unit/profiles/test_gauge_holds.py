@@ -7,11 +7,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ingest.profiles.direct import DirectReader
+from ingest.profiles.direct import FastPathDecoder
 from ingest.profiles.gauges import hold_ends, process_of
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_message
+from ingest.profiles.prepare import PreparedProfile, prepare_message
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample
@@ -58,9 +58,9 @@ def stored(sample_type: str, pairs: Labels, limits: Limits = ANY_TIME) -> list[L
     data = Profile(samples, types=((sample_type, "count"),)).encode()
     slow, fast = (
         prepare_message(data, "a", labels, limits, NOW_NS),
-        DirectReader("a", labels, limits).read(data, NOW_NS),
+        FastPathDecoder("a", labels, limits).read(data, NOW_NS),
     )
-    assert isinstance(slow, Prepared)
+    assert isinstance(slow, PreparedProfile)
     assert fast is not None
     assert [group.labels for group in fast.groups] == [group.labels for group in slow.groups]
     return [group.labels for group in slow.groups]

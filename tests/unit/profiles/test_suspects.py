@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.profiles.limits import HOUR_NS, MINUTE_NS, SECOND_NS
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.suspects import Suspect, suspect_time
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
@@ -18,7 +18,7 @@ HEAP = (("inuse_space", "bytes"),)
 
 def suspects(profile: Profile) -> tuple[Suspect, ...]:
     result = prepare_profile(profile.encode(), "alice", SERIES, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result.suspects
 
 

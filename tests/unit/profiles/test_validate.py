@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.profiles.limits import HOUR_NS, MINUTE_NS, Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
@@ -16,7 +16,7 @@ MAIN = ("main", "a.go", 1)
 GOOD = Profile([Sample((MAIN,), (1,), (("pod", "a"), ("bytes", 1))), Sample((MAIN, MAIN), (2,))])
 
 
-def judge(data: bytes, limits: Limits = ANY_TIME) -> Prepared | Rejection:
+def judge(data: bytes, limits: Limits = ANY_TIME) -> PreparedProfile | Rejection:
     return prepare_profile(data, "alice", SERIES, limits, NOW_NS)
 
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from ingest.promql.evaluate import Evaluator, Range, Settings
-from ingest.promql.series import QueryError, Series, TooManySamples
+from ingest.promql.series import QueryError, Series, TooManySamplesError
 from ingest.promql.syntax import parse
 
 
@@ -63,7 +63,7 @@ class Many:
         self.asked += 1
         found = [np.arange(max(start_ms // 1000 + 1, first), end_ms // 1000 + 1) for first in (1, 1, 300)]
         if sum(map(len, found)) > self.most:
-            raise TooManySamples("too many")
+            raise TooManySamplesError("too many")
         labels = [(("__name__", "x_total"), ("pod", str(pod))) for pod in range(3)]
         times = np.concatenate(found)
         offsets = np.cumsum([0, *map(len, found)])

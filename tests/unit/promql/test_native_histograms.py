@@ -14,7 +14,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.promql import histogram_math, series
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.pages import PagedSource
-from ingest.promql.series import Series, TooManySamples, Vector
+from ingest.promql.series import Series, TooManySamplesError, Vector
 from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, listed, table_of, values_of
 from tests.support.promql.scripts import Loaded
@@ -92,7 +92,7 @@ def test_of_a_float_and_a_histogram_for_one_moment_the_histogram_counts() -> Non
 class Small(Loaded):
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         if end_ms - start_ms > 9 * MINUTE_MS:
-            raise TooManySamples("too many")
+            raise TooManySamplesError("too many")
         return super().select(alternatives, start_ms, end_ms)
 
 
@@ -132,7 +132,7 @@ def test_pages_of_floats_and_histograms_have_the_results_of_the_whole(query: str
 def test_no_more_pages_are_read_once_their_buckets_are_too_many(query: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(series, "MAX_BUCKETS", 50)
     source = OneByOne()
-    with pytest.raises(TooManySamples, match="more than 50 buckets"):
+    with pytest.raises(TooManySamplesError, match="more than 50 buckets"):
         asked(query, [f"h{{pod='{pod}'}} {GROWING}" for pod in range(100)], Range(MINUTE_MS, MINUTE_MS), source)
     assert source.sent < 30
 
@@ -143,5 +143,5 @@ def test_buckets_are_bounded_in_a_result_but_not_on_the_way_to_it(monkeypatch: p
     for module in (series, histogram_math):
         monkeypatch.setattr(module, "MAX_BUCKETS", 2000)
     assert asked("histogram_count(rate(h[3m]))", lines, when) == whole
-    with pytest.raises(TooManySamples, match="more than 2000 buckets"):
+    with pytest.raises(TooManySamplesError, match="more than 2000 buckets"):
         asked("rate(h[3m])", lines, when)

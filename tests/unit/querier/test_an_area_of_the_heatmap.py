@@ -9,8 +9,8 @@ import msgspec
 import numpy as np
 import pytest
 
-from ingest.profiles.sample_choice import Band, ExemplarKind, SampleChoice
-from ingest.querier.types import Selection, Unavailable
+from ingest.profiles.sample_choice import Band, ExemplarKind, SampleFilter
+from ingest.querier.types import Selection, UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.slices import joined
 from ingest.storage.block.reader import Block
@@ -26,7 +26,7 @@ HOUR = selection(NOW_MS - HOUR_MS, NOW_MS)
 
 
 def within(sel: Selection, least: int, most: int, counted: ExemplarKind = ExemplarKind.INDIVIDUAL) -> Selection:
-    return replace(sel, choice=SampleChoice(band=Band(least, most, counted)))
+    return replace(sel, choice=SampleFilter(band=Band(least, most, counted)))
 
 
 def ago(minutes: int) -> int:
@@ -75,7 +75,7 @@ def test_spans_of_some_rows_of_a_block_are_chosen_as_those_of_its_head(tmp_path:
     for part in (head.snapshot(), Block.open(tmp_path / part_id)):
         rows = part.rows(part.select_series(()), *ALWAYS)
         even = rows.row_index[np.flatnonzero(rows.time_ns % 2 == 0)]
-        merged = part.merge(even, True, SampleChoice(band=Band(4, 6, ExemplarKind.SPAN)))
+        merged = part.merge(even, True, SampleFilter(band=Band(4, 6, ExemplarKind.SPAN)))
         assert read_names(merged) == {("a2",): 2, ("b2",): 2, ("c4",): 4, ("c6",): 6}
 
 
@@ -96,7 +96,7 @@ def test_a_source_that_does_not_know_bands_fails_the_query_and_does_not_add_all_
         def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
             return super()._travelled(msgspec.structs.replace(request, choice=replace(request.choice, band=None)), head)
 
-    with pytest.raises(Unavailable, match="older version"):
+    with pytest.raises(UnavailableError, match="older version"):
         filled(Older()).querier().merge_stacktraces(within(HOUR, 1, 2), 0)
     assert not joined([ReadReply(rows=1, in_band=True), ReadReply(rows=1)]).in_band
     assert joined([ReadReply(rows=1, in_band=True)] * 2).in_band

@@ -10,8 +10,8 @@ import pytest
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.querier.asking import Asking, Group
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.asking import QuorumGroup, QuorumReadTracker
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, MinimizedReads, ReadSet
 from ingest.querier.types import MissingSource
 from ingest.reading.answer import answer
@@ -26,12 +26,12 @@ NEVER = 1e9
 HEDGE = 1.0
 
 
-def groups(layout: str) -> list[Group]:
+def groups(layout: str) -> list[QuorumGroup]:
     """Return zones written ``a2 b2 c2!``: a name, how many instances, ! for one that lacks some."""
     made = []
     for word in layout.split():
         name, count = word[0], int(word[1])
-        made.append(Group(name, tuple(f"{name}{number}" for number in range(count)), not word.endswith("!")))
+        made.append(QuorumGroup(name, tuple(f"{name}{number}" for number in range(count)), not word.endswith("!")))
     return made
 
 
@@ -39,7 +39,7 @@ def groups(layout: str) -> list[Group]:
 class Run:
     """Drives a plan: ``delays`` by source or zone, ``failing`` sources answer with an error after theirs."""
 
-    asking: Asking
+    asking: QuorumReadTracker
     delays: Mapping[str, float] = field(default_factory=dict)
     failing: Collection[str] = ()
     deadline: float = 30.0
@@ -96,27 +96,27 @@ class Run:
 def test_whom_a_read_asks_and_when(
     layout: str, needed: int, delays: dict[str, float], failing: str, asked: str, complete: bool
 ) -> None:
-    run = Run(Asking(groups(layout), needed, HEDGE), delays, failing).go()
+    run = Run(QuorumReadTracker(groups(layout), needed, HEDGE), delays, failing).go()
     expected = {word[:2]: float(word[3:] or 0) for word in asked.split()}
     assert run.asked_at == pytest.approx(expected, abs=0.02)
     assert run.asking.is_complete is complete
 
 
 def test_a_complete_answer_waits_for_nobody_else() -> None:
-    run = Run(Asking(groups("a1 b1 c1"), 2, HEDGE), {"a": 5.0}).go()
+    run = Run(QuorumReadTracker(groups("a1 b1 c1"), 2, HEDGE), {"a": 5.0}).go()
     assert run.ended_at == pytest.approx(1.01)
 
 
 def test_an_answer_that_cannot_be_complete_ends_when_all_have_spoken() -> None:
-    run = Run(Asking(groups("a1 b1 c1"), 2, HEDGE), failing="ab").go()
+    run = Run(QuorumReadTracker(groups("a1 b1 c1"), 2, HEDGE), failing="ab").go()
     assert run.ended_at < HEDGE
 
 
 def test_a_negative_delay_and_an_answer_that_needs_nobody_are_refused() -> None:
     with pytest.raises(ValueError, match="must not be negative"):
-        Asking(groups("a1"), 1, -0.1)
+        QuorumReadTracker(groups("a1"), 1, -0.1)
     with pytest.raises(ValueError, match="at least one source"):
-        Asking(groups("a1"), 0, 1.0)
+        QuorumReadTracker(groups("a1"), 0, 1.0)
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,11 @@ def test_the_own_zone_is_asked_first_and_the_others_take_turns() -> None:
 def test_a_zone_with_a_stale_or_lost_member_is_not_whole() -> None:
     zones = {"a": "x", "b": "x", "c": "y", "d": "z"}
     members = ReadSet(("a", "c", "d"), (MissingSource("b", "stale"),), zones, 3)
-    assert members.groups(["d"], "", 0) == [Group("x", ("a",), False), Group("y", ("c",)), Group("z", (), False)]
+    assert members.groups(["d"], "", 0) == [
+        QuorumGroup("x", ("a",), False),
+        QuorumGroup("y", ("c",)),
+        QuorumGroup("z", (), False),
+    ]
 
 
 @dataclass
@@ -192,7 +196,7 @@ class Cluster:
         }
 
     def ask_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: Asking
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         run = Run(asking, dict.fromkeys(self.silent, NEVER), self.damaged).go()
         return {
@@ -200,10 +204,10 @@ class Cluster:
             for source in run.asked_at
         }
 
-    def gatherer(self) -> Gatherer:
-        return Gatherer(self, self, self, 30.0, max_blocks=100, minimized=MinimizedReads(self, HEDGE))
+    def gatherer(self) -> QueryFanout:
+        return QueryFanout(self, self, self, 30.0, max_blocks=100, minimized=MinimizedReads(self, HEDGE))
 
-    def read(self) -> Gathered:
+    def read(self) -> FanoutResult:
         return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
     def digested(self) -> set[str]:
@@ -221,7 +225,7 @@ def three(*numbers: int) -> dict[str, list[Part | Head]]:
     return {owner: [head(f"head-{owner}", owner, *numbers)] for owner in "abc"}
 
 
-def profiles(gathered: Gathered) -> int:
+def profiles(gathered: FanoutResult) -> int:
     merged = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]
     return int(merge_profiles(merged).node_self.sum()) // len(CPU) if merged else 0
 

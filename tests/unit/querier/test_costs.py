@@ -9,9 +9,9 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from ingest.profiles.cost_choice import CostChoice, CostView
+from ingest.profiles.cost_choice import CostFilter, CostView
 from ingest.querier.costs import CostQuery, CostReport, cost_report
-from ingest.querier.types import Selection, Unavailable
+from ingest.querier.types import Selection, UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
 from ingest.storage.parts import costs
@@ -21,7 +21,7 @@ from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, Memory
 from tests.support.storage.pushes import Group, Sample
 
 HOUR_NS = HOUR_MS * 10**6
-LIBRARIES = CostChoice(CostView.LIBRARIES)
+LIBRARIES = CostFilter(CostView.LIBRARIES)
 
 
 def profile(number: int, service: str, stacks: dict[tuple[Location, ...], int], name: str = "process_cpu") -> Group:
@@ -30,7 +30,7 @@ def profile(number: int, service: str, stacks: dict[tuple[Location, ...], int], 
     return Group(samples, number, NOW_MS * 10**6 - 1, (("__name__", name), ("service_name", service)))
 
 
-def report(sources: MemorySources, choice: CostChoice = LIBRARIES) -> CostReport:
+def report(sources: MemorySources, choice: CostFilter = LIBRARIES) -> CostReport:
     selection = Selection((TENANT,), (), None, NOW_MS - HOUR_MS, NOW_MS)
     return cost_report(sources.querier(), CostQuery(selection, choice, "self", 1000)).value
 
@@ -57,10 +57,10 @@ def test_random_stacks_cost_what_counting_by_hand_says(max_entries: int, monkeyp
             if "json" in packages:
                 callers[("", *(frame[-1] for frame in stack))[packages.index("json")]] += cores
     assert libraries(sources) == {f"python:{name}": (own[name], total[name]) for name in ("app", "json", "re")}
-    functions = report(sources, CostChoice(CostView.FUNCTIONS)).lists["functions"].rows
+    functions = report(sources, CostFilter(CostView.FUNCTIONS)).lists["functions"].rows
     found = {f"{one.library[7:]}.{one.function}": (one.self_cores, one.total_cores) for one in functions}
     assert found == {frame: (own[frame], total[frame]) for frame in frames}
-    of_json = report(sources, CostChoice(CostView.CALLS, "python:json")).lists
+    of_json = report(sources, CostFilter(CostView.CALLS, "python:json")).lists
     assert {one.function: one.total_cores for one in of_json["callers"].rows} == callers
     assert sum(one.total_cores for one in of_json["services"].rows) == total["json"]
 
@@ -78,9 +78,9 @@ def test_time_that_two_profilers_saw_counts_once() -> None:
     sources.add("a", profile(1, "shop", {stack: 2}), profile(2, "shop", {stack: 1}, "ebpf"))
     sources.add("a", profile(3, "mail", {stack: 4}, "ebpf"))
     assert libraries(sources) == {"python:json": (6, 6)}
-    [function] = report(sources, CostChoice(CostView.FUNCTIONS)).lists["functions"].rows
+    [function] = report(sources, CostFilter(CostView.FUNCTIONS)).lists["functions"].rows
     assert function.self_cores == 6
-    services = report(sources, CostChoice(CostView.CALLS, "python:json")).lists["services"].rows
+    services = report(sources, CostFilter(CostView.CALLS, "python:json")).lists["services"].rows
     assert [(one.service, one.profile_type.split(":")[0]) for one in services] == [
         ("mail", "ebpf"),
         ("shop", "process_cpu"),
@@ -103,5 +103,5 @@ class OlderSources(MemorySources):
 def test_a_source_of_an_earlier_version_is_not_taken_for_one_without_costs() -> None:
     sources = OlderSources()
     sources.add("a", profile(1, "shop", {python_stack("json.dumps"): 2}))
-    with pytest.raises(Unavailable, match="earlier version"):
+    with pytest.raises(UnavailableError, match="earlier version"):
         report(sources)

@@ -8,8 +8,8 @@ from itertools import groupby
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.sample_choice import SampleChoice
-from ingest.profiles.stacks.frame_choice import FrameChoice, OriginKind, chosen_frames
+from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.stacks.frame_choice import FrameOptions, OriginKind, chosen_frames
 from tests.support.profiles.stack_model import Location, build_profile
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.storage.pushes import Group, Sample, read_names
@@ -31,9 +31,9 @@ ORIGINS = st.frozensets(
 )
 
 
-@given(STACKS, st.builds(FrameChoice, ORIGINS, ORIGINS, st.sampled_from([None, LIBRARY, FILE])))
+@given(STACKS, st.builds(FrameOptions, ORIGINS, ORIGINS, st.sampled_from([None, LIBRARY, FILE])))
 def test_the_result_is_that_of_changing_each_stack(
-    stacks: list[tuple[tuple[Location, ...], int]], choice: FrameChoice
+    stacks: list[tuple[tuple[Location, ...], int]], choice: FrameOptions
 ) -> None:
     expected: dict[tuple[str, ...], int] = {}
     for stack, value in stacks:
@@ -58,7 +58,7 @@ def test_queries_keep_the_own_function_of_a_hidden_name_and_zoom_by_what_is_draw
     sources = MemorySources()
     sources.add("a", Group(stacks, time_ns=NOW_MS * 10**6))
     querier, sel = sources.querier(), selection(NOW_MS - HOUR_MS, NOW_MS)
-    hidden = replace(sel, frames=FrameChoice(hidden=frozenset({(LIBRARY, "json")})))
+    hidden = replace(sel, frames=FrameOptions(hidden=frozenset({(LIBRARY, "json")})))
     assert read_names(querier.merge_by_name(hidden, None).value) == {("encode",): 3, ("encode", "get"): 4}
-    zoomed = replace(sel, frames=FrameChoice(grouped_by=LIBRARY), choice=SampleChoice(call_site=("app", "json")))
+    zoomed = replace(sel, frames=FrameOptions(grouped_by=LIBRARY), choice=SampleFilter(call_site=("app", "json")))
     assert read_names(querier.merge_by_name(zoomed, None).value) == {("app", "json"): 3}

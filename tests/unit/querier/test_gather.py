@@ -12,9 +12,9 @@ import pytest
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.querier.types import MissingSource, Unavailable
+from ingest.querier.types import MissingSource, UnavailableError
 from ingest.reading.answer import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
@@ -74,24 +74,24 @@ class Cluster:
         self.after()
         return replies
 
-    def gatherer(self) -> Gatherer:
+    def gatherer(self) -> QueryFanout:
         class Blocks:
             blocks = staticmethod(self.catalogue)
             superseded = staticmethod(lambda tenant, start_ns, end_ns: ())
 
-        return Gatherer(self, self, Blocks(), 1.0, max_blocks=100)
+        return QueryFanout(self, self, Blocks(), 1.0, max_blocks=100)
 
-    def read(self) -> Gathered:
+    def read(self) -> FanoutResult:
         return self.gatherer().rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
-    def read_without(self, failing: Collection[str]) -> Gathered:
+    def read_without(self, failing: Collection[str]) -> FanoutResult:
         """Read while these ingesters answer nothing."""
         self.fault = lambda source, request: "it failed" if source in failing else None
         self.asked.clear()
         return self.read()
 
 
-def total(gathered: Gathered) -> int:
+def total(gathered: FanoutResult) -> int:
     profiles = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]
     return int(merge_profiles(profiles).node_self.sum()) if profiles else 0
 
@@ -232,7 +232,7 @@ def test_sources_that_never_stand_still_end_in_an_error_that_says_so() -> None:
     def fault(source: str, request: ReadRequest) -> ReadReply | None:
         return ReadReply(gone=["head-a"]) if request.op is ReadOp.MERGE else None
 
-    with pytest.raises(Unavailable, match="moved"):
+    with pytest.raises(UnavailableError, match="moved"):
         Cluster(three(1), fault=fault).read()
 
 
@@ -261,7 +261,7 @@ def test_blocks_for_which_an_ingester_has_answered_are_not_read_again() -> None:
     assert read == ["merged"]
 
 
-def with_blocks_of_three(damaged: str, owners: str = "abc", at: ReadOp = ReadOp.DIGESTS) -> Gathered:
+def with_blocks_of_three(damaged: str, owners: str = "abc", at: ReadOp = ReadOp.DIGESTS) -> FanoutResult:
     """Read two profiles that ingesters have uploaded, with the ``damaged`` blocks of some of them."""
     blocks = [head(f"block-{owner}", owner, 1, 2) for owner in "abc"]
 

@@ -8,9 +8,9 @@ import pytest
 
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.reasons import Reason
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.querier.types import QueryRefused
+from ingest.querier.types import QueryRejectedError
 from ingest.reading.answer import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
@@ -59,29 +59,29 @@ class BlocksInABucket:
         }
 
 
-def merge(gatherer: Gatherer) -> Gathered:
+def merge(gatherer: QueryFanout) -> FanoutResult:
     return gatherer.rows(ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000), 0)
 
 
-def label_names(gatherer: Gatherer) -> Gathered:
+def label_names(gatherer: QueryFanout) -> FanoutResult:
     return gatherer.metadata(ReadRequest(ReadOp.LABEL_NAMES, TENANT, matchers_to_json(()), 0, 1000))
 
 
 @pytest.mark.parametrize("ask", [merge, label_names])
 def test_one_block_more_than_allowed_is_refused_and_the_bucket_is_not_asked(
-    ask: Callable[[Gatherer], Gathered],
+    ask: Callable[[QueryFanout], FanoutResult],
 ) -> None:
     bucket = BlocksInABucket(4)
-    with pytest.raises(QueryRefused) as caught:
-        ask(Gatherer(bucket, bucket, bucket, 1.0, max_blocks=3))
+    with pytest.raises(QueryRejectedError) as caught:
+        ask(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=3))
     assert caught.value.rejection.reason is Reason.QUERY_LIMIT
     assert "4 blocks" in caught.value.rejection.message
     assert "query_max_blocks is 3" in caught.value.rejection.message
     assert BUCKET not in bucket.asked
-    ask(Gatherer(bucket, bucket, bucket, 1.0, max_blocks=4))
+    ask(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=4))
     assert BUCKET in bucket.asked
 
 
 def test_blocks_that_an_ingester_still_holds_do_not_count() -> None:
     bucket = BlocksInABucket(4, held=3)
-    assert merge(Gatherer(bucket, bucket, bucket, 1.0, max_blocks=1)).rows == 4 * len(CPU)
+    assert merge(QueryFanout(bucket, bucket, bucket, 1.0, max_blocks=1)).rows == 4 * len(CPU)

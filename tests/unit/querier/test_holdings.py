@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import BlockTotals
-from ingest.querier.types import Extent, Holding, QueryCost, Selection
+from ingest.querier.types import DataStats, Extent, QueryCost, Selection
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, Sample, plain, samples
 
@@ -50,7 +50,7 @@ def test_the_cost_counts_what_matches_and_whole_parts() -> None:
     assert (found.ingesters.sources, found.ingesters.parts, found.ingesters.series) == (2, 2, 4)
     assert (found.ingesters.profiles, found.ingesters.samples) == (4, 8 + 9)
     assert found.ingesters.size_bytes > 0
-    assert found.bucket == Holding(1, 3, 7, 20, 300, 4096)
+    assert found.bucket == DataStats(1, 3, 7, 20, 300, 4096)
     assert (found.series, found.has_replicas) == (2, True)
 
 
@@ -58,5 +58,5 @@ def test_a_query_that_matches_nothing_costs_no_ingester() -> None:
     sources = MemorySources()
     sources.add("a", group(1, NOW_MS - 3_000))
     found = cost(sources, Matcher("service_name", "=", "absent"))
-    assert found == QueryCost(Holding(), Holding(), 0, has_replicas=False)
+    assert found == QueryCost(DataStats(), DataStats(), 0, has_replicas=False)
     assert cost(sources).has_replicas is False

@@ -10,7 +10,7 @@ import pytest
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.series import Series
 from ingest.promql.syntax import parse
-from ingest.querier.kept_steps import MAX_AGE_SECONDS, KeptSteps, State
+from ingest.querier.kept_steps import MAX_AGE_SECONDS, DataVersion, ResultsCache
 
 MINUTE_MS = 60_000
 NOW_MS = 1000 * MINUTE_MS
@@ -25,7 +25,7 @@ class Tenant:
         self.written: list[int] = [0]
         self.stored = set()
         self.ring, self.seconds, self.reads = 1, 0.0, 0
-        self.kept = KeptSteps(self.state, lambda: self.seconds)
+        self.kept = ResultsCache(self.state, lambda: self.seconds)
 
     def write(self, pod: str, time_ms: int, value: float) -> None:
         self.samples[pod, time_ms] = value
@@ -37,9 +37,9 @@ class Tenant:
         }
         self.stored.add((len(self.stored), first_ms, last_ms))
 
-    def state(self, _tenant: str, start_ms: int, end_ms: int, mark: int) -> State | None:
+    def state(self, _tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
         stored = frozenset(one for one in self.stored if one[2] >= start_ms and one[1] <= end_ms)
-        return State(self.ring, stored, len(self.written), min(self.written[mark:], default=None))
+        return DataVersion(self.ring, stored, len(self.written), min(self.written[mark:], default=None))
 
     def select(self, _alternatives: object, start_ms: int, end_ms: int) -> Series:
         self.reads += 1
@@ -135,5 +135,5 @@ def test_other_tenants_steps_and_rings_and_old_results_have_nothing_of_it() -> N
 
 def test_results_beyond_the_memory_for_them_push_out_the_oldest() -> None:
     tenant = Tenant()
-    tenant.kept = KeptSteps(tenant.state, lambda: 0.0, max_bytes=8000)
+    tenant.kept = ResultsCache(tenant.state, lambda: 0.0, max_bytes=8000)
     assert [tenant.ask(query) for query in ("x", "x + 1", "x + 2", "x + 2", "x")] == [0, 0, 0, 61, 0]

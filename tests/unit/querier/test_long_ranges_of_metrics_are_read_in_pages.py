@@ -12,11 +12,11 @@ import pytest
 
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.promql.evaluate import Evaluator, Range, Settings
-from ingest.promql.series import QueryError, TooManySamples
+from ingest.promql.series import QueryError, TooManySamplesError
 from ingest.promql.syntax import parse
 from ingest.querier import samples as querying
 from ingest.querier.samples import StoredSamples
-from ingest.querier.types import Answer, MissingSource, SourceReport, Unavailable, accepting_gaps
+from ingest.querier.types import MissingSource, QueryResult, SourceReport, UnavailableError, accepting_gaps
 from ingest.reading import samples as reading
 from ingest.reading import slices
 from ingest.reading.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
@@ -78,7 +78,7 @@ class Sources:
         ]
         replies = reading.answer_samples(of_head, [self.head], []), slices.joined(of_bucket)
         self.sent.append(sum(reply.rows for reply in replies))
-        return Answer(replies, SourceReport((), (), True), 0)
+        return QueryResult(replies, SourceReport((), (), True), 0)
 
 
 class AtOnce:
@@ -153,13 +153,13 @@ def test_a_source_that_is_missing_from_a_later_page_is_told(parts):
         def samples(self, selection, op, names, page):
             answer = super().samples(selection, op, names, page)
             is_last = page.stretch.after and not page.stretch.until
-            return Answer(answer.value, missing, 0) if is_last else answer
+            return QueryResult(answer.value, missing, 0) if is_last else answer
 
     def ask():
         sources = Failing(*parts)
         return result(StoredSamples(lambda: sources, ("a",)), "sum(x_total)", EVERY_MINUTE)
 
-    with pytest.raises(Unavailable, match="ingester-2"):
+    with pytest.raises(UnavailableError, match="ingester-2"):
         ask()
     with accepting_gaps() as gaps:
         ask()
@@ -189,5 +189,5 @@ def test_a_block_with_too_many_samples_is_not_left_out_beside_others(parts, monk
     monkeypatch.setattr(reading, "MAX_SAMPLES", 4000)
     source = AtOnce(Sources(*parts))
 
-    with pytest.raises(TooManySamples):
+    with pytest.raises(TooManySamplesError):
         source.select([[]], DAY_MS // 2, 2 * DAY_MS)

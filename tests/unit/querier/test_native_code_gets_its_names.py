@@ -9,11 +9,11 @@ from ingest.api.proto import profile_pb2
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
-from ingest.profiles.sample_choice import SampleChoice
-from ingest.profiles.stacks.places import Frame, Place
-from ingest.querier.gather import Gatherer
+from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
+from ingest.querier.gather import QueryFanout
 from ingest.querier.service import Querier
-from ingest.querier.types import Selection, Unavailable
+from ingest.querier.types import Selection, UnavailableError
 from tests.support.profiles.stack_model import Location, plain, read_profile, with_build_id
 from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, push
@@ -31,11 +31,11 @@ class Names:
     def has_any(self, tenants: Sequence[str]) -> bool:
         return True
 
-    def frames(self, tenants: Sequence[str], places: Sequence[Place]) -> Sequence[Sequence[Frame]]:
+    def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> Sequence[Sequence[NativeFrame]]:
         if self.is_away:
-            raise Unavailable("no database")
+            raise UnavailableError("no database")
         assert tenants == (TENANT,)
-        known = (Frame("add", "_Z3add", "shop.cpp", 7), Frame("total", "", "shop.cpp", 20))
+        known = (NativeFrame("add", "_Z3add", "shop.cpp", 7), NativeFrame("total", "", "shop.cpp", 20))
         return [known if (one.build_id, one.number) == (BUILD_ID, 0x10) else () for one in places]
 
 
@@ -50,12 +50,12 @@ def querier(names: Names) -> Querier:
         sources.add(owner)
         record = push(group, tenant=TENANT)
         sources.heads[owner].append(replace(record, symbols=with_build_id(record.symbols, BUILD_ID)))
-    gatherer = Gatherer(sources, sources, sources, 1.0, max_blocks=100)
+    gatherer = QueryFanout(sources, sources, sources, 1.0, max_blocks=100)
     return Querier(gatherer, lambda tenant: Limits(), lambda: NOW_MS, names)
 
 
-def stacks(names: Names, choice: SampleChoice | None = None) -> dict[str, int]:
-    sel = Selection((TENANT,), (), TYPE, NOW_MS - 60_000, NOW_MS, choice or SampleChoice())
+def stacks(names: Names, choice: SampleFilter | None = None) -> dict[str, int]:
+    sel = Selection((TENANT,), (), TYPE, NOW_MS - 60_000, NOW_MS, choice or SampleFilter())
     found = read_profile(querier(names).merge_by_name(sel, None).value)
     return {";".join(one.functions[0][0] for one in stack): value for stack, value in found.items() if value}
 
@@ -69,11 +69,11 @@ def test_without_a_database_all_are_addresses() -> None:
 
 
 def test_a_frame_filter_may_name_functions_that_only_symbols_know() -> None:
-    assert stacks(Names(), SampleChoice(frame_filter=FrameFilter(include_names=("add",)))) == {"main;total;add": 1}
+    assert stacks(Names(), SampleFilter(frame_filter=FrameFilter(include_names=("add",)))) == {"main;total;add": 1}
 
 
 def test_a_call_site_may_name_functions_that_only_symbols_know() -> None:
-    assert stacks(Names(), SampleChoice(call_site=("main", "total"))) == {"main;total;add": 1}
+    assert stacks(Names(), SampleFilter(call_site=("main", "total"))) == {"main;total;add": 1}
 
 
 def test_an_exported_profile_has_functions_beside_addresses_and_build_ids() -> None:

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.points import heatmap_floors
-from ingest.querier.types import Exemplar, Selection, TimeSeries
+from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.reading.messages import HEATMAP_BUCKETS
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain
@@ -52,7 +52,7 @@ class Profile:
             labels=(("__name__", "process_cpu"), ("region", self.region), ("service_name", "checkout")),
         )
 
-    def entries(self, kind: ExemplarKind, choice: SampleChoice) -> list[tuple[int, int]]:
+    def entries(self, kind: ExemplarKind, choice: SampleFilter) -> list[tuple[int, int]]:
         """Return (value, span) of whatever of this profile can stand for a point."""
         kept = [(span, value) for span, value in self.values if not choice.spans or span in choice.spans]
         if kind is ExemplarKind.SPAN:
@@ -76,7 +76,7 @@ _profiles = st.lists(
     unique_by=lambda one: one.number,
 )
 _kinds = st.sampled_from([ExemplarKind.INDIVIDUAL, ExemplarKind.SPAN])
-_choices = st.sampled_from([EVERY_SAMPLE, SampleChoice(spans=(1, 2))])
+_choices = st.sampled_from([EVERY_SAMPLE, SampleFilter(spans=(1, 2))])
 
 
 def sources_of(profiles: list[Profile]) -> MemorySources:
@@ -87,7 +87,7 @@ def sources_of(profiles: list[Profile]) -> MemorySources:
     return sources
 
 
-def selection(choice: SampleChoice = EVERY_SAMPLE) -> Selection:
+def selection(choice: SampleFilter = EVERY_SAMPLE) -> Selection:
     return Selection((TENANT,), (), TYPE, START, END, choice)
 
 
@@ -97,7 +97,7 @@ def group_of(labels: Labels) -> str:
 
 @given(_profiles, _kinds, _choices, st.sampled_from([(), ("region",)]))
 def test_the_exemplar_of_a_point_is_its_largest(
-    profiles: list[Profile], kind: ExemplarKind, choice: SampleChoice, group_by: tuple[str, ...]
+    profiles: list[Profile], kind: ExemplarKind, choice: SampleFilter, group_by: tuple[str, ...]
 ) -> None:
     series = sources_of(profiles).querier().select_series(selection(choice), STEP, group_by, None, False, kind).value
     expected: dict[tuple[str, int], list[tuple[int, int, bytes, int]]] = {}
@@ -109,7 +109,7 @@ def test_the_exemplar_of_a_point_is_its_largest(
         for value, span in one.entries(kind, choice):
             ranked = (-value, START + one.offset_ms, one.group.profile_id, span)
             expected.setdefault(key, []).append(ranked)
-    found: dict[tuple[str, int], Exemplar] = {}
+    found: dict[tuple[str, int], ProfileExemplar] = {}
     for line in series:
         assert line.exemplars is not None
         for timestamp_ms, exemplar in zip(line.timestamps_ms, line.exemplars, strict=True):
@@ -135,7 +135,7 @@ def totals_of(series: tuple[TimeSeries, ...]) -> dict[tuple[str, int], float]:
 
 @given(_profiles, _kinds, _choices, st.sampled_from([(), ("region",)]))
 def test_a_heatmap_counts_every_value_in_its_bucket(
-    profiles: list[Profile], kind: ExemplarKind, choice: SampleChoice, group_by: tuple[str, ...]
+    profiles: list[Profile], kind: ExemplarKind, choice: SampleFilter, group_by: tuple[str, ...]
 ) -> None:
     heatmap = sources_of(profiles).querier().heatmap(selection(choice), STEP, group_by, None, kind, True).value
     values = [value for one in profiles for value, _ in one.entries(kind, choice)]

@@ -7,17 +7,20 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from ingest.profiles.chat_text import escape_for
-from ingest.profiles.comparison.comparison import Change, Comparison, Finding, Size, Verdict
+from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.release_watch import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
 from ingest.querier.releases import Release
-from ingest.querier.types import Answer, Selection, SourceReport
+from ingest.querier.types import QueryResult, Selection, SourceReport
 
 NOW_MS = 1_800_000_000_000
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 HEAP = ProfileType("memory", "inuse_space", "bytes", "space", "bytes")
 SLOWER = Comparison(
-    Size(9, 90), Size(9, 99), Verdict.SLOWER, (Finding("tax", Change.NEW, 0.0, 0.44, ("price",), True, True),)
+    SideSize(9, 90),
+    SideSize(9, 99),
+    ComparisonVerdict.SLOWER,
+    (FunctionChange("tax", ChangeKind.NEW, 0.0, 0.44, ("price",), True, True),),
 )
 RELEASE = Release("shop", "1.5", NOW_MS - WARM_UP_MS, "1.4")
 
@@ -34,15 +37,15 @@ class Scene:
     told: set[tuple[str, Release]] = field(default_factory=set)
 
     def profile_types(self, tenants, start_ms, end_ms):
-        return Answer((HEAP, CPU), SourceReport(), 0)
+        return QueryResult((HEAP, CPU), SourceReport(), 0)
 
     def of(self, sel, label):
         assert (sel.profile_type, sel.end_ms - sel.start_ms, label) == (CPU, LOOK_BACK_MS, "version")
-        return Answer((self.release,), SourceReport(), 0)
+        return QueryResult((self.release,), SourceReport(), 0)
 
     def compare(self, left, right, smallest_change):
         self.compared.append((left, right))
-        return Answer(self.verdict, SourceReport(), 0)
+        return QueryResult(self.verdict, SourceReport(), 0)
 
     def has(self, tenant, release):
         return (tenant, release) in self.told
@@ -74,7 +77,7 @@ def test_a_release_is_compared_with_the_one_before_and_told_of_once() -> None:
 
 
 def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_programs() -> None:
-    finding = Finding("<!here>", Change.NEW, 0.0, 0.44, ("@all", "x"), True, True)
+    finding = FunctionChange("<!here>", ChangeKind.NEW, 0.0, 0.44, ("@all", "x"), True, True)
     scene = Scene(replace(SLOWER, findings=(finding,)), Release("[x](http://a)", "1.5", RELEASE.first_seen_ms, "1.4"))
     scene.look()
     (message,) = scene.messages
@@ -87,7 +90,7 @@ def test_names_in_a_message_neither_notify_nor_link_and_stay_as_they_are_for_pro
 @pytest.mark.parametrize(
     "scene",
     [
-        Scene(verdict=Comparison(Size(1, 1), Size(1, 1), Verdict.UNSURE)),
+        Scene(verdict=Comparison(SideSize(1, 1), SideSize(1, 1), ComparisonVerdict.UNSURE)),
         Scene(release=Release("shop", "1.5", NOW_MS - WARM_UP_MS + 1, "1.4")),
     ],
     ids=["too little to compare", "still warming up"],

@@ -14,7 +14,7 @@ import pytest
 
 from ingest.ingester.store import IngesterStore
 from ingest.profiles.record.acks import AckCode
-from ingest.querier.gather import Gatherer
+from ingest.querier.gather import QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
 from ingest.reading.answer import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest, i64_column
@@ -47,7 +47,7 @@ class StoreSources:
 
     def profiles_at(self, *times: int) -> list[int]:
         """Return how many profiles a query finds at each of these times."""
-        gatherer = Gatherer(self, self, self, 1.0, max_blocks=100)
+        gatherer = QueryFanout(self, self, self, 1.0, max_blocks=100)
         counts = []
         for time_ns in times:
             request = ReadRequest(ReadOp.POINTS, TENANT, "[]", time_ns, time_ns + 1, step_ns=1, origin_ns=time_ns)

@@ -15,7 +15,7 @@ from ingest.profiles.limits import DAY_NS, HOUR_NS, Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.sample_choice import ExemplarKind
 from ingest.querier.service import Querier
-from ingest.querier.types import Answer, QueryRefused, Selection, TimeSeries
+from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, samples
 
@@ -49,7 +49,7 @@ def sources() -> MemorySources:
 def test_a_range_that_breaks_a_rule_is_refused(
     sources: MemorySources, start_ms: int, end_ms: int, reason: Reason
 ) -> None:
-    with pytest.raises(QueryRefused) as refused:
+    with pytest.raises(QueryRejectedError) as refused:
         sources.querier(A_DAY_OF_A_WEEK).merge_stacktraces(selection(start_ms, end_ms), 0)
     assert refused.value.rejection.reason is reason
     assert sources.asked == 0
@@ -68,7 +68,7 @@ def test_a_range_that_nobody_would_read_is_refused_and_not_called_empty(sources:
         lambda: querier.series(old, ()),
         lambda: querier.cost(old),
     ):
-        with pytest.raises(QueryRefused, match="max_query_lookback") as refused:
+        with pytest.raises(QueryRejectedError, match="max_query_lookback") as refused:
             ask()
         assert refused.value.rejection.reason is Reason.QUERY_LIMIT
         assert "1970-01-01 00:00 UTC" in refused.value.rejection.message
@@ -108,7 +108,7 @@ def test_a_number_of_nodes_that_breaks_a_rule_is_refused(
 ) -> None:
     query = selection(NOW_MS - 2 * HOUR_MS, NOW_MS)
     for ask in (sources.querier().merge_stacktraces, sources.querier().merge_profile):
-        with pytest.raises(QueryRefused) as refused:
+        with pytest.raises(QueryRejectedError) as refused:
             ask(query, max_nodes)
         assert refused.value.rejection.reason is reason
 
@@ -167,7 +167,7 @@ def test_any_numbers_get_an_answer_or_a_refusal(
 ) -> None:
     sources = MemorySources()
     sources.add("a", Group(samples(main=1), number=1, time_ns=NOW_MS * 1_000_000))
-    with contextlib.suppress(QueryRefused):
+    with contextlib.suppress(QueryRejectedError):
         ASK[method](sources.querier(limits), Selection((TENANT,), (), TYPE, start_ms, end_ms), step_ms)
 
 
@@ -196,7 +196,7 @@ def profile(number: int, offset_ms: int, value: int, region: str = "eu") -> Grou
 
 def ask(
     sources: MemorySources, group_by: tuple[str, ...] = (), limit: int | None = None, average: bool = False
-) -> Answer[tuple[TimeSeries, ...]]:
+) -> QueryResult[tuple[TimeSeries, ...]]:
     selection = Selection((TENANT,), (), TYPE, START, START + 4 * STEP)
     return sources.querier().select_series(selection, STEP, group_by, limit, average)
 
@@ -248,7 +248,7 @@ def test_groups_carry_only_the_labels_asked_for_and_the_largest_comes_first() ->
 
 
 def test_a_step_below_a_millisecond_is_refused() -> None:
-    with pytest.raises(QueryRefused, match="millisecond"):
+    with pytest.raises(QueryRejectedError, match="millisecond"):
         MemorySources().querier().select_series(Selection((TENANT,), (), TYPE, 1, 2), 0, (), None, False)
 
 

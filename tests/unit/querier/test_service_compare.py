@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 import pytest
 
-from ingest.profiles.comparison.comparison import Verdict
+from ingest.profiles.comparison.comparison import ComparisonVerdict
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import CanDoWithout
@@ -52,7 +52,7 @@ def test_replicas_count_once_and_the_cause_is_named() -> None:
     answer = _filled(MemorySources()).querier().compare(_release("1"), _release("2"), 0.01)
     found = answer.value
     assert (found.verdict, found.findings[0].function, found.findings[0].is_certain) == (
-        Verdict.SLOWER, "load_tax", True,
+        ComparisonVerdict.SLOWER, "load_tax", True,
     )  # fmt: skip
     assert found.findings[0].right_share == pytest.approx(900 / 1900)
     assert (found.left.profiles, found.left.total, found.right.total) == (20, 20_000, 38_000)
@@ -61,5 +61,5 @@ def test_replicas_count_once_and_the_cause_is_named() -> None:
 
 def test_an_ingester_of_an_older_version_makes_the_answer_unsure() -> None:
     found = _filled(OlderSources()).querier().compare(_release("1"), _release("2"), 0.01).value
-    assert (found.verdict, "older version" in found.why_unsure) == (Verdict.UNSURE, True)
+    assert (found.verdict, "older version" in found.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert found.findings[0].function == "load_tax"

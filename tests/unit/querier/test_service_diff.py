@@ -8,7 +8,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
-from ingest.querier.types import QueryRefused, Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
@@ -51,6 +51,6 @@ def test_the_types_of_the_sides_may_differ_and_a_side_may_be_empty(sources: Memo
 def test_a_difference_is_cut_and_bounded_like_a_flame_graph(sources: MemorySources) -> None:
     querier = sources.querier(Limits(max_flamegraph_nodes_max=100))
     assert "other" in querier.diff(_release("1"), _release("2"), 1).value.names
-    with pytest.raises(QueryRefused) as refused:
+    with pytest.raises(QueryRejectedError) as refused:
         querier.diff(_release("1"), _release("2"), 101)
     assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT

@@ -7,7 +7,7 @@ import pytest
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
-from ingest.querier.types import QueryRefused, Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from tests.support.profiles.stack_model import read_profile
 from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
@@ -47,7 +47,7 @@ def test_no_bound_at_all_differs_from_the_default() -> None:
 
 
 def test_a_bound_above_the_limit_is_refused() -> None:
-    with pytest.raises(QueryRefused) as refused:
+    with pytest.raises(QueryRejectedError) as refused:
         stacks(ALL, 10_000_000, Limits(max_flamegraph_nodes_max=5))
     assert refused.value.rejection.reason is Reason.FLAMEGRAPH_LIMIT
 

@@ -12,8 +12,8 @@ import pytest
 
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.record import decode_stack_profile
-from ingest.querier.asking import Asking
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.asking import QuorumReadTracker
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import MinimizedReads, ReadSet
 from ingest.reading import answer as read
 from ingest.reading.answer import answer_ahead
@@ -36,7 +36,7 @@ class Copies(MemorySources):
         return ReadSet(tuple(sorted(self.heads)), (), {name: ZONES[name] for name in self.heads}, 3)
 
     def ask_quorum(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: Asking
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         self.asked += 1
         found: dict[str, ReadReply | str] = {}
@@ -49,17 +49,17 @@ class Copies(MemorySources):
             asking.answered(source, True, 0.0)
         return found
 
-    def read(self, request: ReadRequest = REQUEST) -> Gathered:
+    def read(self, request: ReadRequest = REQUEST) -> FanoutResult:
         self.asked = 0
         minimized = MinimizedReads(self, 1.0, "zone-1")
-        return Gatherer(self, self, self, 1.0, max_blocks=100, minimized=minimized).rows(request, 1)
+        return QueryFanout(self, self, self, 1.0, max_blocks=100, minimized=minimized).rows(request, 1)
 
 
-def total(found: Gathered) -> int:
+def total(found: FanoutResult) -> int:
     return sum(int(decode_stack_profile(reply.profile).node_self.sum()) for reply in found.replies if reply.profile)
 
 
-def by_step(found: Gathered) -> Counter[int]:
+def by_step(found: FanoutResult) -> Counter[int]:
     totals: Counter[int] = Counter()
     for point in itertools.chain.from_iterable(reply.points for reply in found.replies):
         for step, value in zip(i64_column(point.step), i64_column(point.total), strict=True):
@@ -67,7 +67,7 @@ def by_step(found: Gathered) -> Counter[int]:
     return totals
 
 
-def spread(found: Gathered) -> tuple[int, int] | None:
+def spread(found: FanoutResult) -> tuple[int, int] | None:
     values = [reply.values for reply in found.replies if reply.values is not None]
     return (min(low for low, _ in values), max(high for _, high in values)) if values else None
 

@@ -8,7 +8,7 @@ import pytest
 
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import HOUR_NS, Limits
-from ingest.querier.types import QueryRefused, Selection
+from ingest.querier.types import QueryRejectedError, Selection
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.reading.tenant_sources import TenantSources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
@@ -84,12 +84,12 @@ def test_the_smallest_positive_limit_counts(left: int, right: int, nodes: int) -
         "right": Limits(max_flamegraph_nodes_max=right),
     }
     querier = two_tenants().querier(limits)
-    with pytest.raises(QueryRefused, match="max_flamegraph_nodes_max is 2"):
+    with pytest.raises(QueryRejectedError, match="max_flamegraph_nodes_max is 2"):
         querier.merge_stacktraces(over("left", "right"), nodes)
 
 
 def test_the_shortest_range_counts() -> None:
     querier = two_tenants().querier({"right": Limits(max_query_length_ns=HOUR_NS // 2)})
     assert querier.merge_stacktraces(over("left"), 0).profiles == 2
-    with pytest.raises(QueryRefused, match="max_query_length"):
+    with pytest.raises(QueryRejectedError, match="max_query_length"):
         querier.merge_stacktraces(over("left", "right"), 0)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.comparison.comparison import Verdict
+from ingest.profiles.comparison.comparison import ComparisonVerdict
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.history import HOUR_MS
-from ingest.querier.types import MissingSource, QueryRefused, SourceReport, Unavailable
+from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport, UnavailableError
 from ingest.reports.document import Document
 from ingest.reports.report import MOST_COMPARED, MOST_DRAWN, Report
 from ingest.reports.report_document import report_document
@@ -78,7 +78,7 @@ def test_a_release_that_was_rolled_back_is_told_both_ways() -> None:
     fortnight = Fortnight().run("shop", range(-168, 20), version="1.4").run("shop", range(40, 168), version="1.4")
     report = fortnight.run("shop", range(20, 40), {**USUAL, "tax": 2.0}, version="1.5").report()
     told = [(one.of.release and one.of.release.value, one.explanation.found.verdict) for one in report.events]
-    assert told == [("1.5", Verdict.SLOWER), ("1.4", Verdict.FASTER)]
+    assert told == [("1.5", ComparisonVerdict.SLOWER), ("1.4", ComparisonVerdict.FASTER)]
 
 
 def test_releases_without_a_change_and_those_that_cannot_be_judged_are_told_apart() -> None:
@@ -160,7 +160,7 @@ def test_without_time_for_comparisons_it_does_not_say_that_nothing_changed() -> 
 def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
     class Tired(MemoryQuerier):
         def compare(self, *_sides: object) -> None:
-            raise Unavailable("No answer in time.")
+            raise UnavailableError("No answer in time.")
 
     fortnight = Fortnight().release("shop", 50)
     document = written(fortnight.report(querier=Tired(fortnight.rows, END_MS)))
@@ -171,7 +171,7 @@ def test_a_comparison_that_fails_leaves_the_figures_and_says_why() -> None:
 def test_figures_that_lack_a_source_are_no_report() -> None:
     fortnight = Fortnight().run("shop", BOTH)
     away = SourceReport(("a", "b"), (MissingSource("b", "silent"),), complete=False)
-    with pytest.raises(Unavailable, match="b"):
+    with pytest.raises(UnavailableError, match="b"):
         fortnight.report(querier=MemoryQuerier(fortnight.rows, END_MS, away))
 
 
@@ -179,7 +179,7 @@ def test_a_week_before_that_the_limits_forbid_is_unknown() -> None:
     class Forgetful(MemoryQuerier):
         def profile_types(self, tenants: tuple[str, ...], start_ms: int, end_ms: int) -> object:
             if end_ms <= WEEK.from_ms:
-                raise QueryRefused(Rejection(Reason.QUERY_LIMIT, "too old"))
+                raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, "too old"))
             return super().profile_types(tenants, start_ms, end_ms)
 
     fortnight = Fortnight().run("shop", BOTH)

@@ -12,11 +12,11 @@ from ingest.profiles.retention_rules import Periods
 from ingest.retention.plan import (
     ALLOWED,
     UPLOAD_NS,
-    Action,
     BlockState,
-    HeldBlock,
-    Step,
-    Waits,
+    CatalogueBlock,
+    RetentionAction,
+    RetentionStep,
+    StateDelays,
     cutoff_ns,
     plan_retention,
     step,
@@ -28,13 +28,13 @@ PERIOD_NS, DELAY_NS = 30 * DAY_NS, DAY_NS // 2
 GRACE_NS, HELD_NS = DAY_NS // 100, DAY_NS // 20
 
 
-def block(state: BlockState, age_ns: int, waited_ns: int = 0, ulid: str = "a") -> HeldBlock:
+def block(state: BlockState, age_ns: int, waited_ns: int = 0, ulid: str = "a") -> CatalogueBlock:
     """Return a block whose newest profile has this age, and whose first one is older than any period."""
-    return HeldBlock(ulid, "ours", "ours", 0, NOW_NS - age_ns, 10, state, NOW_NS - waited_ns)
+    return CatalogueBlock(ulid, "ours", "ours", 0, NOW_NS - age_ns, 10, state, NOW_NS - waited_ns)
 
 
-def due(one: HeldBlock, period_ns: int = PERIOD_NS, delay_ns: int = DELAY_NS) -> Action | None:
-    steps = plan_retention([one], Periods(period_ns), NOW_NS, Waits(delay_ns, GRACE_NS, HELD_NS))
+def due(one: CatalogueBlock, period_ns: int = PERIOD_NS, delay_ns: int = DELAY_NS) -> RetentionAction | None:
+    steps = plan_retention([one], Periods(period_ns), NOW_NS, StateDelays(delay_ns, GRACE_NS, HELD_NS))
     return steps[0].action if steps else None
 
 
@@ -42,37 +42,47 @@ def due(one: HeldBlock, period_ns: int = PERIOD_NS, delay_ns: int = DELAY_NS) ->
     ("one", "action"),
     [
         pytest.param(block(BlockState.KEPT, PERIOD_NS), None, id="as old as the period is kept"),
-        pytest.param(block(BlockState.KEPT, PERIOD_NS + 1), Action.MARK, id="older is marked"),
+        pytest.param(block(BlockState.KEPT, PERIOD_NS + 1), RetentionAction.MARK, id="older is marked"),
         pytest.param(block(BlockState.KEPT, -DAY_NS), None, id="from the future is kept"),
-        pytest.param(block(BlockState.MARKED, PERIOD_NS, DELAY_NS), Action.UNMARK, id="a longer period takes back"),
+        pytest.param(
+            block(BlockState.MARKED, PERIOD_NS, DELAY_NS), RetentionAction.UNMARK, id="a longer period takes back"
+        ),
         pytest.param(block(BlockState.MARKED, PERIOD_NS + 1, DELAY_NS - 1), None, id="a mark waits for the delay"),
-        pytest.param(block(BlockState.MARKED, PERIOD_NS + 1, DELAY_NS), Action.DELETE, id="after the delay it goes"),
+        pytest.param(
+            block(BlockState.MARKED, PERIOD_NS + 1, DELAY_NS), RetentionAction.DELETE, id="after the delay it goes"
+        ),
         pytest.param(block(BlockState.MARKED, PERIOD_NS + 1, -DAY_NS), None, id="a clock that went back waits longer"),
-        pytest.param(block(BlockState.DELETING, 0), Action.DELETE, id="what has begun is finished, however young"),
+        pytest.param(
+            block(BlockState.DELETING, 0), RetentionAction.DELETE, id="what has begun is finished, however young"
+        ),
         pytest.param(block(BlockState.GONE, 0, DELAY_NS - 1), None, id="the row of what is gone stays for the delay"),
-        pytest.param(block(BlockState.GONE, 0, DELAY_NS), Action.FORGET, id="and then goes"),
+        pytest.param(block(BlockState.GONE, 0, DELAY_NS), RetentionAction.FORGET, id="and then goes"),
         pytest.param(block(BlockState.SUPERSEDED, 0, GRACE_NS - 1), None, id="queries finish on what was replaced"),
-        pytest.param(block(BlockState.SUPERSEDED, 0, GRACE_NS), Action.DELETE, id="which then goes, however young"),
+        pytest.param(
+            block(BlockState.SUPERSEDED, 0, GRACE_NS), RetentionAction.DELETE, id="which then goes, however young"
+        ),
         pytest.param(block(BlockState.SUPERSEDED, PERIOD_NS + 1, 0), None, id="and no sooner for being old"),
         pytest.param(block(BlockState.PENDING, PERIOD_NS + 1, UPLOAD_NS - 1), None, id="an upload may take hours"),
-        pytest.param(block(BlockState.PENDING, 0, UPLOAD_NS), Action.DELETE, id="one that never ended is deleted"),
+        pytest.param(
+            block(BlockState.PENDING, 0, UPLOAD_NS), RetentionAction.DELETE, id="one that never ended is deleted"
+        ),
     ],
 )
-def test_what_is_due(one: HeldBlock, action: Action | None) -> None:
+def test_what_is_due(one: CatalogueBlock, action: RetentionAction | None) -> None:
     assert due(one) is action
 
 
 @pytest.mark.parametrize("age_ns", [0, PERIOD_NS, 1000 * DAY_NS, NOW_NS])
 def test_a_period_of_zero_keeps_all_for_ever_and_takes_every_mark_back(age_ns: int) -> None:
     assert due(block(BlockState.KEPT, age_ns), 0) is None
-    assert due(block(BlockState.MARKED, age_ns, 100 * DELAY_NS), 0) is Action.UNMARK
+    assert due(block(BlockState.MARKED, age_ns, 100 * DELAY_NS), 0) is RetentionAction.UNMARK
     assert cutoff_ns(0, NOW_NS) is None
 
 
 def test_the_row_of_a_deleted_block_outlasts_the_copy_of_its_ingester() -> None:
     one = block(BlockState.GONE, 0, HELD_NS - 1)
-    assert plan_retention([one], Periods(0), NOW_NS, Waits(1, 1, HELD_NS)) == []
-    assert due(replace(one, since_ns=NOW_NS - HELD_NS), delay_ns=1) is Action.FORGET
+    assert plan_retention([one], Periods(0), NOW_NS, StateDelays(1, 1, HELD_NS)) == []
+    assert due(replace(one, since_ns=NOW_NS - HELD_NS), delay_ns=1) is RetentionAction.FORGET
 
 
 def test_only_the_newest_profile_counts() -> None:
@@ -81,8 +91,8 @@ def test_only_the_newest_profile_counts() -> None:
 
 
 @pytest.mark.parametrize("state", BlockState)
-@pytest.mark.parametrize("action", Action)
-def test_every_move_that_is_not_in_the_table_is_refused(state: BlockState, action: Action) -> None:
+@pytest.mark.parametrize("action", RetentionAction)
+def test_every_move_that_is_not_in_the_table_is_refused(state: BlockState, action: RetentionAction) -> None:
     if (state, action) in ALLOWED:
         assert step(state, action) == ALLOWED[(state, action)]
     else:
@@ -93,7 +103,7 @@ def test_every_move_that_is_not_in_the_table_is_refused(state: BlockState, actio
 _TIMES = st.integers(-3, 12)
 _BLOCKS = st.lists(
     st.builds(
-        lambda state, newest, since: HeldBlock("", "ours", "ours", -100, newest, 1, state, since),
+        lambda state, newest, since: CatalogueBlock("", "ours", "ours", -100, newest, 1, state, since),
         st.sampled_from(BlockState),
         _TIMES,
         _TIMES,
@@ -105,30 +115,30 @@ _BLOCKS = st.lists(
 GRACE = 2
 
 
-def naive(one: HeldBlock, period: int, now: int, delay: int) -> Action | None:
+def naive(one: CatalogueBlock, period: int, now: int, delay: int) -> RetentionAction | None:
     """What should happen to a block, from the words of the documentation."""
     too_old = period != 0 and now - one.max_time_ns > period
     waited = now >= one.since_ns + delay
     if one.state is BlockState.KEPT and too_old:
-        return Action.MARK
+        return RetentionAction.MARK
     if one.state is BlockState.MARKED and not too_old:
-        return Action.UNMARK
+        return RetentionAction.UNMARK
     if one.state is BlockState.MARKED and waited:
-        return Action.DELETE
+        return RetentionAction.DELETE
     if one.state is BlockState.DELETING:
-        return Action.DELETE
+        return RetentionAction.DELETE
     if one.state is BlockState.GONE and waited:
-        return Action.FORGET
+        return RetentionAction.FORGET
     if one.state is BlockState.SUPERSEDED and now >= one.since_ns + GRACE:
-        return Action.DELETE
+        return RetentionAction.DELETE
     return None
 
 
 @given(_BLOCKS, st.integers(0, 8), st.integers(0, 10), st.integers(0, 5))
-def test_the_plan_is_that_of_a_naive_model(blocks: list[HeldBlock], period: int, now: int, delay: int) -> None:
+def test_the_plan_is_that_of_a_naive_model(blocks: list[CatalogueBlock], period: int, now: int, delay: int) -> None:
     blocks = [replace(one, ulid=str(number)) for number, one in enumerate(blocks)]
-    expected = [Step(action, one) for one in blocks if (action := naive(one, period, now, delay)) is not None]
-    assert plan_retention(blocks, Periods(period), now, Waits(delay, GRACE, 0)) == expected
+    expected = [RetentionStep(action, one) for one in blocks if (action := naive(one, period, now, delay)) is not None]
+    assert plan_retention(blocks, Periods(period), now, StateDelays(delay, GRACE, 0)) == expected
     assert all((one.block.state, one.action) in ALLOWED for one in expected)
 
 
@@ -137,7 +147,7 @@ def test_no_history_of_periods_deletes_what_was_not_too_old_for_the_whole_delay(
     rounds: list[tuple[int, int]], newest: int, delay: int
 ) -> None:
     """Each round: so much time passes, and this is the period then."""
-    one = HeldBlock("a", "ours", "ours", -100, newest, 1)
+    one = CatalogueBlock("a", "ours", "ours", -100, newest, 1)
     now, too_old_since = 0, None
     for passed, period in rounds:
         now += passed
@@ -145,8 +155,8 @@ def test_no_history_of_periods_deletes_what_was_not_too_old_for_the_whole_delay(
             too_old_since = None
         elif too_old_since is None:
             too_old_since = now
-        for planned in plan_retention([one], Periods(period), now, Waits(delay, GRACE, 0)):
-            if planned.action is Action.DELETE:
+        for planned in plan_retention([one], Periods(period), now, StateDelays(delay, GRACE, 0)):
+            if planned.action is RetentionAction.DELETE:
                 assert too_old_since is not None
                 assert now - too_old_since >= delay
                 return

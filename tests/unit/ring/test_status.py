@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from ring.config import RingConfig
-from ring.core.replication import Refusal
+from ring.core.replication import RingRejection
 from ring.core.states import WRITE
 from ring.core.tokens import RING_SIZE
 from ring.status import RingStatus, ring_status
@@ -116,7 +116,7 @@ def test_the_writable_share_is_that_of_random_keys(states: str) -> None:
     ring = snapshot(random_ring(9, "abc", states=states, seed=8), 3, True)
     keys = np.random.default_rng(1).integers(0, RING_SIZE, 20_000).astype(np.uint32)
     sets = ring.replica_sets(keys, WRITE, NOW_MS)
-    sampled = sum(not isinstance(found, Refusal) for found in sets) / len(sets)
+    sampled = sum(not isinstance(found, RingRejection) for found in sets) / len(sets)
     assert ring_status(ring, NOW_MS).writable_share == pytest.approx(sampled, abs=0.02)
 
 

@@ -13,10 +13,10 @@ from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import STALE, QueryError, Series
 from ingest.promql.syntax import parse
 from ingest.rules.alerts import Alert
-from ingest.rules.evaluation import CATCH_UP_MS, NotNow, RuleState, States, Write, evaluate, lag_ms
+from ingest.rules.evaluation import CATCH_UP_MS, RetryLaterError, RuleState, States, Write, evaluate, lag_ms
 from ingest.rules.groups import parse_group
 from ingest.rules.notices import for_alertmanager, for_webhook
-from ingest.rules.telling import About
+from ingest.rules.telling import AlertOrigin
 
 MINUTE_MS = 60_000
 START_MS = 1_800_000_000_000
@@ -107,7 +107,7 @@ def test_nothing_is_decided_twice_nor_while_a_source_is_away() -> None:
     scene = Scene(ALERT % "", [3, 3, 1])
     first = scene.at(0)
     assert scene.at(0.9) == first
-    scene.trouble = NotNow("ingester-1 is away")
+    scene.trouble = RetryLaterError("ingester-1 is away")
     assert scene.at(1) == first
     assert [state.error for state in scene.states.values()] == ["ingester-1 is away"]
     scene.trouble = None
@@ -162,7 +162,7 @@ def test_a_recording_rule_writes_its_series_and_their_ends() -> None:
 
 def test_messages_have_the_form_of_alertmanager() -> None:
     scene = Scene(ALERT % "", [3, 1])
-    about = About("https://shop.example", "team", MINUTE_MS)
+    about = AlertOrigin("https://shop.example", "team", MINUTE_MS)
     (firing,) = scene.at(0)
     firing = msgspec.structs.replace(firing, labels=(*firing.labels, ("service_name", 'a"b')))
     (posted,) = for_alertmanager(about, [firing], START_MS)
@@ -182,7 +182,7 @@ def test_a_chat_is_shown_what_the_rule_says_and_values_as_text() -> None:
       expr: 'label_replace(load, "job", "<!channel>", "", "")',
       annotations: {summary: "<https://wiki|wiki> {{if $value}}_{{$value}}_ {{end}}of {{$labels.job}}"}}]}"""
     alerts = Scene(rule, [3]).at(0)
-    message = for_webhook(About("", "", MINUTE_MS), alerts, escape_for("hooks.slack.com"))
+    message = for_webhook(AlertOrigin("", "", MINUTE_MS), alerts, escape_for("hooks.slack.com"))
     assert message["text"] == "Firing: `&lt;\u2060!here&gt;`: <https://wiki|wiki> _3_ of `&lt;\u2060!channel&gt;`"
     assert message["alerts"][0]["labels"] == {"alertname": "<!here>", "job": "<!channel>"}
     assert message["commonAnnotations"]["summary"] == "<https://wiki|wiki> _3_ of <!channel>"
@@ -225,7 +225,7 @@ def test_refused_samples_are_the_error_of_their_rule_alone() -> None:
 
 def test_rules_stay_due_while_their_samples_cannot_be_written_but_alerts_do_not_wait() -> None:
     def write(_parts: Sequence[Series]) -> None:
-        raise NotNow("away")
+        raise RetryLaterError("away")
 
     assert evaluate_chain(write) == [(False, "away"), (False, "away"), (True, ""), (False, "")]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.rules.groups import BadRules, group_document, parse_file, parse_group, yaml_text
+from ingest.rules.groups import InvalidRulesError, group_document, parse_file, parse_group, yaml_text
 
 FILE = """
 groups:
@@ -73,7 +73,7 @@ def test_a_rule_is_known_whatever_becomes_of_its_expression_and_place() -> None:
 )
 def test_what_is_wrong_has_its_place(old: str, new: str, words: str) -> None:
     assert old in FILE
-    with pytest.raises(BadRules, match=words.replace("(", r"\(")):
+    with pytest.raises(InvalidRulesError, match=words.replace("(", r"\(")):
         parse_file(FILE.replace(old, new))
 
 
@@ -92,5 +92,5 @@ def test_what_is_wrong_has_its_place(old: str, new: str, words: str) -> None:
     ],
 )
 def test_a_group_that_cannot_be_parsed_quickly_or_stored_is_rejected(fields: str, words: str) -> None:
-    with pytest.raises(BadRules, match=words):
+    with pytest.raises(InvalidRulesError, match=words):
         parse_group(f"name: g\n{fields}")

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.profiles.histograms import HEAD_NUMBERS, Histograms
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels, selector_text
-from ingest.promql.series import Placed, Series, TooManySamples
+from ingest.promql.series import IndexedHistograms, Series, TooManySamplesError
 from ingest.rules.shared_reads import SharedReads
 
 LABELS = [
@@ -31,7 +31,7 @@ class Source:
         self.asked.append(selector_text(alternatives[0]))
         rows = [row for row, labels in enumerate(LABELS) if any(select_labels(one, labels) for one in alternatives)]
         if len(rows) > self.most_series:
-            raise TooManySamples("too many")
+            raise TooManySamplesError("too many")
         values = np.repeat(rows, rows).astype(np.float64) if rows else np.zeros(0)
         times_ms = np.array([end_ms - back for row in rows for back in reversed(range(row))], np.int64)
         return Series([LABELS[row] for row in rows], np.cumsum([0, *rows]), times_ms, values)
@@ -118,7 +118,7 @@ def test_a_metric_that_is_too_large_to_share_fails_no_rule_and_is_not_tried_agai
     for _ in range(2):
         check(SharedReads(lambda _: source, (), families), *(f'a{{job="j{number}"}}' for number in range(4)))
     assert source.asked.count('{__name__="a"}') == 1
-    with pytest.raises(TooManySamples):
+    with pytest.raises(TooManySamplesError):
         check(SharedReads(lambda _: source, (), families), "a")
 
 
@@ -134,7 +134,7 @@ def test_what_does_not_fit_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None
 def test_series_that_are_taken_from_a_shared_read_keep_their_histograms() -> None:
     heads = np.repeat(np.arange(3.0), HEAD_NUMBERS).reshape(3, HEAD_NUMBERS)
     table = Histograms(heads, np.zeros(4, np.int64), np.zeros(0), np.zeros(0))
-    placed = Placed.of(np.array([True, False, True, True]), table)
+    placed = IndexedHistograms.of(np.array([True, False, True, True]), table)
     read = Series(LABELS[:3], np.array([0, 1, 2, 4]), np.arange(4), np.full(4, np.nan), placed)
 
     taken = read.selected(np.array([1, 2])).histograms

@@ -12,10 +12,17 @@ import pytest
 
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RuleState, States
-from ingest.rules.telling import About, Messenger, News, Receiver, ReceiverAway, is_known
+from ingest.rules.telling import (
+    AlertOrigin,
+    Notifier,
+    PendingNotifications,
+    Receiver,
+    ReceiverUnavailableError,
+    is_known,
+)
 
 MINUTE_MS = 60_000
-ABOUT = About("https://shop.example", "", MINUTE_MS)
+ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
 LABELS = (("alertname", "Busy"),)
 FIRING = Alert(LABELS, (), 3.0, 1, state=AlertState.FIRING, fired_ms=1)
 RESOLVED = Alert(LABELS, (), 3.0, 1, state=AlertState.RESOLVED, fired_ms=1, resolved_ms=2)
@@ -50,9 +57,9 @@ class Chat:
     is_there: Callable[[], bool] = lambda: True
     refuses: str = ""
 
-    def send(self, _about: About, alerts: Sequence[Alert], _now_ms: int) -> bool:
+    def send(self, _about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
         if not self.is_there():
-            raise ReceiverAway
+            raise ReceiverUnavailableError
         is_taken = dict(alerts[0].labels)["alertname"] != self.refuses
         if is_taken:
             self.heard += [alert.state[0] for alert in alerts]
@@ -68,15 +75,15 @@ def test_receivers_are_told_once_or_again_and_again_and_of_what_they_missed(agai
         before = kept.states["rule"].alerts[0].told if kept.states else {}
         states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
         kept.states = states
-        with nullcontext() if minute else pytest.raises(ReceiverAway):
-            News(ABOUT, states, minute * MINUTE_MS, kept).tell(receiver)
+        with nullcontext() if minute else pytest.raises(ReceiverUnavailableError):
+            PendingNotifications(ABOUT, states, minute * MINUTE_MS, kept).tell(receiver)
         assert is_known(kept.states, ["chat"]) is (minute != 0)
     assert "".join(chat.heard) == told
 
 
 def test_who_has_newer_news_tells_them() -> None:
     chat = Chat()
-    news = News(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, Kept(is_newest=False))
+    news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, Kept(is_newest=False))
     news.tell(Receiver("chat", None, chat.send))
     assert chat.heard == []
 
@@ -85,7 +92,7 @@ def test_an_alert_that_is_refused_keeps_the_others_from_nobody() -> None:
     chat, kept = Chat(refuses="Busy"), Kept()
     other = msgspec.structs.replace(FIRING, labels=(("alertname", "Slow"),))
     states = {name: RuleState(alerts=(alert,)) for name, alert in (("a", FIRING), ("b", other))}
-    News(ABOUT, states, 0, kept).tell(Receiver("chat", None, chat.send))
+    PendingNotifications(ABOUT, states, 0, kept).tell(Receiver("chat", None, chat.send))
     assert chat.heard == ["f"]
     assert [bool(state.alerts[0].told) for state in kept.states.values()] == [False, True]
 
@@ -99,11 +106,11 @@ def test_a_receiver_that_hangs_holds_up_nobody_and_what_waited_for_it_is_tried_a
         return False
 
     hanging, well = Chat(is_there=hang), Chat()
-    messengers = [Messenger(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
+    messengers = [Notifier(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
     groups = [Kept({"rule": RuleState(alerts=(FIRING,))}) for _ in range(3)]
 
     def tell(number: int) -> None:
-        news = News(ABOUT, groups[number].states, 0, groups[number])
+        news = PendingNotifications(ABOUT, groups[number].states, 0, groups[number])
         for messenger in messengers:
             messenger.take(number, news)
 

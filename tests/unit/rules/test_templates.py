@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ingest.rules.template_syntax import TemplateFault
+from ingest.rules.template_syntax import TemplateSyntaxError
 from ingest.rules.templates import Subject, compiled, expand
 from tests.support.promql.tsdb import PROMTOOL
 
@@ -80,7 +80,7 @@ def test_values_are_put_into_texts(template: str, value: float, text: str) -> No
     ],
 )
 def test_what_is_not_understood_is_refused(template: str, words: str) -> None:
-    with pytest.raises(TemplateFault, match=words):
+    with pytest.raises(TemplateSyntaxError, match=words):
         compiled(template)
 
 

@@ -13,31 +13,31 @@ import pytest
 
 from ingest.promql.evaluate import Range, Value
 from ingest.rules.alerts import Alert
-from ingest.rules.evaluation import NotNow
+from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.groups import parse_group
-from ingest.rules.telling import About, News, Receiver
-from ingest.rules.worker import Claims, Kept, RuleWorker
+from ingest.rules.telling import AlertOrigin, PendingNotifications, Receiver
+from ingest.rules.worker import Claims, RuleWorker, StoredRuleGroup
 
 NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
 
 
-def group(name: str, expr: str = "vector(1)", tenant: str = "shop", offset: str = "0s") -> Kept:
+def group(name: str, expr: str = "vector(1)", tenant: str = "shop", offset: str = "0s") -> StoredRuleGroup:
     text = f"{{name: {name}, query_offset: {offset}, rules: [{{alert: Busy, expr: {expr}}}]}}"
-    return Kept(1, 1, tenant, "x", parse_group(text), False, b"", NOW_MS)
+    return StoredRuleGroup(1, 1, tenant, "x", parse_group(text), False, b"", NOW_MS)
 
 
 @dataclass
 class Records:
     """Groups in memory. ``lost`` ones are taken by another worker meanwhile."""
 
-    due: list[Kept]
+    due: list[StoredRuleGroup]
     lost: str = ""
-    kept: dict[str, Kept] = field(default_factory=dict)
+    kept: dict[str, StoredRuleGroup] = field(default_factory=dict)
     due_ms: dict[str, int] = field(default_factory=dict)
     forgotten: list[str] = field(default_factory=list)
 
-    def take(self, busy: Collection[str]) -> Kept | None:
+    def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
         turns = sorted(self.due, key=lambda one: one.tenant in busy)
         if turns:
             self.due.remove(turns[0])
@@ -46,33 +46,33 @@ class Records:
     def until_due_ms(self) -> int | None:
         return min((one - NOW_MS for one in self.due_ms.values()), default=None)
 
-    def hold(self, kept: Kept, after_ms: int) -> bool:
+    def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
         return self.is_latest(kept)
 
-    def keep(self, kept: Kept, state: bytes, due_ms: int) -> bool:
+    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         if self.is_latest(kept):
             self.keep_told(kept, state)
             self.due_ms[kept.group.name] = due_ms
         return self.is_latest(kept)
 
-    def is_latest(self, kept: Kept) -> bool:
+    def is_latest(self, kept: StoredRuleGroup) -> bool:
         return kept.group.name != self.lost
 
-    def keep_told(self, kept: Kept, state: bytes) -> None:
+    def keep_told(self, kept: StoredRuleGroup, state: bytes) -> None:
         self.kept[kept.group.name] = replace(kept, state=state)
 
-    def hasten(self, kept: Kept, due_ms: int) -> None:
+    def hasten(self, kept: StoredRuleGroup, due_ms: int) -> None:
         self.due_ms[kept.group.name] = due_ms
 
-    def forget(self, kept: Kept) -> None:
+    def forget(self, kept: StoredRuleGroup) -> None:
         self.forgotten.append(kept.group.name)
 
 
 class Away(Records):
     """A database that goes away once a group was taken."""
 
-    def keep(self, kept: Kept, state: bytes, due_ms: int) -> bool:
-        raise NotNow("The database is unavailable.")
+    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+        raise RetryLaterError("The database is unavailable.")
 
 
 @dataclass
@@ -90,10 +90,10 @@ class Scene:
     def __post_init__(self) -> None:
         self.receiver = Receiver("chat", None, self.send)
 
-    def take(self, _group: int, news: News) -> None:
+    def take(self, _group: int, news: PendingNotifications) -> None:
         news.tell(self.receiver)
 
-    def send(self, about: About, alerts: Sequence[Alert], _now_ms: int) -> bool:
+    def send(self, about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
         self.heard += [f"{about.tenant}: {alert.state}" for alert in alerts]
         return True
 
@@ -105,8 +105,8 @@ class Scene:
         return np.ones(len(when.steps))
 
     def run(self, started_seconds: float = -math.inf) -> float | None:
-        def about(tenant: str, every_ms: int) -> About:
-            return About("", tenant, every_ms)
+        def about(tenant: str, every_ms: int) -> AlertOrigin:
+            return AlertOrigin("", tenant, every_ms)
 
         with ThreadPoolExecutor(3) as lanes:
             return RuleWorker(

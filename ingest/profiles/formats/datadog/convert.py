@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 
 from ingest.profiles.budget import check_json_values
 from ingest.profiles.formats.app_name import AppName
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.profiles import convert_file
-from ingest.profiles.formats.datadog.upload import Upload, read_upload
+from ingest.profiles.formats.datadog.upload import DatadogUpload, read_upload
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE, IngestParameters
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
@@ -20,7 +20,9 @@ from ingest.profiles.reasons import Reason, Rejection
 _RECORDING = b"FLR\0"
 
 
-def convert_upload(parts: Sequence[tuple[str, bytes]], now_ns: int, limits: Limits) -> list[Converted] | Rejection:
+def convert_upload(
+    parts: Sequence[tuple[str, bytes]], now_ns: int, limits: Limits
+) -> list[ConvertedProfile] | Rejection:
     """Return the profiles of a form, whose parts have names and contents, or why they cannot be read."""
     for name, content in parts:
         if name == "event" and (rejection := check_json_values(content)) is not None:
@@ -32,18 +34,18 @@ def convert_upload(parts: Sequence[tuple[str, bytes]], now_ns: int, limits: Limi
         # All files are decompressed first: a form that exceeds its budget costs no conversion.
         files = [(name, unpack(content, limits)) for name, content in upload.files]
         return [one for name, plain in files for one in _convert(name, plain, upload, limits)]
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
 
 
-def _convert(name: str, plain: bytes, upload: Upload, limits: Limits) -> list[Converted]:
+def _convert(name: str, plain: bytes, upload: DatadogUpload, limits: Limits) -> list[ConvertedProfile]:
     if plain.startswith(_RECORDING):
         parameters = IngestParameters(AppName("", {}), upload.start_ns, upload.end_ns, DEFAULT_SAMPLE_RATE, "")
         converted = convert_jfr(plain, b"", parameters, limits)
-        return [Converted(_labels(dict(one.labels), upload), one.pprof, one.dropped) for one in converted]
+        return [ConvertedProfile(_labels(dict(one.labels), upload), one.pprof, one.dropped) for one in converted]
     messages = convert_file(plain, name, upload)
-    return [Converted(_labels({LABEL_NAME: family.name}, upload), message) for family, message in messages]
+    return [ConvertedProfile(_labels({LABEL_NAME: family.name}, upload), message) for family, message in messages]
 
 
-def _labels(own: Mapping[str, str], upload: Upload) -> tuple[tuple[str, str], ...]:
+def _labels(own: Mapping[str, str], upload: DatadogUpload) -> tuple[tuple[str, str], ...]:
     return tuple({**upload.labels, **own}.items())

@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.formats.jfr.rows import offsets_of
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.stacks.columns import I64
 
 #: Columns of a sample that have its first reference and its first label, and of a location that has its first line.
@@ -20,7 +20,7 @@ _FIRST_REF, _FIRST_LABEL, _FIRST_LINE = 0, 2, 4
 _NO_SET: Final = 0  #: the index of the empty string
 
 
-def with_frames_as_labels(decoded: Decoded, sets: Collection[str]) -> Decoded:
+def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> DecodedProfile:
     """Return a profile without the frames whose function is named like one of ``sets``.
 
     The name of a sample's innermost one becomes name and value of a label, unless a label of the sample names a set:
@@ -40,7 +40,7 @@ def with_frames_as_labels(decoded: Decoded, sets: Collection[str]) -> Decoded:
     return replace(decoded, samples=samples, refs=decoded.refs[~is_frame], labels=labels)
 
 
-def _frames(decoded: Decoded, sets: Collection[str]) -> tuple[np.ndarray, I64]:
+def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray, I64]:
     """Return which references to locations stand for a set, and the string index of each one's name."""
     names = _set_names(decoded, decoded.functions[:, 1], sets)
     name_of_function = dict(zip(decoded.functions[names > 0, 0].tolist(), names[names > 0].tolist(), strict=True))
@@ -54,7 +54,7 @@ def _frames(decoded: Decoded, sets: Collection[str]) -> tuple[np.ndarray, I64]:
     return is_frame, name_of_location[np.searchsorted(ids[named], decoded.refs[is_frame])]
 
 
-def _set_names(decoded: Decoded, strings: I64, sets: Collection[str]) -> I64:
+def _set_names(decoded: DecodedProfile, strings: I64, sets: Collection[str]) -> I64:
     """Return string indexes with 0 in place of those that name no set."""
     named = [index for index in np.unique(strings).tolist() if decoded.string(index) in sets]
     return np.where(np.isin(strings, named), strings, _NO_SET)

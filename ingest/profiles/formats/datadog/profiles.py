@@ -18,12 +18,12 @@ import numpy as np
 from ingest.profiles.formats.datadog.label_frames import with_frames_as_labels
 from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
 from ingest.profiles.formats.datadog.short_threads import with_short_threads
-from ingest.profiles.formats.datadog.upload import Upload
+from ingest.profiles.formats.datadog.upload import DatadogUpload
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
-from ingest.profiles.formats.message_fields import Damaged, Fields
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import SampleColumns
 from ingest.profiles.pprof.rewrite import with_samples, with_time, without_samples
 from ingest.profiles.pprof.varint_kernels import VARINT
@@ -65,14 +65,14 @@ class _Samples:
     values: I64  #: int64[N, T]
 
 
-def convert_file(data: bytes, name: str, upload: Upload) -> list[tuple[Family, bytes]]:
+def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Family, bytes]]:
     """Return the messages that an uncompressed pprof file becomes, one for each family of sample types with a value.
 
-    A file without any is an empty profile. Raises Refused.
+    A file without any is an empty profile. Raises ConversionError.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
-        raise Refused(decoded)
+        raise ConversionError(decoded)
     if upload.label_sets:
         decoded = with_frames_as_labels(decoded, upload.label_sets)
     texts: dict[str, int] = {}
@@ -92,7 +92,7 @@ def convert_file(data: bytes, name: str, upload: Upload) -> list[tuple[Family, b
     return messages
 
 
-def _families(decoded: Decoded, name: str) -> dict[Family, dict[int, SampleType]]:
+def _families(decoded: DecodedProfile, name: str) -> dict[Family, dict[int, SampleType]]:
     """Return the columns of each family with the types that they have here."""
     families: dict[Family, dict[int, SampleType]] = {}
     for column, (kind, unit) in enumerate(decoded.types.tolist()):
@@ -104,7 +104,7 @@ def _families(decoded: Decoded, name: str) -> dict[Family, dict[int, SampleType]
 
 
 def _message(
-    decoded: Decoded,
+    decoded: DecodedProfile,
     bare: bytes,
     samples: _Samples,
     rows: I64,
@@ -130,7 +130,7 @@ def _message(
     )
 
 
-def _period(decoded: Decoded, family: Family) -> int:
+def _period(decoded: DecodedProfile, family: Family) -> int:
     """Return the file's period where it is about this family; of time, 1 ns says that there is none."""
     kind, unit = (decoded.string(int(decoded.header[part])) for part in (wire.PERIOD_TYPE, wire.PERIOD_UNIT))
     period = int(decoded.header[wire.PERIOD])
@@ -138,7 +138,7 @@ def _period(decoded: Decoded, family: Family) -> int:
     return period if is_about and (period > 1 or unit == "count") else 0
 
 
-def _label_rows(decoded: Decoded, upload: Upload, texts: dict[str, int]) -> tuple[I64, I64]:
+def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str, int]) -> tuple[I64, I64]:
     """Return the labels that are kept as int64[K, 2], name and value, and how many of them each label of the file is.
 
     What has another text here is added to ``texts``, behind the strings of the file.
@@ -160,7 +160,7 @@ def _label_rows(decoded: Decoded, upload: Upload, texts: dict[str, int]) -> tupl
     return np.array(pairs, np.int64).reshape(-1, 2)[rows_of(starts, ends)], ends - starts
 
 
-def _numeric_spans(decoded: Decoded, upload: Upload) -> I64:
+def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
     """Return, for each label, the span id that it has as a number, else 0. The decoder reads only string values."""
     spans = np.zeros(len(decoded.labels), np.int64)
     keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]
@@ -169,12 +169,12 @@ def _numeric_spans(decoded: Decoded, upload: Upload) -> I64:
         try:
             labels = Fields.of_message(decoded.raw.tobytes()).of(_SAMPLE_FIELD).inner().of(_LABEL_FIELD)
             spans[places] = labels.at(places).inner().of(_NUMBER_FIELD, VARINT).numbers(len(places))
-        except Damaged as error:
+        except MalformedMessageError as error:
             raise malformed(f"malformed profile: {error}") from error
     return spans
 
 
-def _labels_of(sent: str, text: str, upload: Upload) -> Mapping[str, str]:
+def _labels_of(sent: str, text: str, upload: DatadogUpload) -> Mapping[str, str]:
     """Return what a label of a sample is here: one, none, or those that its text stands for."""
     name = _name_of(sent, upload.own_labels)
     if upload.label_sets is not None:
@@ -205,7 +205,7 @@ def _value_of(name: str, text: str) -> str:
     return text
 
 
-def _summed(decoded: Decoded, upload: Upload, labels: I64, counts: I64) -> _Samples:
+def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts: I64) -> _Samples:
     """Return the samples of a file, those with equal stacks and labels as one."""
     count, types = decoded.sample_count, decoded.type_count
     if (np.diff(decoded.samples[:, 1]) != types).any():

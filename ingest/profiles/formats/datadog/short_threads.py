@@ -14,7 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.pprof.decode import Decoded
+from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.stacks.columns import I64
 
 _TYPES: Final = ("cpu-time", "wall-time", "wall-samples")
@@ -22,7 +22,7 @@ _THREAD: Final = "thread name"
 _NS_PER_US: Final = 1000
 
 
-def with_short_threads(decoded: Decoded, values: I64, threads: Mapping[str, tuple[int, int]]) -> I64:
+def with_short_threads(decoded: DecodedProfile, values: I64, threads: Mapping[str, tuple[int, int]]) -> I64:
     """Return ``values``, int64[samples, types], with all processor time of ``threads``.
 
     These have their processor time and their lifetime in microseconds.
@@ -48,7 +48,7 @@ def with_short_threads(decoded: Decoded, values: I64, threads: Mapping[str, tupl
     return values
 
 
-def _thread_of_samples(decoded: Decoded, threads: Mapping[str, int]) -> I64:
+def _thread_of_samples(decoded: DecodedProfile, threads: Mapping[str, int]) -> I64:
     """Return the index of each sample's thread, -1 for one that is not among ``threads``."""
     labels, inverse = np.unique(decoded.labels, axis=0, return_inverse=True)
     named = [threads.get(decoded.string(text), -1) if decoded.string(key) == _THREAD else -1 for key, text in labels]

@@ -7,12 +7,12 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.formats.message_fields import Damaged, Fields
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
+from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.limits import Limits
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.reasons import Rejection
 
 LABEL_END: Final = "end_timestamp_ns"
@@ -25,10 +25,10 @@ _UNKNOWN: Final = "[unknown]"
 
 
 def track_pprof(data: bytes, limits: Limits, tracks: Tracks) -> None:
-    """Note the samples of an uncompressed pprof file that have an end and a wall time. Raises Refused."""
+    """Note the samples of an uncompressed pprof file that have an end and a wall time. Raises ConversionError."""
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
-        raise Refused(decoded)
+        raise ConversionError(decoded)
     kinds = [decoded.string(kind) for kind, _ in decoded.types.tolist()]
     wall = next((kinds.index(name) for name in _WALL_TYPES if name in kinds), None)
     if wall is None:
@@ -58,12 +58,12 @@ def track_pprof(data: bytes, limits: Limits, tracks: Tracks) -> None:
         tracks.track(names[key], tree, ROOT).add_samples(samples, interval_ns)
 
 
-def _labels(data: bytes, decoded: Decoded) -> dict[int, dict[str, str | int]]:
+def _labels(data: bytes, decoded: DecodedProfile) -> dict[int, dict[str, str | int]]:
     """Return the labels of each sample that has any, with those that are numbers, which ``decoded`` lacks."""
     try:
         labels = Fields.of_message(data).of(_SAMPLE).inner().of(_LABEL)
         columns = labels.inner().columns(len(labels), 3)
-    except Damaged as error:
+    except MalformedMessageError as error:
         raise malformed(f"the labels of the samples cannot be read: {error}") from None
     texts = {index: decoded.string(index) for index in np.unique(columns[:, :2]).tolist()}
     found: dict[int, dict[str, str | int]] = defaultdict(dict)
@@ -72,7 +72,7 @@ def _labels(data: bytes, decoded: Decoded) -> dict[int, dict[str, str | int]]:
     return found
 
 
-def _frames(decoded: Decoded, tree: StackTree) -> dict[int, list[int]]:
+def _frames(decoded: DecodedProfile, tree: StackTree) -> dict[int, list[int]]:
     """Return the frames of each location by its id, the outermost first."""
     frame_of = {ident: tree.frame(decoded.string(name)) for ident, name in decoded.functions[:, :2].tolist()}
     functions, bounds = decoded.lines[:, 0].tolist(), decoded.locations[:, _FIRST_LINE].tolist()

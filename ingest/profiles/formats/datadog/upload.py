@@ -20,7 +20,7 @@ from typing import Annotated, Final
 import msgspec
 
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, LABEL_SESSION_ID
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.repositories import LABEL_REPOSITORY, LABEL_REVISION
@@ -64,7 +64,7 @@ class _Event(msgspec.Struct):
 
 
 @dataclass(frozen=True, slots=True)
-class Upload:
+class DatadogUpload:
     """One request of a profiler."""
 
     start_ns: int
@@ -79,13 +79,13 @@ class Upload:
     short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
 
 
-def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> Upload:
-    """Return what the parts of a form say; raises Refused."""
+def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUpload:
+    """Return what the parts of a form say; raises ConversionError."""
     event = next((content for name, content in parts if name == _EVENT), None)
     said = decode_json(event, _Event) if event is not None else _event_of(parts)
     files = ((_file_name(name), content) for name, content in parts if name != _EVENT and _is_file(name, event))
     tags = _pairs(said.tags_profiler.split(","))
-    return Upload(
+    return DatadogUpload(
         start_ns=_moment(said.start, now_ns),
         end_ns=_moment(said.end, now_ns),
         labels=_labels_of(tags),
@@ -116,7 +116,7 @@ def _file_name(name: str) -> str:
 def _moment(text: str, now_ns: int) -> int:
     moment_ns = parse_time_ns(text, now_ns) if text else now_ns
     if moment_ns is None:
-        raise Refused(Rejection(Reason.BAD_REQUEST, f"start or end: {no_time(text)}"))
+        raise ConversionError(Rejection(Reason.BAD_REQUEST, f"start or end: {no_time(text)}"))
     return moment_ns
 
 

@@ -23,8 +23,8 @@ from ingest.profiles.formats.jfr.event_types import (
     TIMED_SLOTS,
     Pool,
 )
-from ingest.profiles.formats.jfr.header import Chunk
-from ingest.profiles.formats.jfr.layouts import Budget, JfrClass, LayoutError, Slot, Step, Want, compile_class
+from ingest.profiles.formats.jfr.header import ChunkExtent
+from ingest.profiles.formats.jfr.layouts import FieldBudget, JfrClass, LayoutError, Slot, SlotKind, Step, compile_class
 from ingest.profiles.formats.jfr.metadata import read_metadata
 from ingest.profiles.formats.jfr.texts import reference_at, text_at
 from ingest.profiles.formats.refused import malformed
@@ -34,7 +34,7 @@ from ingest.profiles.stacks.columns import I64, U8
 SETTING = len(EVENT_TYPES)
 #: The first index of events that are only counted.
 _OTHERS = SETTING + 1
-_STACK_ONLY = {STACK_FIELD: Slot(kernels.FIRST, Want.REFERENCE)}
+_STACK_ONLY = {STACK_FIELD: Slot(kernels.FIRST, SlotKind.REFERENCE)}
 #: Super type of all events, which have no constants.
 _EVENT_CLASS = "jdk.jfr.Event"
 _NOT_READABLE = -1
@@ -42,7 +42,7 @@ _NOT_READABLE = -1
 _BYTES_PER_CONSTANT, _BYTES_PER_FRAME = 16, 6
 
 
-class Constants:
+class ConstantPool:
     """The constants of one pool: two columns that are found by key."""
 
     def __init__(self, rows: I64) -> None:
@@ -73,7 +73,7 @@ class ChunkColumns:
     is_plain: bool
     events: I64  #: int64[E, EVENT_COLUMNS]; the first column is an index into EVENT_TYPES, or SETTING
     correlations: I64  #: int64[C, CORRELATION_COLUMNS]
-    pools: Mapping[Pool, Constants]
+    pools: Mapping[Pool, ConstantPool]
     frames: I64  #: int64[F, FRAME_COLUMNS], leaf first in each stack
     sample_types: tuple[int, ...]  #: ids of the classes of execution samples
     wall_sample_types: tuple[int, ...]  #: the same of samples of wall time that have settings of their own
@@ -101,8 +101,10 @@ class ChunkColumns:
         return texts
 
 
-def read_chunk(data: bytes, chunk: Chunk, *, timed: bool = False) -> ChunkColumns:
-    """Read one chunk of ``data``; raises Refused. Events that are ``timed`` have time and thread in place of values."""
+def read_chunk(data: bytes, chunk: ChunkExtent, *, timed: bool = False) -> ChunkColumns:
+    """Read one chunk of ``data``; raises ConversionError. Events that are ``timed`` have time and thread in place of
+    values.
+    """
     raw = np.frombuffer(data, np.uint8)
     classes = read_metadata(data, raw, chunk.metadata, chunk.end, chunk.is_plain)
     events, correlations, checkpoints, passed_over = _read_events(raw, chunk, classes, timed)
@@ -112,7 +114,7 @@ def read_chunk(data: bytes, chunk: Chunk, *, timed: bool = False) -> ChunkColumn
         is_plain=chunk.is_plain,
         events=events,
         correlations=correlations,
-        pools={pool: Constants(constants[constants[:, 0] == pool]) for pool in Pool},
+        pools={pool: ConstantPool(constants[constants[:, 0] == pool]) for pool in Pool},
         frames=frames,
         sample_types=_ids_of(classes, SAMPLE_NAME, DATADOG_SAMPLE_NAME),
         wall_sample_types=_ids_of(classes, DATADOG_WALL_SAMPLE_NAME),
@@ -130,7 +132,7 @@ class _Layouts:
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
         self._classes = classes
-        self._budget = Budget(classes)
+        self._budget = FieldBudget(classes)
         self._rows: list[tuple[int, int, int, int]] = []
         self._steps: list[Step] = []
 
@@ -151,7 +153,7 @@ class _Layouts:
 
 
 def _read_events(
-    raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass], timed: bool
+    raw: U8, chunk: ChunkExtent, classes: Mapping[int, JfrClass], timed: bool
 ) -> tuple[I64, I64, I64, dict[str, int]]:
     """Return the tables of events, correlations and checkpoints, and how many events with stacks are not in them."""
     layouts = _Layouts(classes)
@@ -190,7 +192,7 @@ def _has_stack(one: JfrClass) -> bool:
 
 
 def _read_pools(
-    raw: U8, chunk: Chunk, classes: Mapping[int, JfrClass], checkpoints: I64, timed: bool
+    raw: U8, chunk: ChunkExtent, classes: Mapping[int, JfrClass], checkpoints: I64, timed: bool
 ) -> tuple[I64, I64]:
     """Return the tables of constants and frames."""
     layouts = _Layouts(classes)

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.jfr.event_types import SAMPLE, ProfileKind
 from ingest.profiles.formats.jfr.labels_snapshot import LabelsSnapshot, read_labels
 from ingest.profiles.formats.jfr.profiles import LabelSets, Times, kinds_in, message_of
 from ingest.profiles.formats.jfr.recording import Recording, read_recording
 from ingest.profiles.formats.parameters import IngestParameters
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
@@ -30,12 +30,14 @@ _GUESSED_INTERVAL = (
 )
 
 
-def convert_jfr(data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits) -> list[Converted]:
+def convert_jfr(
+    data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits
+) -> list[ConvertedProfile]:
     """Return a profile for each kind of event that occurs in a recording; an empty one of cpu when there is none.
 
     ``data`` and ``labels_part`` may be gzipped; neither may have more than ``max_profile_size_bytes`` decompressed. The
     labels are a LabelsSnapshot message, or empty. A kind of which no event has a known stack becomes a profile without
-    samples. Raises Refused.
+    samples. Raises ConversionError.
     """
     said_ns = _period_ns(parameters.sample_rate) if parameters.says_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))
@@ -43,17 +45,17 @@ def convert_jfr(data: bytes, labels_part: bytes, parameters: IngestParameters, l
     return _profiles(recording, read_labels(_gunzipped(labels_part, limits)), times, limits)
 
 
-def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profiles of a recording that somebody brings as a file, not compressed; its own times count.
 
-    Raises Refused.
+    Raises ConversionError.
     """
     recording = read_recording(data, limits.max_profile_size_bytes, _period_ns(hints.sample_rate) or None)
     times = Times(hints.moment_ns(recording.start_ns), recording.duration_ns)
     return _profiles(recording, LabelsSnapshot(), times, limits)
 
 
-def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits: Limits) -> list[Converted]:
+def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of each kind; the first says which events are in none."""
     label_sets, max_bytes = LabelSets(recording, labels), limits.max_profile_size_bytes
     first, *others = [_converted(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
@@ -70,14 +72,14 @@ def _gunzipped(part: bytes, limits: Limits) -> bytes:
     """Return a part decompressed when it is gzip."""
     plain = gunzip_bounded(part, limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
-        raise Refused(plain)
+        raise ConversionError(plain)
     return plain
 
 
 def _converted(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
-) -> Converted:
+) -> ConvertedProfile:
     """Return the profile of one kind."""
     message = message_of(recording, label_sets, kind, times, max_bytes)
     event = ((_LABEL_EVENT, recording.event_setting),) if recording.event_setting else ()
-    return Converted(((LABEL_NAME, kind.name), *event), encode_message(message))
+    return ConvertedProfile(((LABEL_NAME, kind.name), *event), encode_message(message))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.profiles.formats.jfr import number_kernels as number
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 
 _MESSAGES = {
     number.CUT_OFF: "a number or a string is cut off",
@@ -14,6 +14,6 @@ _MESSAGES = {
 }
 
 
-def damaged(status: int, position: int, what: str) -> Refused:
+def damaged(status: int, position: int, what: str) -> ConversionError:
     """Return the refusal for a status; ``position`` counts from the start of the recording."""
     return malformed(f"{_MESSAGES[status]} (at byte {position} of {what})")

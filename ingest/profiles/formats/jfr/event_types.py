@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
 
 from ingest.profiles.formats.jfr import chunk_kernels as chunk
-from ingest.profiles.formats.jfr.layouts import Slot, Want
+from ingest.profiles.formats.jfr.layouts import Slot, SlotKind
 from ingest.profiles.stacks.columns import SampleType
 
 #: The field of events that leads to their stack.
@@ -35,23 +35,23 @@ POOLS: Mapping[str, tuple[Pool, Mapping[str, Slot]]] = {
     "jdk.types.StackTrace": (
         Pool.STACK,
         {
-            "frames": Slot(0, Want.ROWS),
-            "frames.method": Slot(chunk.FIRST, Want.REFERENCE),
-            "frames.lineNumber": Slot(chunk.SECOND, Want.NUMBER),
+            "frames": Slot(0, SlotKind.ROWS),
+            "frames.method": Slot(chunk.FIRST, SlotKind.REFERENCE),
+            "frames.lineNumber": Slot(chunk.SECOND, SlotKind.NUMBER),
         },
     ),
     "jdk.types.Method": (
         Pool.METHOD,
-        {"type": Slot(chunk.FIRST, Want.REFERENCE), "name": Slot(chunk.SECOND, Want.REFERENCE)},
+        {"type": Slot(chunk.FIRST, SlotKind.REFERENCE), "name": Slot(chunk.SECOND, SlotKind.REFERENCE)},
     ),
-    "java.lang.Class": (Pool.CLASS, {"name": Slot(chunk.FIRST, Want.REFERENCE)}),
-    "jdk.types.Symbol": (Pool.SYMBOL, {"string": Slot(chunk.FIRST, Want.TEXT)}),
-    "jdk.types.ThreadState": (Pool.STATE, {"name": Slot(chunk.FIRST, Want.TEXT)}),
-    "java.lang.String": (Pool.STRING, {"": Slot(chunk.FIRST, Want.TEXT)}),
+    "java.lang.Class": (Pool.CLASS, {"name": Slot(chunk.FIRST, SlotKind.REFERENCE)}),
+    "jdk.types.Symbol": (Pool.SYMBOL, {"string": Slot(chunk.FIRST, SlotKind.TEXT)}),
+    "jdk.types.ThreadState": (Pool.STATE, {"name": Slot(chunk.FIRST, SlotKind.TEXT)}),
+    "java.lang.String": (Pool.STRING, {"": Slot(chunk.FIRST, SlotKind.TEXT)}),
 }
 
 
-class State(IntEnum):
+class ThreadState(IntEnum):
     """State of a sample's thread."""
 
     UNKNOWN = 0  #: the state is not in its pool
@@ -60,10 +60,10 @@ class State(IntEnum):
     OTHER = 3
 
 
-STATES = {"STATE_RUNNABLE": State.RUNNABLE, "STATE_SLEEPING": State.SLEEPING}
+STATES = {"STATE_RUNNABLE": ThreadState.RUNNABLE, "STATE_SLEEPING": ThreadState.SLEEPING}
 
 
-class When(Enum):
+class EventCondition(Enum):
     """On which condition an event counts."""
 
     ALWAYS = auto()
@@ -127,7 +127,7 @@ class EventType:
     """One class of events."""
 
     name: str
-    feeds: tuple[tuple[ProfileKind, When], ...]
+    feeds: tuple[tuple[ProfileKind, EventCondition], ...]
     value_field: str = ""  #: without one the value is 1
     is_ticks: bool = False  #: the value is a time in ticks of the recording's clock, to become nanoseconds
     has_labels: bool = False  #: it may carry a context, a span and a trace
@@ -136,22 +136,22 @@ class EventType:
     @property
     def slots(self) -> dict[str, Slot]:
         """Slot of each field."""
-        wanted = {STACK_FIELD: Slot(chunk.FIRST, Want.REFERENCE), "state": Slot(chunk.THIRD, Want.REFERENCE)}
+        wanted = {STACK_FIELD: Slot(chunk.FIRST, SlotKind.REFERENCE), "state": Slot(chunk.THIRD, SlotKind.REFERENCE)}
         if self.value_field:
-            wanted[self.value_field] = Slot(chunk.SECOND, Want.NUMBER)
+            wanted[self.value_field] = Slot(chunk.SECOND, SlotKind.NUMBER)
         if self.weight_field:
-            wanted[self.weight_field] = Slot(chunk.THIRD, Want.FLOAT)
+            wanted[self.weight_field] = Slot(chunk.THIRD, SlotKind.FLOAT)
         if self.has_labels:
             wanted |= _LABEL_SLOTS
         return wanted
 
 
 _LABEL_SLOTS = {
-    "contextId": Slot(chunk.CONTEXT, Want.NUMBER),
-    "spanId": Slot(chunk.SPAN, Want.NUMBER),
-    "spanName": Slot(chunk.SPAN_NAME, Want.NUMBER),
-    "traceIdHi": Slot(chunk.TRACE_HIGH, Want.NUMBER),
-    "traceIdLo": Slot(chunk.TRACE_LOW, Want.NUMBER),
+    "contextId": Slot(chunk.CONTEXT, SlotKind.NUMBER),
+    "spanId": Slot(chunk.SPAN, SlotKind.NUMBER),
+    "spanName": Slot(chunk.SPAN_NAME, SlotKind.NUMBER),
+    "traceIdHi": Slot(chunk.TRACE_HIGH, SlotKind.NUMBER),
+    "traceIdLo": Slot(chunk.TRACE_LOW, SlotKind.NUMBER),
 }
 
 #: The class whose settings say how often the profiler samples.
@@ -162,27 +162,33 @@ CPU_TIME_SAMPLE_NAME = "jdk.CPUTimeSample"
 DATADOG_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME = "datadog.ExecutionSample", "datadog.MethodSample"
 
 EVENT_TYPES: tuple[EventType, ...] = (
-    EventType(SAMPLE_NAME, ((CPU, When.AWAKE), (WALL, When.OF_WALL)), has_labels=True),
+    EventType(SAMPLE_NAME, ((CPU, EventCondition.AWAKE), (WALL, EventCondition.OF_WALL)), has_labels=True),
     EventType(
         WALL_SAMPLE_NAME,
-        ((CPU, When.RUNNABLE_IN_WALL_MODE), (WALL, When.ALWAYS)),
+        ((CPU, EventCondition.RUNNABLE_IN_WALL_MODE), (WALL, EventCondition.ALWAYS)),
         value_field="samples",
         has_labels=True,
     ),
-    EventType("jdk.ObjectAllocationInNewTLAB", ((IN_NEW_TLAB, When.ALWAYS),), "tlabSize", has_labels=True),
-    EventType("jdk.ObjectAllocationOutsideTLAB", ((OUTSIDE_TLAB, When.ALWAYS),), "allocationSize", has_labels=True),
-    EventType("jdk.ObjectAllocationSample", ((ALLOC_SAMPLE, When.ALWAYS),), "weight"),
-    EventType("jdk.JavaMonitorEnter", ((MUTEX, When.ALWAYS),), "duration", is_ticks=True, has_labels=True),
-    EventType("jdk.ThreadPark", ((BLOCK, When.ALWAYS),), "duration", is_ticks=True),
-    EventType("profiler.LiveObject", ((LIVE, When.ALWAYS),)),
-    EventType("profiler.Malloc", ((MALLOC, When.ALWAYS),), "size"),
-    EventType(CPU_TIME_SAMPLE_NAME, ((CPU, When.ALWAYS),), "samplingPeriod", is_ticks=True),
-    EventType("profiler.NativeLock", ((MUTEX, When.ALWAYS),), "duration", is_ticks=True),
-    EventType(DATADOG_SAMPLE_NAME, ((CPU, When.ALONE),), "weight", has_labels=True),
-    EventType(DATADOG_WALL_SAMPLE_NAME, ((WALL, When.ALWAYS),), "weight", has_labels=True),
-    EventType("datadog.ObjectSample", ((ALLOCATED, When.ALWAYS),), "size", has_labels=True, weight_field="weight"),
-    EventType("datadog.HeapLiveObject", ((IN_USE, When.ALWAYS),), "size", has_labels=True, weight_field="weight"),
-    EventType("datadog.ExceptionSample", ((EXCEPTIONS, When.ALWAYS),), has_labels=True),
+    EventType("jdk.ObjectAllocationInNewTLAB", ((IN_NEW_TLAB, EventCondition.ALWAYS),), "tlabSize", has_labels=True),
+    EventType(
+        "jdk.ObjectAllocationOutsideTLAB", ((OUTSIDE_TLAB, EventCondition.ALWAYS),), "allocationSize", has_labels=True
+    ),
+    EventType("jdk.ObjectAllocationSample", ((ALLOC_SAMPLE, EventCondition.ALWAYS),), "weight"),
+    EventType("jdk.JavaMonitorEnter", ((MUTEX, EventCondition.ALWAYS),), "duration", is_ticks=True, has_labels=True),
+    EventType("jdk.ThreadPark", ((BLOCK, EventCondition.ALWAYS),), "duration", is_ticks=True),
+    EventType("profiler.LiveObject", ((LIVE, EventCondition.ALWAYS),)),
+    EventType("profiler.Malloc", ((MALLOC, EventCondition.ALWAYS),), "size"),
+    EventType(CPU_TIME_SAMPLE_NAME, ((CPU, EventCondition.ALWAYS),), "samplingPeriod", is_ticks=True),
+    EventType("profiler.NativeLock", ((MUTEX, EventCondition.ALWAYS),), "duration", is_ticks=True),
+    EventType(DATADOG_SAMPLE_NAME, ((CPU, EventCondition.ALONE),), "weight", has_labels=True),
+    EventType(DATADOG_WALL_SAMPLE_NAME, ((WALL, EventCondition.ALWAYS),), "weight", has_labels=True),
+    EventType(
+        "datadog.ObjectSample", ((ALLOCATED, EventCondition.ALWAYS),), "size", has_labels=True, weight_field="weight"
+    ),
+    EventType(
+        "datadog.HeapLiveObject", ((IN_USE, EventCondition.ALWAYS),), "size", has_labels=True, weight_field="weight"
+    ),
+    EventType("datadog.ExceptionSample", ((EXCEPTIONS, EventCondition.ALWAYS),), has_labels=True),
 )
 SAMPLE, WALL_SAMPLE, CPU_TIME_SAMPLE, DATADOG_WALL_SAMPLE = (
     next(index for index, one in enumerate(EVENT_TYPES) if one.name == name)
@@ -192,23 +198,23 @@ SAMPLE, WALL_SAMPLE, CPU_TIME_SAMPLE, DATADOG_WALL_SAMPLE = (
 #: Samples of time, which can be drawn in its order, and what is read of them and of their threads for that.
 TIMED_SAMPLES = tuple(index for index, one in enumerate(EVENT_TYPES) if any(kind.is_time for kind, _ in one.feeds))
 TIMED_SLOTS = {
-    STACK_FIELD: Slot(chunk.FIRST, Want.REFERENCE),
-    "startTime": Slot(chunk.SECOND, Want.NUMBER),
-    "sampledThread": Slot(chunk.THIRD, Want.REFERENCE),
-    "eventThread": Slot(chunk.THIRD, Want.REFERENCE),
+    STACK_FIELD: Slot(chunk.FIRST, SlotKind.REFERENCE),
+    "startTime": Slot(chunk.SECOND, SlotKind.NUMBER),
+    "sampledThread": Slot(chunk.THIRD, SlotKind.REFERENCE),
+    "eventThread": Slot(chunk.THIRD, SlotKind.REFERENCE),
 }
 TIMED_POOLS = {
     **POOLS,
     "java.lang.Thread": (
         Pool.THREAD,
-        {"javaName": Slot(chunk.FIRST, Want.TEXT), "osName": Slot(chunk.SECOND, Want.TEXT)},
+        {"javaName": Slot(chunk.FIRST, SlotKind.TEXT), "osName": Slot(chunk.SECOND, SlotKind.TEXT)},
     ),
 }
 
 #: The event that holds one setting of the profiler, by its name and value.
 SETTING_NAME = "jdk.ActiveSetting"
 SETTING_SLOTS = {
-    "name": Slot(chunk.FIRST, Want.TEXT),
-    "value": Slot(chunk.SECOND, Want.TEXT),
-    "id": Slot(chunk.THIRD, Want.NUMBER),  # of the class of events that it is a setting of
+    "name": Slot(chunk.FIRST, SlotKind.TEXT),
+    "value": Slot(chunk.SECOND, SlotKind.TEXT),
+    "id": Slot(chunk.THIRD, SlotKind.NUMBER),  # of the class of events that it is a setting of
 }

@@ -41,7 +41,7 @@ MAX_CHUNKS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Chunk:
+class ChunkExtent:
     """Extent of a chunk; positions count from the start of the recording."""
 
     start: int
@@ -55,8 +55,8 @@ class Chunk:
     ticks_per_second: int
 
 
-def chunks_of(data: bytes) -> Iterator[Chunk]:
-    """Yield the chunks of a recording; raises Refused."""
+def chunks_of(data: bytes) -> Iterator[ChunkExtent]:
+    """Yield the chunks of a recording; raises ConversionError."""
     start = count = 0
     while start < len(data) or not count:
         if count == MAX_CHUNKS:
@@ -67,7 +67,7 @@ def chunks_of(data: bytes) -> Iterator[Chunk]:
         count += 1
 
 
-def _chunk_at(data: bytes, start: int) -> Chunk:
+def _chunk_at(data: bytes, start: int) -> ChunkExtent:
     """Return the chunk that starts at ``start``."""
     if data[start : start + len(_MAGIC)] != _MAGIC:
         what = "there is no chunk" if start else "not a JFR recording: it does not start with a chunk"
@@ -86,7 +86,7 @@ def _chunk_at(data: bytes, start: int) -> Chunk:
     if not _HEADER.size <= metadata < size:
         raise malformed(f"the chunk at byte {start} of {size} bytes has its metadata at {metadata}")
     is_plain = not features & _IS_COMPRESSED
-    return Chunk(
+    return ChunkExtent(
         start=start,
         events=start + _HEADER.size,
         metadata=start + metadata,

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ingest.profiles.formats.refused import Refused, malformed
+from ingest.profiles.formats.refused import ConversionError, malformed
 
 #: Contexts, labels of contexts and strings together. Agents have a handful; the reader is plain Python.
 MAX_ENTRIES = 100_000
@@ -36,7 +36,9 @@ class LabelsSnapshot:
 
 
 def read_labels(data: bytes) -> LabelsSnapshot:
-    """Read a message, not compressed; raises Refused. Labels whose name or value is missing or empty are left out."""
+    """Read a message, not compressed; raises ConversionError. Labels whose name or value is missing or empty are left
+    out.
+    """
     reader = _Reader(data)
     strings: dict[int, str] = {}
     contexts: dict[int, dict[int, int]] = {}
@@ -61,7 +63,7 @@ def read_labels(data: bytes) -> LabelsSnapshot:
 
 
 class _Reader:
-    """Reads one message; raises Refused."""
+    """Reads one message; raises ConversionError."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -108,5 +110,5 @@ class _Reader:
         raise _damage(position)
 
 
-def _damage(position: int) -> Refused:
+def _damage(position: int) -> ConversionError:
     return malformed(f"the labels of the recording are not a LabelsSnapshot message (at byte {position})")

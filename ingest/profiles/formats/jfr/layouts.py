@@ -42,7 +42,7 @@ _STRING, _FLOAT = "java.lang.String", "float"
 Step = tuple[int, int, int]
 
 
-class Want(Enum):
+class SlotKind(Enum):
     """Kind of field that a slot takes; a field of another kind leaves it 0."""
 
     NUMBER = auto()  #: an integer
@@ -57,7 +57,7 @@ class Slot:
     """Place for the value of a wanted field."""
 
     index: int
-    want: Want
+    want: SlotKind
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class LayoutError(ValueError):
     """A class refers to a type that is not there, or to itself, or there are too many fields together."""
 
 
-class Budget:
+class FieldBudget:
     """The fields that may still be gone through: classes inside of classes can double and double."""
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
@@ -99,7 +99,7 @@ class Budget:
 
 
 def compile_class(
-    classes: Mapping[int, JfrClass], type_id: int, slots: Mapping[str, Slot], first_step: int, budget: Budget
+    classes: Mapping[int, JfrClass], type_id: int, slots: Mapping[str, Slot], first_step: int, budget: FieldBudget
 ) -> list[Step]:
     """Return the steps of a value of class ``type_id``, numbered from ``first_step``; LayoutError when it has none.
 
@@ -115,7 +115,7 @@ class _Compiler:
     classes: Mapping[int, JfrClass]
     slots: Mapping[str, Slot]
     first_step: int
-    budget: Budget
+    budget: FieldBudget
     steps: list[Step] = dataclass_field(default_factory=list)
 
     def add(self, operation: int, slot: int, argument: int) -> None:
@@ -128,12 +128,12 @@ def _add_value(compiler: _Compiler, type_id: int, path: str, slot: Slot | None, 
     if kind is None:
         raise LayoutError(f"there is no class {type_id}")
     if kind.name in _INTEGERS:
-        compiler.add(INTEGER, _index(slot, Want.NUMBER), _INTEGERS[kind.name])
+        compiler.add(INTEGER, _index(slot, SlotKind.NUMBER), _INTEGERS[kind.name])
     elif kind.name in _BYTES:
         size = _BYTES[kind.name]
-        compiler.add(BYTES, _index(slot, Want.FLOAT) if kind.name == _FLOAT else -1, size)
+        compiler.add(BYTES, _index(slot, SlotKind.FLOAT) if kind.name == _FLOAT else -1, size)
     elif kind.name == _STRING:
-        compiler.add(STRING, _index(slot, Want.TEXT), 0)
+        compiler.add(STRING, _index(slot, SlotKind.TEXT), 0)
     else:
         if nesting == MAX_NESTING:
             raise LayoutError(f"class {kind.name!r} is nested more than {MAX_NESTING} deep")
@@ -154,16 +154,16 @@ def _add_field(compiler: _Compiler, field: Field, path: str, nesting: int, array
     compiler.add(ARRAY, -1, 0)
     _add_element(compiler, field, path, None, nesting, arrays + 1)
     compiler.steps[start] = (ARRAY, -1, compiler.first_step + len(compiler.steps))
-    compiler.add(END, _index(slot, Want.ROWS), compiler.first_step + start)
+    compiler.add(END, _index(slot, SlotKind.ROWS), compiler.first_step + start)
 
 
 def _add_element(compiler: _Compiler, field: Field, path: str, slot: Slot | None, nesting: int, arrays: int) -> None:
     """Add the steps of a field, or of one element of it when it is an array."""
     if field.is_reference:
-        compiler.add(INTEGER, _index(slot, Want.REFERENCE), 8)
+        compiler.add(INTEGER, _index(slot, SlotKind.REFERENCE), 8)
     else:
         _add_value(compiler, field.type_id, f"{path}.", slot, nesting, arrays)
 
 
-def _index(slot: Slot | None, want: Want) -> int:
+def _index(slot: Slot | None, want: SlotKind) -> int:
     return slot.index if slot is not None and slot.want is want else -1

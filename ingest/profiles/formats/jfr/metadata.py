@@ -34,7 +34,9 @@ _MESSAGES = {
 
 
 def read_metadata(data: bytes, raw: U8, position: int, end: int, plain: bool) -> dict[int, JfrClass]:
-    """Return the classes by id of the metadata event at ``position`` of a chunk up to ``end``; raises Refused."""
+    """Return the classes by id of the metadata event at ``position`` of a chunk up to ``end``; raises
+    ConversionError.
+    """
     size, after = number.read_number(raw, position, end, plain, number.INT)
     if after < 0 or size <= after - position or size > end - position:
         raise damaged(number.BAD_EVENT_SIZE, position, "the metadata")

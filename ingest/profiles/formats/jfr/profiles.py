@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.formats.jfr.event_types import CPU, EVENT_TYPES, ProfileKind, State, When
+from ingest.profiles.formats.jfr.event_types import CPU, EVENT_TYPES, EventCondition, ProfileKind, ThreadState
 from ingest.profiles.formats.jfr.labels_snapshot import LabelsSnapshot
 from ingest.profiles.formats.jfr.recording import Recording
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of, used_of
-from ingest.profiles.formats.refused import Refused, malformed, too_large
+from ingest.profiles.formats.refused import ConversionError, malformed, too_large
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,
@@ -56,7 +56,7 @@ class LabelSets:
     """
 
     def __init__(self, recording: Recording, labels: LabelsSnapshot) -> None:
-        """Name what the correlations of the events stand for; raises Refused when there is too much of it."""
+        """Name what the correlations of the events stand for; raises ConversionError when there is too much of it."""
         rows, of_row = np.unique(recording.correlations, axis=0, return_inverse=True)
         known: dict[tuple[tuple[str, str], ...], int] = {(): 0}
         numbers: list[int] = []
@@ -65,7 +65,7 @@ class LabelSets:
             named = _labels_of(row, labels)
             pairs += len(named)
             if pairs > _MAX_LABEL_PAIRS:
-                raise Refused(
+                raise ConversionError(
                     Rejection(Reason.SAMPLE_LABELS_LIMIT, f"the samples have more than {_MAX_LABEL_PAIRS} labels")
                 )
             numbers.append(known.setdefault(named, len(known)))
@@ -94,7 +94,7 @@ def kinds_in(recording: Recording) -> list[ProfileKind]:
 def message_of(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
 ) -> PprofMessage:
-    """Return the profile of one kind; raises Refused when it would be far above ``max_bytes``."""
+    """Return the profile of one kind; raises ConversionError when it would be far above ``max_bytes``."""
     sums = _summed(recording, label_sets, kind)
     starts, ends = recording.stack_offsets[sums.stack], recording.stack_offsets[sums.stack + 1]
     used_sets, sample_set = used_of(sums.label_set, len(label_sets.sets))
@@ -130,18 +130,22 @@ def message_of(
     )
 
 
-def _holds(recording: Recording, when: When) -> Mask:
+def _holds(recording: Recording, when: EventCondition) -> Mask:
     """Return a mask of the events for which a condition holds."""
     events = recording.events
-    if recording.has_cpu_time and when in (When.AWAKE, When.ALONE, When.RUNNABLE_IN_WALL_MODE):
+    if recording.has_cpu_time and when in (
+        EventCondition.AWAKE,
+        EventCondition.ALONE,
+        EventCondition.RUNNABLE_IN_WALL_MODE,
+    ):
         return np.zeros(len(events.kind), bool)
-    if when is When.AWAKE:
-        is_awake = (events.state != State.SLEEPING) & (events.state != State.UNKNOWN)
+    if when is EventCondition.AWAKE:
+        is_awake = (events.state != ThreadState.SLEEPING) & (events.state != ThreadState.UNKNOWN)
         return np.asarray(is_awake & (events.in_wall_mode >= events.is_wall))
-    if when is When.OF_WALL:
+    if when is EventCondition.OF_WALL:
         return np.asarray(events.is_wall == 1)
-    if when is When.RUNNABLE_IN_WALL_MODE:
-        return np.asarray((events.in_wall_mode == 1) & (events.state == State.RUNNABLE))
+    if when is EventCondition.RUNNABLE_IN_WALL_MODE:
+        return np.asarray((events.in_wall_mode == 1) & (events.state == ThreadState.RUNNABLE))
     return np.ones(len(events.kind), bool)
 
 
@@ -174,7 +178,7 @@ def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _
 
 
 def _check_sums(values: I64, scale: I64) -> None:
-    """Raise Refused when a sum of values might not be an int64."""
+    """Raise ConversionError when a sum of values might not be an int64."""
     if float((np.abs(values.astype(np.float64)) * np.maximum(scale, 1)).sum(axis=1).max()) >= float(1 << 63):
         raise malformed("the values of the recording are too large to be summed")
 

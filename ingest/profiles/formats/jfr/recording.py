@@ -24,13 +24,13 @@ from ingest.profiles.formats.jfr.event_types import (
     TIMED_SAMPLES,
     WALL_SAMPLE,
     Pool,
-    State,
+    ThreadState,
 )
 from ingest.profiles.formats.jfr.generated_names import may_differ, without_generated_parts
 from ingest.profiles.formats.jfr.header import chunks_of
 from ingest.profiles.formats.jfr.number_kernels import INT, LATIN1, REFERENCE, UTF8, UTF16
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of
-from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE_SETTINGS, WALL_INTERVAL, Run
+from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE_SETTINGS, WALL_INTERVAL, ProfilerRun
 from ingest.profiles.formats.refused import malformed, too_large
 from ingest.profiles.stacks.columns import I64
 
@@ -82,9 +82,9 @@ class Recording:
 
 
 def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> Recording:
-    """Read a recording, not compressed; raises Refused. ``max_bytes`` is what a profile may have.
+    """Read a recording, not compressed; raises ConversionError. ``max_bytes`` is what a profile may have.
 
-    ``said_ns`` is what one sample stands for where somebody says it beside the recording, see :class:`Run`.
+    ``said_ns`` is what one sample stands for where somebody says it beside the recording, see :class:`ProfilerRun`.
     """
     tables = _Tables(_MAX_NAMES_RATIO * max_bytes)
     chunks = list(chunks_of(data))
@@ -128,7 +128,7 @@ class TimedSamples:
 
 
 def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
-    """Read the samples of a recording with their threads and times; raises Refused."""
+    """Read the samples of a recording with their threads and times; raises ConversionError."""
     tables = _Tables(_MAX_NAMES_RATIO * max_bytes)
     threads: dict[tuple[int, str], int] = {}
     chunks = list(chunks_of(data))
@@ -162,11 +162,11 @@ def _thread_names(chunk: ChunkColumns, keys: I64) -> list[str]:
 
 
 def _events(columns: I64, runs: I64) -> Events:
-    """Return the events; ``runs`` has what :meth:`Run.row` says of each, int64[N, 4]."""
+    """Return the events; ``runs`` has what :meth:`ProfilerRun.row` says of each, int64[N, 4]."""
     kind, stack, count, value, state, run, correlation = columns
     in_wall_mode, has_wall_beside, period_ns, wall_period_ns = runs[run].T
     # Beside others, samples of wall time are those that say what the thread did.
-    says_state = (state == State.RUNNABLE) | (state == State.SLEEPING)
+    says_state = (state == ThreadState.RUNNABLE) | (state == ThreadState.SLEEPING)
     is_wall = (
         (kind == WALL_SAMPLE)
         | (kind == DATADOG_WALL_SAMPLE)
@@ -199,7 +199,7 @@ class _Tables:
     """Content of the chunks that were read so far."""
 
     name_bytes_left: int
-    runs: list[Run] = field(default_factory=lambda: [Run()])
+    runs: list[ProfilerRun] = field(default_factory=lambda: [ProfilerRun()])
     dropped: Counter[str] = field(default_factory=Counter)
     functions: dict[str, int] = field(default_factory=dict)
     stacks: dict[bytes, int] = field(default_factory=dict)  #: by their locations, int64 each
@@ -237,7 +237,7 @@ class _Tables:
         for row, name in sorted((row, name) for name, of_name in rows.items() for row in of_name.tolist()):
             value = chunk.text(int(chunk.events[row, 2]))
             if name == EVENT_SETTING:
-                self.runs.append(Run(value))
+                self.runs.append(ProfilerRun(value))
             else:
                 self.runs[-1].say(name, value)
         return first + np.searchsorted(rows[EVENT_SETTING], np.arange(len(chunk.events)), side="right")
@@ -330,6 +330,7 @@ def _states_of(chunk: ChunkColumns, keys: I64) -> I64:
     pool = chunk.pools[Pool.STATE]
     positions = pool.column(0, pool.find(used), -1).tolist()
     states = [
-        State.UNKNOWN if position < 0 else STATES.get(chunk.text(position), State.OTHER) for position in positions
+        ThreadState.UNKNOWN if position < 0 else STATES.get(chunk.text(position), ThreadState.OTHER)
+        for position in positions
     ]
     return np.array(states, np.int64)[inverse]

@@ -21,7 +21,7 @@ _DEFAULT_WALL_NS = 50_000_000
 
 
 @dataclass(slots=True)
-class Run:
+class ProfilerRun:
     """Settings of one run of a profiler."""
 
     event: str = ""  #: what the profiler samples by; empty when it does not say

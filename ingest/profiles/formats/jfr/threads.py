@@ -12,7 +12,7 @@ from ingest.profiles.limits import Limits
 
 
 def track_jfr(data: bytes, limits: Limits, tracks: Tracks) -> None:
-    """Note the samples of CPU and wall time; a thread has a track for each class of them. Raises Refused."""
+    """Note the samples of CPU and wall time; a thread has a track for each class of them. Raises ConversionError."""
     samples = read_timed_samples(data, limits.max_profile_size_bytes)
     tree = StackTree((), limits)
     nodes = [_node(tree, names) for names in samples.stacks]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ingest.profiles.formats.message_fields import Damaged, walk
+from ingest.profiles.formats.message_fields import MalformedMessageError, walk
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 
@@ -35,7 +35,7 @@ def read_attributes(
                 key, value = _key_value(data, first, last, text_of)
                 if is_label_name(key) and value:
                     labels.setdefault(key, value)
-    except Damaged:
+    except MalformedMessageError:
         return Rejection(Reason.MALFORMED_PROFILE, "The attributes of a resource or scope cannot be read.")
     return labels
 
@@ -44,7 +44,7 @@ def value_text(data: bytes, start: int, end: int, text_of: TextOf) -> str | None
     """Return the ``AnyValue`` in ``data[start:end]`` as the value of a label; None when it cannot be one."""
     try:
         return _value(data, start, end, text_of)
-    except Damaged:
+    except MalformedMessageError:
         return None
 
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from ingest.profiles.formats.message_fields import ranges
-from ingest.profiles.formats.otlp.decode import Dictionary, Samples
-from ingest.profiles.formats.otlp.references import Stacks
+from ingest.profiles.formats.otlp.decode import Dictionary, OtlpSamples
+from ingest.profiles.formats.otlp.references import OtlpStacks
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,
@@ -49,12 +49,12 @@ class Tables:
     samples: SampleColumns
 
 
-def location_count(stacks: Stacks, stack: I64) -> int:
+def location_count(stacks: OtlpStacks, stack: I64) -> int:
     """Return the number of locations in all stacks of samples together."""
     return int((stacks.offsets[stack + 1] - stacks.offsets[stack]).sum())
 
 
-def build_tables(dictionary: Dictionary, stacks: Stacks, samples: Samples, label_of: LabelOf) -> Tables:
+def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSamples, label_of: LabelOf) -> Tables:
     """Return the tables of a message of these samples, each with one value."""
     location_offsets, picked = _items(stacks.offsets, samples.stack)
     locations, sample_location = _distinct(stacks.locations[picked], len(dictionary.locations))
@@ -125,7 +125,7 @@ class _Texts:
         return StringTable(offsets, np.concatenate((taken, np.frombuffer(b"".join(encoded), np.uint8))))
 
 
-def _labels(dictionary: Dictionary, samples: Samples, label_of: LabelOf, texts: _Texts) -> tuple[I64, U32, U32]:
+def _labels(dictionary: Dictionary, samples: OtlpSamples, label_of: LabelOf, texts: _Texts) -> tuple[I64, U32, U32]:
     """Return the labels of samples as offsets, keys and values."""
     attributes, attribute = _distinct(samples.attributes, dictionary.attribute_count)
     pairs = [label_of(one) for one in attributes.tolist()]

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.otlp.attributes import is_label_name, read_attributes, value_text
 from ingest.profiles.formats.otlp.build import build_tables, location_count
-from ingest.profiles.formats.otlp.decode import PROBLEMS, Decoded, Profile, Samples, decode_request
-from ingest.profiles.formats.otlp.naming import Naming, name_profile
+from ingest.profiles.formats.otlp.decode import PROBLEMS, DecodedRequest, OtlpProfile, OtlpSamples, decode_request
+from ingest.profiles.formats.otlp.naming import OtlpProfileType, name_profile
 from ingest.profiles.formats.otlp.references import sound_stacks
 from ingest.profiles.labels.labels import DEFAULT_SERVICE_NAME, LABEL_DELTA, LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.pprof.message import PprofMessage, encode_message
@@ -50,7 +50,7 @@ _MAX_VALUE = (1 << 63) - 1
 class ConvertedRequest:
     """Converted profiles of a request, and rejected ones."""
 
-    profiles: tuple[Converted, ...]
+    profiles: tuple[ConvertedProfile, ...]
     sources: tuple[int, ...]  #: for each of ``profiles`` the number of the sent profile that it is a part of
     rejected: tuple[tuple[int, Rejection], ...]  #: numbers of the sent profiles that could not be read, and why
     empty: int  #: sent profiles without any sample
@@ -67,7 +67,7 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
         return decoded
     converter = _Converter(decoded, max_profile_bytes)
     room_bytes = max(_GROWTH_FLOOR_BYTES, MAX_GROWTH * len(data))
-    profiles: list[Converted] = []
+    profiles: list[ConvertedProfile] = []
     sources: list[int] = []
     rejected: list[tuple[int, Rejection]] = []
     empty = 0
@@ -89,7 +89,7 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
 class _Converter:
     """Converts the profiles of one request, keeping what they share."""
 
-    def __init__(self, decoded: Decoded, max_profile_bytes: int) -> None:
+    def __init__(self, decoded: DecodedRequest, max_profile_bytes: int) -> None:
         self._decoded = decoded
         self._dictionary = decoded.dictionary
         self._max_profile_bytes = max_profile_bytes
@@ -110,7 +110,7 @@ class _Converter:
             service_of[attribute] = services.setdefault(name, len(services))
         return list(services), service_of
 
-    def convert(self, profile: Profile) -> list[Converted] | Rejection:
+    def convert(self, profile: OtlpProfile) -> list[ConvertedProfile] | Rejection:
         """Return a message for each service of a profile; none when it has no samples."""
         samples = self._samples(profile.samples)
         if samples is None or isinstance(samples, Rejection):
@@ -136,7 +136,7 @@ class _Converter:
             self._message(profile, naming, labels, service, part) for service, part in self._by_service(samples, labels)
         ]
 
-    def _samples(self, rows: slice) -> Samples | Rejection | None:
+    def _samples(self, rows: slice) -> OtlpSamples | Rejection | None:
         """Return samples whose references all hold, or which of them does not; None when there are none."""
         if rows.start == rows.stop:
             return None
@@ -154,15 +154,15 @@ class _Converter:
             return _malformed("the link of a sample is not in the dictionary")
         if ((attributes < 0) | (attributes >= max(1, self._dictionary.attribute_count))).any():
             return _malformed("an attribute of a sample is not in the dictionary")
-        return Samples(stack, link, sent.value[rows], attributes, offsets - offsets[0])
+        return OtlpSamples(stack, link, sent.value[rows], attributes, offsets - offsets[0])
 
-    def _naming(self, profile: Profile) -> Naming:
+    def _naming(self, profile: OtlpProfile) -> OtlpProfileType:
         sample_type, period_type = (
             SampleType(*map(self._dictionary.text, kind)) for kind in (profile.sample_type, profile.period_type)
         )
         return name_profile(sample_type, period_type, profile.period)
 
-    def _series_labels(self, profile: Profile) -> dict[str, str] | Rejection:
+    def _series_labels(self, profile: OtlpProfile) -> dict[str, str] | Rejection:
         """Return the labels of resource, scope and profile; where two have a name the outer one's value stands."""
         labels: dict[str, str] = {}
         for (start, end), field in ((profile.resource, _RESOURCE_ATTRIBUTES), (profile.scope, _SCOPE_ATTRIBUTES)):
@@ -181,7 +181,7 @@ class _Converter:
                 labels.setdefault(*label)
         return labels
 
-    def _by_service(self, samples: Samples, labels: dict[str, str]) -> Iterator[tuple[str, Samples]]:
+    def _by_service(self, samples: OtlpSamples, labels: dict[str, str]) -> Iterator[tuple[str, OtlpSamples]]:
         """Divide samples by the service that they name; the others belong to the service of the resource."""
         executable = labels.get(EXECUTABLE_NAME)
         unnamed = f"{DEFAULT_SERVICE_NAME}:{executable}" if executable else DEFAULT_SERVICE_NAME
@@ -200,8 +200,8 @@ class _Converter:
             yield self._services[index] or default, _taken(samples, rows, sample, named == 0)
 
     def _message(
-        self, profile: Profile, naming: Naming, labels: dict[str, str], service: str, samples: Samples
-    ) -> Converted:
+        self, profile: OtlpProfile, naming: OtlpProfileType, labels: dict[str, str], service: str, samples: OtlpSamples
+    ) -> ConvertedProfile:
         own = {
             LABEL_NAME: naming.name,
             LABEL_DELTA: "false",
@@ -221,7 +221,7 @@ class _Converter:
             samples=tables.samples,
             mappings=tables.mappings,
         )
-        return Converted(tuple({**labels, **own}.items()), encode_message(message))
+        return ConvertedProfile(tuple({**labels, **own}.items()), encode_message(message))
 
     def _label_of(self, attribute: int) -> tuple[str, str] | None:
         """Return the label for an attribute of the dictionary; None for one that is empty or cannot be one."""
@@ -237,12 +237,12 @@ class _Converter:
         return (name, value) if is_label_name(name) and value else None
 
 
-def _taken(samples: Samples, rows: I64, sample: I64, is_label: np.ndarray) -> Samples:
+def _taken(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -> OtlpSamples:
     """Return the samples at ``rows``, with those of their attributes that are labels."""
     kept = np.flatnonzero(is_label & np.isin(sample, rows))
     offsets = np.zeros(len(rows) + 1, np.int64)
     np.cumsum(np.bincount(np.searchsorted(rows, sample[kept]), minlength=len(rows)), out=offsets[1:])
-    return Samples(samples.stack[rows], samples.link[rows], samples.value[rows], samples.attributes[kept], offsets)
+    return OtlpSamples(samples.stack[rows], samples.link[rows], samples.value[rows], samples.attributes[kept], offsets)
 
 
 def _malformed(why: str) -> Rejection:

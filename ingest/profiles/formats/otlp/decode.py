@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.formats.message_fields import Damaged, Fields
-from ingest.profiles.formats.otlp.revision import TOO_OLD, SentSamples
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
+from ingest.profiles.formats.otlp.revision import TOO_OLD, RevisionSamples
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.pprof.varint_kernels import FIXED64, LOW, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U8
@@ -90,7 +90,7 @@ class Dictionary:
         return self.data[start:end].decode("utf-8", "replace")
 
 
-class Profile(NamedTuple):
+class OtlpProfile(NamedTuple):
     """A profile as sent. Its texts are indexes of strings."""
 
     resource: Sequence[int]  #: the span of its message
@@ -101,11 +101,11 @@ class Profile(NamedTuple):
     time_ns: int
     duration_ns: int
     samples: slice
-    attributes: slice  #: of ``Decoded.profile_attributes``
+    attributes: slice  #: of ``DecodedRequest.profile_attributes``
 
 
 @dataclass(frozen=True, slots=True)
-class Samples:
+class OtlpSamples:
     """Samples of one value each."""
 
     stack: I64  #: int64[N]
@@ -116,29 +116,29 @@ class Samples:
 
 
 @dataclass(frozen=True, slots=True)
-class Decoded:
+class DecodedRequest:
     """A request as sent."""
 
     dictionary: Dictionary
-    profiles: Sequence[Profile]
+    profiles: Sequence[OtlpProfile]
     profile_attributes: I64
-    samples: Samples  #: of all profiles
+    samples: OtlpSamples  #: of all profiles
     problems: I64  #: int64[N], which of PROBLEMS each sample has
 
 
-def decode_request(data: bytes) -> Decoded | Rejection:
+def decode_request(data: bytes) -> DecodedRequest | Rejection:
     """Decode an ``ExportProfilesServiceRequest``."""
     if len(data) > MAX_REQUEST_BYTES:
         return Rejection(Reason.BODY_TOO_LARGE, f"The request is larger than {MAX_REQUEST_BYTES} bytes.")
     try:
         return _decode(data)
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
-    except Damaged as why:
+    except MalformedMessageError as why:
         return Rejection(Reason.MALFORMED_PROFILE, f"The request is not an ExportProfilesServiceRequest: {why}.")
 
 
-def _decode(data: bytes) -> Decoded:
+def _decode(data: bytes) -> DecodedRequest:
     request = Fields.of_message(data, _MAX_ENVELOPE_FIELDS)
     resources = request.of(1)
     of_resources = resources.inner(_MAX_ENVELOPE_FIELDS)
@@ -146,23 +146,23 @@ def _decode(data: bytes) -> Decoded:
     of_scopes = scopes.inner(_MAX_ENVELOPE_FIELDS)
     profiles = of_scopes.of(2)
     if not len(profiles):
-        raise Refused(Rejection(Reason.NO_PROFILES, "The request contains no profile."))
+        raise ConversionError(Rejection(Reason.NO_PROFILES, "The request contains no profile."))
     if len(profiles) > MAX_PROFILES:
         why = f"The request has {len(profiles)} profiles, at most {MAX_PROFILES} are read."
-        raise Refused(Rejection(Reason.BODY_TOO_LARGE, why))
+        raise ConversionError(Rejection(Reason.BODY_TOO_LARGE, why))
     dictionaries = request.of(2)
     if not len(dictionaries):
-        raise Refused(TOO_OLD)
+        raise ConversionError(TOO_OLD)
     dictionary = _dictionary(data, dictionaries.inner())
     fields = profiles.inner()
     samples = fields.of(2)
     if len(samples) > MAX_ROWS:
         why = f"The request has {len(samples)} samples, at most {MAX_ROWS} are read at once."
-        raise Refused(Rejection(Reason.SAMPLES_LIMIT, why))
+        raise ConversionError(Rejection(Reason.SAMPLES_LIMIT, why))
     resource = of_resources.of(1).spans_of(len(resources))[:, scopes.message]
     scope = of_scopes.of(1).spans_of(len(scopes))
     spans = np.vstack((resource, scope))[:, profiles.message]
-    return Decoded(dictionary, *_profiles(fields, samples, spans), *_samples(samples, dictionary))
+    return DecodedRequest(dictionary, *_profiles(fields, samples, spans), *_samples(samples, dictionary))
 
 
 def _dictionary(data: bytes, tables: Fields) -> Dictionary:
@@ -191,11 +191,11 @@ class _Table(NamedTuple):
 
     @classmethod
     def of(cls, sent: Fields, number: int, name: str, most: int) -> _Table:
-        """Return the messages with this number. Raises Refused where they are more than are read."""
+        """Return the messages with this number. Raises ConversionError where they are more than are read."""
         places = sent.places(number)
         if len(places) > most:
             why = f"The dictionary of the request has {len(places)} {name}, at most {most} are read."
-            raise Refused(Rejection(Reason.BODY_TOO_LARGE, why))
+            raise ConversionError(Rejection(Reason.BODY_TOO_LARGE, why))
         return cls(sent.raw, sent.spans.take(places, axis=1))
 
     @property
@@ -204,7 +204,7 @@ class _Table(NamedTuple):
         return len(self.spans.T)
 
     def fields(self) -> Fields:
-        """Return the fields of all rows. Raises Damaged."""
+        """Return the fields of all rows. Raises MalformedMessageError."""
         return Fields.inside(self.raw, self.spans)
 
 
@@ -237,7 +237,7 @@ def _stacks(sent: _Table) -> tuple[I64, I64]:
     return sent.fields().repeated(1).lists(sent.rows)
 
 
-def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[Profile], I64]:
+def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpProfile], I64]:
     """Return the profiles that these fields are of, and their attributes. ``spans`` are of resources and scopes."""
     count = spans.shape[1]
     types, period_types = (
@@ -258,23 +258,23 @@ def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[Profile
         starmap(slice, pairwise(offsets.tolist())),
         strict=True,
     )
-    return list(starmap(Profile, rows)), attributes
+    return list(starmap(OtlpProfile, rows)), attributes
 
 
-def _samples(samples: Fields, dictionary: Dictionary) -> tuple[Samples, I64]:
+def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]:
     """Return the columns of the samples, by the numbers of their revision, and which of PROBLEMS each has."""
     count, fields = len(samples), samples.inner()
     times = fields.repeated(5, FIXED64)
     time_bytes = np.diff(times.spans, axis=0)[0]
     if (time_bytes % 8).any():
-        raise Damaged("a length runs past the end")
+        raise MalformedMessageError("a length runs past the end")
     time_count = np.bincount(times.message, time_bytes // 8, count).astype(np.int64)
-    sent = SentSamples(
+    sent = RevisionSamples(
         fields, time_count, dictionary.attribute_count, dictionary.link_count, len(dictionary.stack_offsets) - 1
     )
     revision = sent.revision()
     value, value_count, fits = _sums(*fields.repeated(revision.values).lists(count))
-    made = Samples(
+    made = OtlpSamples(
         fields.of(1, VARINT).numbers(count),
         fields.of(revision.link, VARINT).numbers(count),
         np.where(value_count, value, time_count),

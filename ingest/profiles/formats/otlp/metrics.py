@@ -17,7 +17,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.budget import MAX_SERIES, too_many_items
-from ingest.profiles.formats.message_fields import Damaged, Fields, TooManyFieldsError, ranges, walk, words
+from ingest.profiles.formats.message_fields import (
+    Fields,
+    MalformedMessageError,
+    TooManyFieldsError,
+    ranges,
+    walk,
+    words,
+)
 from ingest.profiles.formats.otlp.exponential import read_exponential
 from ingest.profiles.formats.otlp.metric_names import label_name, metric_name
 from ingest.profiles.formats.sent_histograms import checked
@@ -56,7 +63,7 @@ def read_metrics(message: bytes) -> SentSamples | Rejection:
         return _Conversion(message).samples()
     except TooManyFieldsError as error:
         return too_many_items("series, metrics or attributes", error.limit)
-    except Damaged:
+    except MalformedMessageError:
         return Rejection(Reason.BAD_REQUEST, "The body is not an ExportMetricsServiceRequest of OpenTelemetry.")
 
 
@@ -103,7 +110,7 @@ class _Conversion:
         self._exemplars: list[Exemplar] = []
 
     def samples(self) -> SentSamples:
-        """Read the request. Raises Damaged."""
+        """Read the request. Raises MalformedMessageError."""
         resources = Fields.of_message(self._message, MAX_SERIES).of(1)
         inner = resources.inner(MAX_SERIES)
         scopes = inner.of(2)
@@ -204,7 +211,7 @@ class _Conversion:
         self._check_series(len(rows))
         self._keys_bytes += int(points.key_bytes[rows].sum())
         if self._keys_bytes > _MAX_KEYS_BYTES:
-            raise Damaged
+            raise MalformedMessageError
         places = rows.tolist()
         field, end = b"%d\xff" % points.kind, ending.encode() + b"\xff"
         found = [points.metrics[row] for row in places]
@@ -361,7 +368,9 @@ def _labels_of(key: bytes) -> Labels:
 
 
 def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:
-    """Yield the attributes in the field ``wanted`` of a message, or in a run of its fields. Raises Damaged."""
+    """Yield the attributes in the field ``wanted`` of a message, or in a run of its fields. Raises
+    MalformedMessageError.
+    """
     for field, kind, start, end in walk(data, 0, len(data)):
         if (field, kind) == (wanted, BYTES):
             yield _pair(data, start, end, 0)
@@ -379,9 +388,9 @@ def _pair(data: bytes, start: int, end: int, depth: int) -> tuple[str, Any]:
 
 
 def _value(data: bytes, start: int, end: int, depth: int) -> Any:
-    """Return an ``AnyValue``. Raises Damaged."""
+    """Return an ``AnyValue``. Raises MalformedMessageError."""
     if depth > _MOST_NESTED:
-        raise Damaged
+        raise MalformedMessageError
     value: Any = None
     for field, kind, first, last in walk(data, start, end):
         match field, kind:

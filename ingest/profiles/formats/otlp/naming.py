@@ -25,7 +25,7 @@ _NONE = SampleType("", "")
 
 
 @dataclass(frozen=True, slots=True)
-class Naming:
+class OtlpProfileType:
     """Profile type of an OpenTelemetry profile in this database."""
 
     name: str  #: ``__name__``
@@ -35,7 +35,7 @@ class Naming:
     is_counted_in_periods: bool = False  #: values are to be multiplied by the period
 
 
-def name_profile(sample_type: SampleType, period_type: SampleType, period: int) -> Naming:
+def name_profile(sample_type: SampleType, period_type: SampleType, period: int) -> OtlpProfileType:
     """Return the name of a profile; a period of 0 is none.
 
     Samples counted in periods of CPU time become that time, as from all other profilers. Otherwise the name is what the
@@ -45,10 +45,10 @@ def name_profile(sample_type: SampleType, period_type: SampleType, period: int) 
     if period == 0:
         period_type = _NONE
     if (sample_type, period_type) == _CPU_SAMPLES and period > 0:
-        return Naming("process_cpu", _CPU, _CPU, period, is_counted_in_periods=True)
+        return OtlpProfileType("process_cpu", _CPU, _CPU, period, is_counted_in_periods=True)
     sample_type, period_type = _without_separators(sample_type), _without_separators(period_type)
     name = _KNOWN.get(sample_type.name) or period_type.name or sample_type.name
-    return Naming(name, sample_type, period_type, period)
+    return OtlpProfileType(name, sample_type, period_type, period)
 
 
 def _without_separators(kind: SampleType) -> SampleType:

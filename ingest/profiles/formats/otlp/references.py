@@ -18,7 +18,7 @@ Bools = npt.NDArray[np.bool_]
 
 
 @dataclass(frozen=True, slots=True)
-class Stacks:
+class OtlpStacks:
     """The stacks without the locations that are not set."""
 
     offsets: I64  #: int64[K + 1], offsets into ``locations``
@@ -26,7 +26,7 @@ class Stacks:
     is_sound: Bools  #: bool[K], everything that the stack leads to is there
 
 
-def sound_stacks(dictionary: Dictionary) -> Stacks:
+def sound_stacks(dictionary: Dictionary) -> OtlpStacks:
     """Follow every reference of the dictionary once, and return its stacks."""
     string_count = dictionary.strings.shape[1]
     functions = _all_below(dictionary.functions[:, :3], string_count)
@@ -37,7 +37,7 @@ def sound_stacks(dictionary: Dictionary) -> Stacks:
     stacks = _all_of(dictionary.stack_offsets, _leads_to(dictionary.stacks, locations))
     is_set = (dictionary.stacks != 0) | dictionary.has_first_location
     kept = np.concatenate((np.zeros(1, np.int64), np.cumsum(is_set, dtype=np.int64)))
-    return Stacks(kept[dictionary.stack_offsets], dictionary.stacks[is_set], stacks)
+    return OtlpStacks(kept[dictionary.stack_offsets], dictionary.stacks[is_set], stacks)
 
 
 def _all_below(columns: I64, bound: int) -> Bools:

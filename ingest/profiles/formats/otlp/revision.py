@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.profiles.formats.message_fields import Fields
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64
@@ -57,7 +57,7 @@ _NEITHER: Final = Rejection(
 
 
 @dataclass(frozen=True, slots=True)
-class SentSamples:
+class RevisionSamples:
     """The samples of a request, whatever their revision."""
 
     fields: Fields
@@ -67,13 +67,15 @@ class SentSamples:
     stack_count: int
 
     def revision(self) -> Revision:
-        """Return the revision that the samples show; the current one when they could be of both. Raises Refused."""
+        """Return the revision that the samples show; the current one when they could be of both. Raises
+        ConversionError.
+        """
         kinds = self.fields.kinds()
         if any(number == 6 for number, _ in kinds) or ((2, VARINT) in kinds and not self.stack_count):
-            raise Refused(TOO_OLD)
+            raise ConversionError(TOO_OLD)
         found = [one for one in (CURRENT, PREVIOUS) if (one.link, BYTES) not in kinds and self._has_one_link(one)]
         if not found:
-            raise Refused(_NEITHER)
+            raise ConversionError(_NEITHER)
         if len(found) > 1 and any(kind == BYTES for _, kind in kinds):
             found = [one for one in found if not {(one.attributes, VARINT), (one.values, VARINT)} & kinds] or found
         if len(found) > 1:

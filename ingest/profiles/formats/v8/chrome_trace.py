@@ -16,7 +16,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import closed_array, decode_json
 from ingest.profiles.formats.refused import malformed
@@ -93,7 +93,7 @@ class _Thread(msgspec.Struct):
 
 def convert_chrome_trace(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
-) -> list[Converted]:
+) -> list[ConvertedProfile]:
     """Return the profile of time on the clock; threads are frames at the root when there are several."""
     is_list = data.lstrip()[:1] == b"["
     trace = _Trace(decode_json(closed_array(data), list[_Event])) if is_list else decode_json(data, _Trace)
@@ -105,7 +105,7 @@ def convert_chrome_trace(
         if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks, dropped):
             raise malformed("the recording of Chrome has no CPU profile; record one with JavaScript samples enabled")
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
-    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof, dict(dropped), _notes(trace, dropped))]
+    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, dict(dropped), _notes(trace, dropped))]
 
 
 def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:

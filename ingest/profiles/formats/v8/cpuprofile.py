@@ -10,7 +10,7 @@ from itertools import pairwise
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.refused import malformed
@@ -48,7 +48,7 @@ class _Profile(msgspec.Struct, rename="camel"):
 
 def convert_cpuprofile(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
-) -> list[Converted]:
+) -> list[ConvertedProfile]:
     """Return the profile of time on the clock."""
     profile = decode_json(unwrapped(data), _Profile)
     duration_us = profile.end_time - profile.start_time
@@ -66,7 +66,7 @@ def convert_cpuprofile(
     else:
         _add_hits(tree, nodes, duration_us)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), round(duration_us * MICROSECOND_NS))
-    return [Converted(((LABEL_NAME, meaning.metric_name),), pprof)]
+    return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 
 def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
@@ -31,7 +31,7 @@ class _Profile(msgspec.Struct):
     head: _Node
 
 
-def convert_heapprofile(data: bytes, hints: ImportHints, limits: Limits) -> list[Converted]:
+def convert_heapprofile(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Return the profile of bytes that are in use."""
     head = decode_json(unwrapped(data), _Profile).head
     tree = StackTree((_SPACE,), limits)
@@ -42,4 +42,4 @@ def convert_heapprofile(data: bytes, hints: ImportHints, limits: Limits) -> list
         place = tree.child(parent, frame_of(node.call_frame, tree))
         tree.add(place, round(node.self_size))
         waiting += [(child, place) for child in node.children]
-    return [Converted(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]
+    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]

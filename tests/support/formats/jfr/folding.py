@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ingest.api.proto import profile_pb2
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.parameters import IngestParameters, parse_parameters
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 
-Answer = list[Converted] | Rejection
+Answer = list[ConvertedProfile] | Rejection
 #: (function, line), from the leaf to the root.
 Stack = tuple[tuple[str, int], ...]
 Labels = tuple[tuple[str, str], ...]
@@ -35,7 +35,7 @@ def convert(data: bytes, labels: bytes = b"", sample_rate: int = 100, limits: Li
     """Return the profiles of a recording, or why it is refused."""
     try:
         return convert_jfr(data, labels, parameters(sample_rate), limits)
-    except Refused as refused:
+    except ConversionError as refused:
         return refused.rejection
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ingest.api.proto import profile_pb2
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from tests.support.formats.otlp.revisions import messages
 
 Folded = Counter[tuple[str, ...]]
@@ -103,11 +103,11 @@ def any_value(kinds: Any, value: object) -> Any:
     return kinds.AnyValue()
 
 
-def parsed(converted: Converted) -> profile_pb2.Profile:
+def parsed(converted: ConvertedProfile) -> profile_pb2.Profile:
     return profile_pb2.Profile.FromString(converted.pprof)
 
 
-def labels_of(converted: Converted) -> dict[str, str]:
+def labels_of(converted: ConvertedProfile) -> dict[str, str]:
     labels = dict(converted.labels)
     assert len(labels) == len(converted.labels), "a name twice"
     return labels

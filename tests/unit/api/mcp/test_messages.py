@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ingest.api.mcp.messages import HANDSHAKE, MODERN, Reply, reply_to
+from ingest.api.mcp.messages import HANDSHAKE, MODERN, McpResponse, reply_to
 
 META = {
     f"io.modelcontextprotocol/{key}": value
@@ -29,20 +29,20 @@ class Echo:
         return {"content": [dict(arguments)]} if name == "echo" else None
 
 
-def ask(method: str, params: dict[str, Any] | None = None, **headers: str) -> Reply:
+def ask(method: str, params: dict[str, Any] | None = None, **headers: str) -> McpResponse:
     message = {"jsonrpc": "2.0", "id": 7, "method": method, "params": params or {}}
     return reply_to(
         json.dumps(message).encode(), {name.replace("_", "-"): text for name, text in headers.items()}, Echo()
     )
 
 
-def ask_alone(method: str, params: dict[str, Any] | None = None, **changed: str) -> Reply:
+def ask_alone(method: str, params: dict[str, Any] | None = None, **changed: str) -> McpResponse:
     """Ask as clients do that send no handshake."""
     said = {"mcp_protocol_version": MODERN[0], "mcp_method": method, **changed}
     return ask(method, {"_meta": META, **(params or {})}, **said)
 
 
-def error_of(reply: Reply) -> int:
+def error_of(reply: McpResponse) -> int:
     assert reply.document is not None
     assert reply.document["id"] == 7
     code: int = reply.document["error"]["code"]
@@ -105,7 +105,7 @@ def test_a_request_without_its_envelope_is_refused() -> None:
         pytest.param(ask("tools/call", {"name": "echo", "arguments": [1]}), 200, -32602, id="arguments in a list"),
     ],
 )
-def test_what_does_not_exist_is_an_error_of_the_protocol(reply: Reply, status: int, code: int) -> None:
+def test_what_does_not_exist_is_an_error_of_the_protocol(reply: McpResponse, status: int, code: int) -> None:
     assert (reply.status, error_of(reply)) == (status, code)
 
 
@@ -118,7 +118,7 @@ def test_what_does_not_exist_is_an_error_of_the_protocol(reply: Reply, status: i
     ],
 )
 def test_notifications_and_answers_are_taken_without_an_answer(body: bytes) -> None:
-    assert reply_to(body, {}, Echo()) == Reply(202)
+    assert reply_to(body, {}, Echo()) == McpResponse(202)
 
 
 @pytest.mark.parametrize(

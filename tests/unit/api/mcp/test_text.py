@@ -5,20 +5,20 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.api.mcp.text import LEAST_BYTES, MOST_BYTES, Report, shown
+from ingest.api.mcp.text import LEAST_BYTES, MOST_BYTES, TextBuilder, shown
 
 
 @given(
     st.lists(st.text(max_size=300), max_size=60), st.integers(LEAST_BYTES, MOST_BYTES), st.text("/é%", max_size=2000)
 )
 def test_no_answer_is_larger_than_was_asked_for(lines: list[str], max_bytes: int, link: str) -> None:
-    report = Report(link)
+    report = TextBuilder(link)
     report.add(*map(shown, lines))
     assert len(report.text(max_bytes).encode()) <= max_bytes
 
 
 def test_what_does_not_fit_is_counted_from_the_end_and_the_link_stays() -> None:
-    report = Report("http://here/explore")
+    report = TextBuilder("http://here/explore")
     report.add("first", *["x" * 99] * 20)
     text = report.text(1000).splitlines()
     assert text[0] == "first"
@@ -30,7 +30,7 @@ def test_what_does_not_fit_is_counted_from_the_end_and_the_link_stays() -> None:
 
 
 def test_what_fits_is_whole() -> None:
-    report = Report()
+    report = TextBuilder()
     report.add("one", "two")
     assert report.text(LEAST_BYTES) == "one\ntwo"
 

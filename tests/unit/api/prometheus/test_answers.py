@@ -8,7 +8,7 @@ import pytest
 
 from ingest.api.prometheus.answers import instant, over_time
 from ingest.promql.evaluate import Range
-from ingest.promql.series import Placed, Series, Vector
+from ingest.promql.series import IndexedHistograms, Series, Vector
 from tests.support.promql.histograms import table_of
 
 
@@ -75,7 +75,11 @@ def test_histograms_are_written_beside_the_floats_of_their_series() -> None:
         {"metric": {"a": "b"}, "histograms": [[0, texts[1]], [1, texts[2]]]},
     ]
     samples = Series(
-        vector.labels, np.array([0, 2, 4]), np.array([0, 1000] * 2), np.ones(4), Placed.of(cells.ravel(), table)
+        vector.labels,
+        np.array([0, 2, 4]),
+        np.array([0, 1000] * 2),
+        np.ones(4),
+        IndexedHistograms.of(cells.ravel(), table),
     )
     once = Vector(vector.labels, np.ones((2, 1)), ~cells[:, :1]).with_histograms(cells[:, :1], table[:2])
     found = [over_time(vector, Range(0, 1000, 1000)), instant(samples, 1000), instant(once, 0)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from ingest.cli.attach.processes import Spent
+from ingest.cli.attach.processes import CpuTimes
 from ingest.cli.attach.samples import Frame, Samples, Stack
 from ingest.cli.attach.times import UNSEEN, processor_time, wall_time
 
@@ -18,21 +18,24 @@ def seen(**threads: int) -> Counter[Stack]:
 
 def test_a_thread_has_the_time_that_the_kernel_gave_it_whatever_was_counted() -> None:
     samples: Samples = {(1, 1): seen(work=75, nap=25), (1, 2): seen(nap=90)}
-    times = processor_time(samples, {1: Spent(403, {1: 401, 2: 2})}, PERIOD)
+    times = processor_time(samples, {1: CpuTimes(403, {1: 401, 2: 2})}, PERIOD)
 
     assert times == {WORK: 300, NAP: 101 + 2}
 
 
 def test_time_without_samples_is_told_apart() -> None:
-    assert processor_time({(1, 1): seen(work=1)}, {1: Spent(500, {1: 100, 9: 400})}, PERIOD) == {WORK: 100, UNSEEN: 400}
-    assert processor_time({}, {1: Spent(30, {1: 30})}, PERIOD) == {UNSEEN: 30}
+    assert processor_time({(1, 1): seen(work=1)}, {1: CpuTimes(500, {1: 100, 9: 400})}, PERIOD) == {
+        WORK: 100,
+        UNSEEN: 400,
+    }
+    assert processor_time({}, {1: CpuTimes(30, {1: 30})}, PERIOD) == {UNSEEN: 30}
 
 
 def test_a_thread_that_ended_counts_its_samples_within_the_time_of_its_process() -> None:
     samples: Samples = {(1, 7): seen(nap=50), (1, 1): seen(work=1)}
 
-    assert processor_time(samples, {1: Spent(1000, {1: 100})}, PERIOD) == {WORK: 100, NAP: 500, UNSEEN: 400}
-    assert processor_time(samples, {1: Spent(300, {1: 100})}, PERIOD) == {WORK: 100, NAP: 200}
+    assert processor_time(samples, {1: CpuTimes(1000, {1: 100})}, PERIOD) == {WORK: 100, NAP: 500, UNSEEN: 400}
+    assert processor_time(samples, {1: CpuTimes(300, {1: 100})}, PERIOD) == {WORK: 100, NAP: 200}
     assert processor_time({(8, 8): seen(work=3)}, {}, PERIOD) == {WORK: 30}, "a process that nobody had asked about"
 
 

@@ -12,14 +12,14 @@ from phlareweb.up.machine import (
     BecameReady,
     Event,
     Exited,
-    InvalidTransition,
     Kill,
     KillRequested,
+    Print,
+    ProcessState,
+    ProcessTransitionError,
     Rules,
-    Say,
     SourceChanged,
     Start,
-    State,
     StopRequested,
     Supervision,
     Terminate,
@@ -41,7 +41,7 @@ def supervision(*rules: Rules, draw: float = 0.0) -> Supervision:
 
 def commands(supervised: Supervision, event: Event, now: float = 0.0) -> list[object]:
     """Return the instructions without those that only speak."""
-    return [done for done in supervised.handle(event, now) if not isinstance(done, Say)]
+    return [done for done in supervised.handle(event, now) if not isinstance(done, Print)]
 
 
 def started(*rules: Rules) -> Supervision:
@@ -49,7 +49,7 @@ def started(*rules: Rules) -> Supervision:
     supervised = supervision(*rules)
     supervised.handle(Tick(), 0.0)
     for _ in range(2):
-        for name in supervised.names_in(State.STARTING):
+        for name in supervised.names_in(ProcessState.STARTING):
             supervised.handle(Exited(name, 0) if name == "migrate" else BecameReady(name), 0.0)
     assert supervised.is_announced
     return supervised
@@ -77,12 +77,12 @@ class TestStart:
         assert commands(supervised, BecameReady("kernels")) == [Start("worker")]
         assert commands(supervised, BecameReady("worker")) == [Announce()]
         assert commands(supervised, Exited("kernels", 0)) == []
-        assert supervised.states()["kernels"] is State.DONE
+        assert supervised.states()["kernels"] is ProcessState.DONE
 
     @pytest.mark.parametrize(("code", "how"), [(3, "ended with status 3"), (-9, "was killed by signal 9")])
     def test_a_task_that_was_ready_fails_with_a_word_and_nothing_else(self, code: int, how: str):
         supervised = started(REDIS, WEB, KERNELS)
-        assert supervised.handle(Exited("kernels", code), 1.0) == [Say(f"kernels {how}")]
+        assert supervised.handle(Exited("kernels", code), 1.0) == [Print(f"kernels {how}")]
         assert commands(supervised, Tick(), 100.0) == []
         assert supervised.exit_code == 0
         assert commands(supervised, StopRequested(), 100.0) == [Terminate("web")]
@@ -91,7 +91,7 @@ class TestStart:
         supervised = supervision()
         supervised.handle(Tick(), 0.0)
         done = supervised.handle(Exited("migrate", 3), 0.0)
-        assert Say("migrate ended with status 3; giving up") in done
+        assert Print("migrate ended with status 3; giving up") in done
         assert Terminate("redis") in done
         supervised.handle(Exited("redis", 0), 0.0)
         assert supervised.is_finished
@@ -118,7 +118,7 @@ class TestReload:
         supervised = started(REDIS, self.OURS)
         assert commands(supervised, SourceChanged("tasks.py"), 10.0) == [Terminate("ours")]
         assert commands(supervised, Exited("ours", 0), 12.0) == [Start("ours")]
-        assert supervised.states()["redis"] is State.READY
+        assert supervised.states()["redis"] is ProcessState.READY
 
     def test_one_that_does_not_end_in_time_is_killed_and_started_again(self):
         supervised = started(self.OURS)
@@ -147,7 +147,7 @@ class TestRestart:
     def test_a_server_that_dies_is_started_again_after_its_pause_and_the_operator_is_told(self):
         supervised = started(REDIS, WEB)
         assert supervised.handle(Exited("web", -9), 10.0) == [
-            Say("web was killed by signal 9; starting it again in 1.0 s")
+            Print("web was killed by signal 9; starting it again in 1.0 s")
         ]
         assert commands(supervised, Tick(), 10.9) == []
         assert commands(supervised, Tick(), 11.0) == [Start("web")]
@@ -157,7 +157,7 @@ class TestRestart:
         now, pauses = 0.0, []
         for _ in range(5):
             (said,) = supervised.handle(Exited("web", 1), now)
-            assert isinstance(said, Say)
+            assert isinstance(said, Print)
             pauses.append(float(said.text.split(" in ")[1].split()[0]))
             now += pauses[-1]
             supervised.handle(Tick(), now)
@@ -168,11 +168,13 @@ class TestRestart:
         supervised.handle(Exited("web", 1), 0.0)
         supervised.handle(Tick(), 1.0)
         (said,) = supervised.handle(Exited("web", 1), 1.0 + BACKOFF.stable_after_seconds)
-        assert said == Say("web ended with status 1; starting it again in 1.0 s")
+        assert said == Print("web ended with status 1; starting it again in 1.0 s")
 
     def test_even_a_clean_end_of_a_server_is_a_death(self):
         supervised = started(WEB)
-        assert supervised.handle(Exited("web", 0), 0.0) == [Say("web ended with status 0; starting it again in 1.0 s")]
+        assert supervised.handle(Exited("web", 0), 0.0) == [
+            Print("web ended with status 0; starting it again in 1.0 s")
+        ]
 
     def test_after_the_first_start_nobody_waits_for_redis_to_come_back(self):
         supervised = started()
@@ -240,12 +242,12 @@ def test_an_impossible_change_of_state_raises():
     supervised = started(WEB)
     supervised.handle(StopRequested(), 0.0)
     supervised.handle(Exited("web", 0), 0.0)
-    with pytest.raises(InvalidTransition, match="web: stopped -> stopped"):
+    with pytest.raises(ProcessTransitionError, match="web: stopped -> stopped"):
         supervised.handle(Exited("web", 0), 0.0)
 
 
 def test_every_state_has_its_row_of_transitions():
-    assert set(ALLOWED) == set(State)
+    assert set(ALLOWED) == set(ProcessState)
 
 
 _STEPS = st.lists(

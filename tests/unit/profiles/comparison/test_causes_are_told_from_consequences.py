@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.profiles.comparison import causes as tree
-from ingest.profiles.comparison.comparison import Comparison, Verdict, compare
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, compare
 from ingest.profiles.comparison.sentence import sentence
 from ingest.profiles.labels.profile_type import ProfileType
 from tests.support.comparing.sides import Stacks, steady
@@ -47,7 +47,7 @@ def causes(found: Comparison) -> list[str]:
 )  # fmt: skip
 def test_the_function_that_grew_by_itself_is_the_cause(changed: Stacks, cause: str, said: str) -> None:
     found, told = compared(BASE, BASE | changed)
-    assert (found.verdict, causes(found), told) == (Verdict.SLOWER, [cause], said)
+    assert (found.verdict, causes(found), told) == (ComparisonVerdict.SLOWER, [cause], said)
     assert found.findings[0].is_certain
     assert {one.function for one in found.findings if one.is_certain} > {cause}
 
@@ -63,25 +63,25 @@ def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> N
 def test_what_was_removed_is_named_with_what_it_had() -> None:
     less = {stack: value for stack, value in BASE.items() if "dumps" not in stack} | {"main;serve;checkout;pay": 10}
     found, told = compared(BASE, less)
-    assert (found.verdict, told) == (Verdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
+    assert (found.verdict, told) == (ComparisonVerdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
 
 
 def test_a_renamed_function_is_no_regression() -> None:
     renamed = {stack.replace("dumps", "encode"): value for stack, value in BASE.items()}
     found, told = compared(BASE, renamed)
-    assert (found.verdict, causes(found)) == (Verdict.CHANGED, [])
+    assert (found.verdict, causes(found)) == (ComparisonVerdict.CHANGED, [])
     assert told == "encode took the place of dumps and costs as much."
 
 
 def test_equal_releases_are_equal() -> None:
     found, told = compared(BASE, {stack: 3 * value for stack, value in BASE.items()})
-    assert (found.verdict, found.findings, found.why_unsure) == (Verdict.EQUAL, (), "")
+    assert (found.verdict, found.findings, found.why_unsure) == (ComparisonVerdict.EQUAL, (), "")
     assert told == "No function certainly changed by 1 % of CPU or more."
 
 
 def test_too_little_to_tell_is_said_and_not_taken_for_equal() -> None:
     few = compare(steady(BASE, 3), steady(BASE | {"main;new": 5000}, 12), 0.01)
-    assert (few.verdict, "3 and 12 stretches" in few.why_unsure) == (Verdict.UNSURE, True)
+    assert (few.verdict, "3 and 12 stretches" in few.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert not any(one.is_certain for one in few.findings)
     assert "second selection has no profiles" in compare(steady(BASE), steady({"main": 0}, 1), 0.01).why_unsure
 

@@ -19,7 +19,7 @@ from ingest.profiles.exports.collapsed import UNKNOWN, collapsed_text, frame_nam
 from ingest.profiles.exports.flamebearer import flamebearer
 from ingest.profiles.exports.parquet import stacks_parquet
 from ingest.profiles.exports.speedscope import speedscope_json
-from ingest.profiles.exports.stacks import SpelledStacks, spell
+from ingest.profiles.exports.stacks import ExpandedStacks, spell
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
 from ingest.profiles.labels.profile_type import ProfileType
@@ -47,7 +47,7 @@ def profile_of(data: bytes, number: int = -1) -> StackProfile:
 
 def sums(profile: StackProfile) -> Sums:
     stacks = spell(profile)
-    assert isinstance(stacks, SpelledStacks)
+    assert isinstance(stacks, ExpandedStacks)
     bounds = stacks.offsets.tolist()
     return {
         tuple(stacks.names[at] for at in stacks.frames[start:end]): value

@@ -11,7 +11,7 @@ import pytest
 
 from ingest.profiles.formats.detect import FileFormat, detect
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.reasons import Reason
 from tests.support.formats.importing import HINTS, NOW_NS, imported, only, refused
@@ -110,7 +110,7 @@ def test_known_formats(data: bytes, found: FileFormat) -> None:
     ],
 )
 def test_what_is_not_read_is_refused_with_a_sentence(data: bytes, says: str) -> None:
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(ConversionError) as refusal:
         detect(data)
     assert refusal.value.rejection.reason is Reason.MALFORMED_PROFILE
     assert says in refusal.value.rejection.message

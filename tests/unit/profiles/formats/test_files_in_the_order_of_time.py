@@ -10,9 +10,9 @@ import pytest
 from ingest.api.http.form import read_parts
 from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.inspection import Inspected, inspect_file
+from ingest.profiles.formats.inspection import InspectedFile, inspect_file
 from ingest.profiles.formats.speedscope import SCHEMA
-from ingest.profiles.formats.time_order import MAX_BARS, MAX_THREADS, TimeOrder, time_order_of_file
+from ingest.profiles.formats.time_order import MAX_BARS, MAX_THREADS, FlameChart, time_order_of_file
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
@@ -26,14 +26,14 @@ MS = 1_000_000
 Bar = tuple[int, str, float, float]
 
 
-def read(file: object, max_bars: int = MAX_BARS) -> TimeOrder:
+def read(file: object, max_bars: int = MAX_BARS) -> FlameChart:
     data = file if isinstance(file, bytes) else json.dumps(file).encode()
     found = time_order_of_file(data, DEFAULT_LIMITS, "", max_bars)
-    assert isinstance(found, TimeOrder), found
+    assert isinstance(found, FlameChart), found
     return found
 
 
-def bars(found: TimeOrder) -> dict[str, list[Bar]]:
+def bars(found: FlameChart) -> dict[str, list[Bar]]:
     threads: dict[str, list[Bar]] = {}
     for thread in found.threads:
         for depth, level in enumerate(thread.levels[1:]):
@@ -163,7 +163,7 @@ def test_files_of_the_profilers_of_datadog_have_times(profiler: str, name: str, 
     assert isinstance(parts, list)
     data = unpack(next(part.content for part in parts if part.name == name), DEFAULT_LIMITS)
     inspected, found = inspect_file(data, ImportHints(now_ns=1), DEFAULT_LIMITS, 100), read(data)
-    assert isinstance(inspected, Inspected), inspected
+    assert isinstance(inspected, InspectedFile), inspected
     assert inspected.may_have_times
     assert thread in {one.name for one in found.threads}
     assert 4000 * MS < found.duration_ns < 6000 * MS
@@ -172,7 +172,7 @@ def test_files_of_the_profilers_of_datadog_have_times(profiler: str, name: str, 
 @pytest.mark.parametrize("name", ["node.cpuprofile", "py-spy.speedscope.json", "pyinstrument.speedscope.json"])
 def test_the_bars_of_a_real_file_add_up_to_its_flame_graph(name: str) -> None:
     found, summed = read(recording(name)), inspect_file(recording(name), ImportHints(now_ns=1), DEFAULT_LIMITS, 10_000)
-    assert isinstance(summed, Inspected)
+    assert isinstance(summed, InspectedFile)
 
     def selves(names: list[str], levels: list[list[int]]) -> Counter[str]:
         sums: Counter[str] = Counter()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE, convert_body
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason, Rejection
@@ -28,7 +28,7 @@ stacks = st.dictionaries(st.lists(names, min_size=1, max_size=4).map(";".join), 
 
 def converted(
     body_format: BodyFormat, body: bytes, parameters: IngestParameters = NO_RATE, limits: Limits = DEFAULT_LIMITS
-) -> Converted:
+) -> ConvertedProfile:
     answer = convert_body(body_format, {"": body}, parameters, limits)
     assert isinstance(answer, list), answer
     (one,) = answer

@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.convert import convert_body
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.limits import DEFAULT_LIMITS
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.rewrite import with_function_names
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.reading import folded, profile_of
@@ -30,12 +30,12 @@ PARAMETERS = IngestParameters(AppName("shop.cpu", {"region": "eu"}), FROM_NS, FR
 PROFILE = Profile([Sample((("main", "/srv/app.py", 1), ("work", "lib/work.py", 2), ("go", "", 3)), (7,))])
 
 
-def convert(parts: dict[str, bytes], spy: str = "unknown") -> list[Converted] | Rejection:
+def convert(parts: dict[str, bytes], spy: str = "unknown") -> list[ConvertedProfile] | Rejection:
     body_format = BodyFormat.PPROF if "" in parts else BodyFormat.FORM
     return convert_body(body_format, parts, replace(PARAMETERS, spy_name=spy), DEFAULT_LIMITS)
 
 
-def converted(profile: Profile | bytes, spy: str = "unknown", **parts: bytes) -> Converted:
+def converted(profile: Profile | bytes, spy: str = "unknown", **parts: bytes) -> ConvertedProfile:
     data = profile if isinstance(profile, bytes) else profile.encode()
     answer = convert({"profile": data, **parts} if parts else {"": data}, spy)
     assert isinstance(answer, list), answer
@@ -176,7 +176,7 @@ profiles = st.lists(
 def test_renaming_changes_names_and_nothing_else(profile: Profile, rng: Any):
     data = profile.encode(rng)
     decoded = decode_pprof(data)
-    assert isinstance(decoded, Decoded)
+    assert isinstance(decoded, DecodedProfile)
     renamed = profile_pb2.Profile.FromString(with_function_names(data, decoded, lambda name, file: f"{file}|{name}"))
     expected = profile_pb2.Profile.FromString(data)
     for function, before in zip(renamed.function, expected.function, strict=True):

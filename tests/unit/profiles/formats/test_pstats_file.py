@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
-from ingest.profiles.formats.refused import Refused
+from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import only, refused
@@ -43,7 +43,7 @@ values = st.recursive(
 def read_or_refusal(data: bytes) -> Any:
     try:
         return MarshalReader(data).read()
-    except Refused as refusal:
+    except ConversionError as refusal:
         return refusal.rejection
 
 

@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason
 from tests.support.formats.importing import NOW_NS, imported, recording, refused
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
@@ -72,7 +72,7 @@ def test_a_file_is_recognised_and_its_totals_are_kept(
         for one in file.profiles
     ] == profiles
     for one in file.profiles:
-        assert isinstance(prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS), Prepared)
+        assert isinstance(prepare_profile(one.pprof, "alice", SERIES, ANY_TIME, NOW_NS), PreparedProfile)
     assert set(stacks) <= folded(file.profiles[0], 0).keys()
 
 

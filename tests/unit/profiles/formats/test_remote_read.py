@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from ingest.profiles.formats.message_fields import walk
-from ingest.profiles.formats.remote_read import Wanted, packed_response, read_request, written_series
+from ingest.profiles.formats.remote_read import RemoteReadQuery, packed_response, read_request, written_series
 from ingest.profiles.formats.remote_write import unpack_snappy
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
@@ -24,11 +24,11 @@ def query(start_ms: int, end_ms: int, *matchers: tuple[int, bytes, bytes]) -> by
 def test_each_query_of_a_request_is_read() -> None:
     message = query(1, 5000, (0, b"__name__", b"up"), (3, b"job", b"a|b")) + query(7, 9) + b"\x10\x01"
     conditions = (Matcher("__name__", "=", "up"), Matcher("job", "!~", "a|b"))
-    assert read_request(message) == [Wanted(1, 5000, conditions), Wanted(7, 9, ())]
+    assert read_request(message) == [RemoteReadQuery(1, 5000, conditions), RemoteReadQuery(7, 9, ())]
 
 
 def test_times_before_1970_are_negative() -> None:
-    assert read_request(query(-(1 << 63), -1)) == [Wanted(-(1 << 63), -1, ())]
+    assert read_request(query(-(1 << 63), -1)) == [RemoteReadQuery(-(1 << 63), -1, ())]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import random
 import numpy as np
 import pytest
 
-from ingest.profiles.formats.message_fields import Damaged
+from ingest.profiles.formats.message_fields import MalformedMessageError
 from ingest.profiles.formats.remote_write import read_version_1, read_version_2, unpack_snappy
 from ingest.profiles.formats.sent_samples import Exemplar, Metadata, SentSamples
 from ingest.profiles.reasons import Reason, Rejection
@@ -104,7 +104,7 @@ def test_damage_is_refused_whatever_it_is() -> None:
             spoiled[chance.randrange(len(whole))] = chance.randrange(256)
             found = read_version(bytes(spoiled))
             if isinstance(found, SentSamples):
-                with contextlib.suppress(Damaged):
+                with contextlib.suppress(MalformedMessageError):
                     labels_of(found)
 
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.formats.convert import convert_body
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, parse_parameters
 from ingest.profiles.formats.speedscope import SCHEMA
@@ -42,13 +42,13 @@ def file(*profiles: dict[str, Any], frames: list[dict[str, Any]] = FRAMES, schem
 
 def convert(
     body: bytes, name: str = "app", rate: str = "100", limits: Limits = DEFAULT_LIMITS
-) -> list[Converted] | Rejection:
+) -> list[ConvertedProfile] | Rejection:
     parameters = parse_parameters({"name": name, "sampleRate": rate}, NOW_NS)
     assert isinstance(parameters, IngestParameters)
     return convert_body(BodyFormat.SPEEDSCOPE, {"": body}, parameters, limits)
 
 
-def converted(body: bytes, name: str = "app", rate: str = "100") -> list[Converted]:
+def converted(body: bytes, name: str = "app", rate: str = "100") -> list[ConvertedProfile]:
     answer = convert(body, name, rate)
     assert isinstance(answer, list), answer
     return answer

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from ingest.profiles.labels.relabel import (
     DEFAULT_RULES,
     MAX_VALUE_CHARS,
-    Action,
     DefaultRulesPosition,
+    RelabelAction,
     RelabelRule,
     Rules,
     explain,
@@ -222,9 +222,14 @@ LABELS = st.dictionaries(st.sampled_from("abcd"), TEXTS.filter(bool), max_size=4
 PATTERNS = ("a.*", "ab*", "a+b", "a?b", "ab|b", "(a|b)*", "-", "(?:a)-", "[ab]+", "a{2}", "b{0,1}a")
 
 
-@given(LABELS, st.sampled_from(PATTERNS), st.sampled_from([Action.KEEP, Action.DROP]), st.sampled_from("abcd"))
+@given(
+    LABELS,
+    st.sampled_from(PATTERNS),
+    st.sampled_from([RelabelAction.KEEP, RelabelAction.DROP]),
+    st.sampled_from("abcd"),
+)
 def test_a_shortcut_for_what_an_expression_begins_with_changes_nothing(
-    labels: Labels, pattern: str, action: Action, source: str
+    labels: Labels, pattern: str, action: RelabelAction, source: str
 ) -> None:
     grouped = f"(?:{pattern})"  # no shortcut is taken for this one
     plain = RelabelRule(action=action, source_labels=(source,), regex=pattern)
@@ -237,7 +242,7 @@ def test_a_shortcut_for_what_an_expression_begins_with_changes_nothing(
 def test_the_steps_end_where_the_rules_do(labels: Labels, more: list[RelabelRule], modulus: int) -> None:
     rules = [
         *more,
-        RelabelRule(action=Action.HASHMOD, source_labels=("a", "b"), target_label="share", modulus=modulus),
-        RelabelRule(action=Action.DROP, source_labels=("share",), regex="0"),
+        RelabelRule(action=RelabelAction.HASHMOD, source_labels=("a", "b"), target_label="share", modulus=modulus),
+        RelabelRule(action=RelabelAction.DROP, source_labels=("share",), regex="0"),
     ]
     assert explain(rules, labels)[-1].labels == relabel(rules, labels)

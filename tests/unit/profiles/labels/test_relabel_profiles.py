@@ -8,7 +8,7 @@ import pytest
 
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample
@@ -17,15 +17,15 @@ MAIN, WORK = ("main", "a.go", 1), ("work", "a.go", 2)
 PODS = [Sample((MAIN,), (1,), (("pod", "a"),)), Sample((MAIN,), (2,), (("pod", "b"),)), Sample((MAIN,), (4,))]
 
 
-def prepare(profile: Profile, limits: Limits, pairs: Labels = SERIES) -> Prepared:
+def prepare(profile: Profile, limits: Limits, pairs: Labels = SERIES) -> PreparedProfile:
     labels = prepare_series_labels(pairs, limits)
     assert not isinstance(labels, Rejection), labels
     result = prepare_profile(profile.encode(), "alice", labels, limits, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
-def sums(prepared: Prepared) -> dict[str, list[list[int]]]:
+def sums(prepared: PreparedProfile) -> dict[str, list[list[int]]]:
     return {dict(group.labels).get("pod", ""): group.sample_values.tolist() for group in prepared.groups}
 
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ingest.profiles.labels.relabel import DEFAULT_RULES, Action, RelabelRule
+from ingest.profiles.labels.relabel import DEFAULT_RULES, RelabelAction, RelabelRule
 from ingest.profiles.labels.relabel_text import (
     MAX_RULES,
     MAX_TEXT_CHARS,
@@ -28,7 +28,7 @@ def test_no_rules_are_rules(text: str) -> None:
 def test_yaml_and_json_mean_the_same() -> None:
     rule = {"action": "Drop", "source_labels": ["pod"], "regex": "test-.*"}
     written = "- action: Drop\n  source_labels: [pod]\n  regex: test-.*\n"
-    expected = (RelabelRule(action=Action.DROP, source_labels=("pod",), regex="test-.*"),)
+    expected = (RelabelRule(action=RelabelAction.DROP, source_labels=("pod",), regex="test-.*"),)
     assert parse_rules(written) == parse_rules(json.dumps([rule])) == expected
 
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.gunzip import gunzip_bounded
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, fold_sha256, folded, node_stacks
 
 FOLDERS = ("pprof", "series", "jfr")
@@ -33,9 +33,9 @@ def files(corpus_dir: Path) -> list[Path]:
 AS_SENT = tuple(sorted((*SERIES, ("pyroscope_spy", "pyspy"))))
 
 
-def prepared(path: Path) -> Prepared:
+def prepared(path: Path) -> PreparedProfile:
     result = prepare_profile(path.read_bytes(), "alice", AS_SENT, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), (path.name, result)
+    assert isinstance(result, PreparedProfile), (path.name, result)
     return result
 
 
@@ -50,7 +50,7 @@ def test_tables_have_as_many_records_as_the_independent_reader_found(
         data = gunzip_bounded(path.read_bytes(), 1 << 24)
         assert isinstance(data, bytes)
         decoded = decode_pprof(data)
-        assert isinstance(decoded, Decoded)
+        assert isinstance(decoded, DecodedProfile)
         sizes = {
             "raw_bytes": len(data),
             "samples": decoded.sample_count,

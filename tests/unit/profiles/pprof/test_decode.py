@@ -8,16 +8,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.pprof import wire_kernels as wire
-from ingest.profiles.pprof.decode import FREE_BYTES, MAX_BYTES_PER_RAW_BYTE, Decoded, decode_pprof
+from ingest.profiles.pprof.decode import FREE_BYTES, MAX_BYTES_PER_RAW_BYTE, DecodedProfile, decode_pprof
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.profiles.pprof_model import message, number, packed, varint
 
 U64_MAX = (1 << 64) - 1
 
 
-def decode(data: bytes) -> Decoded:
+def decode(data: bytes) -> DecodedProfile:
     result = decode_pprof(data)
-    assert isinstance(result, Decoded), result
+    assert isinstance(result, DecodedProfile), result
     return result
 
 
@@ -126,5 +126,5 @@ def test_columns_stay_within_a_constant_of_the_bytes_sent(record: bytes) -> None
     if isinstance(decoded, Rejection):
         assert "records are empty" in decoded.message
         return
-    tables = (getattr(decoded, name) for name in Decoded.__slots__ if name != "raw")
+    tables = (getattr(decoded, name) for name in DecodedProfile.__slots__ if name != "raw")
     assert sum(table.nbytes for table in tables) <= max(FREE_BYTES, MAX_BYTES_PER_RAW_BYTE * len(data)) + 8 * 64

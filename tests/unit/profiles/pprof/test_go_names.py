@@ -6,16 +6,16 @@ import time
 
 import pytest
 
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, Profile, Sample, node_stacks
 
 GO: Labels = (("__name__", "process_cpu"), ("pyroscope_spy", "gospy"), ("service_name", "checkout"))
 
 
-def prepare(samples: list[Sample], labels: Labels = GO) -> Prepared:
+def prepare(samples: list[Sample], labels: Labels = GO) -> PreparedProfile:
     result = prepare_profile(Profile(samples).encode(), "alice", labels, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 

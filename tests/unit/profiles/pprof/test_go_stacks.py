@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.pprof.go_kernels import repair_stacks
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.cut_stacks_model import Stack, repaired
 from tests.support.profiles.listings import encode_groups
@@ -24,9 +24,9 @@ CPU: Labels = (("__name__", "process_cpu"), ("pyroscope_spy", "gospy"), ("servic
 HEAP_TYPES = (("alloc_objects", "count"), ("inuse_space", "bytes"))
 
 
-def prepare(data: bytes, labels: Labels = CPU) -> Prepared:
+def prepare(data: bytes, labels: Labels = CPU) -> PreparedProfile:
     result = prepare_profile(data, "alice", labels, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
@@ -35,7 +35,7 @@ def profile_of(stacks: list[Stack], types: tuple[tuple[str, str], ...] = (("cpu"
     return Profile(samples, types=types)
 
 
-def stored(prepared: Prepared) -> Counter[Stack]:
+def stored(prepared: PreparedProfile) -> Counter[Stack]:
     stacks = node_stacks(prepared.symbols)
     found: Counter[Stack] = Counter()
     for group in prepared.groups:

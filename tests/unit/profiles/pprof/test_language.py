@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.language import Language, language_of
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import SERIES, Profile, Sample
 
 
-def decoded(*files: str, names: tuple[str, ...] = ()) -> Decoded:
+def decoded(*files: str, names: tuple[str, ...] = ()) -> DecodedProfile:
     frames = [(f"f{row}", file, 1) for row, file in enumerate(files)] + [(name, "", 1) for name in names]
     result = decode_pprof(Profile([Sample((frame,), (1,)) for frame in frames]).encode())
-    assert isinstance(result, Decoded)
+    assert isinstance(result, DecodedProfile)
     return result
 
 
@@ -78,5 +78,5 @@ def test_real_profiles_show_theirs(name: str, language: Language, corpus_dir: Pa
     data = gunzip_bounded((corpus_dir / "pprof" / f"{name}.pb.gz").read_bytes(), 1 << 24)
     assert isinstance(data, bytes)
     result = decode_pprof(data)
-    assert isinstance(result, Decoded)
+    assert isinstance(result, DecodedProfile)
     assert language_of(result, SERIES) is language

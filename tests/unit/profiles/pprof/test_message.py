@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.strategies import DrawFn
 
 from ingest.api.proto import profile_pb2
-from ingest.profiles.pprof.decode import Decoded, decode_pprof
+from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,
@@ -158,7 +158,7 @@ def test_protobuf_reads_what_was_put_in(message: PprofMessage):
 @given(messages())
 def test_our_own_decoder_reads_what_was_put_in(message: PprofMessage):
     read = decode_pprof(encode_message(message))
-    assert isinstance(read, Decoded)
+    assert isinstance(read, DecodedProfile)
     samples = message.samples
     assert read.values.reshape(-1, len(message.sample_types)).T.tolist() == samples.values.tolist()
     assert (read.refs - 1).tolist() == samples.location.tolist()

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from tests.support.profiles.listings import collapsed
@@ -27,13 +27,13 @@ from tests.support.profiles.pprof_model import (
 MAIN, WORK = ("main", "a.go", 1), ("work", "a.go", 2)
 
 
-def prepare(data: bytes, limits: Limits = ANY_TIME, labels: Labels = SERIES) -> Prepared:
+def prepare(data: bytes, limits: Limits = ANY_TIME, labels: Labels = SERIES) -> PreparedProfile:
     result = prepare_profile(data, "alice", labels, limits, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
-def drawn(prepared: Prepared) -> dict[tuple[str, ...], int]:
+def drawn(prepared: PreparedProfile) -> dict[tuple[str, ...], int]:
     """Return the values of the first sample type by the names on their stacks, as graphs show them."""
     sums = np.zeros(prepared.symbols.node_count, np.int64)
     for group in prepared.groups:
@@ -157,7 +157,7 @@ def test_a_long_string_keeps_its_end(name: str, kept: str) -> None:
 
 
 def test_equal_frames_of_a_mapping_with_functions_merge_whatever_their_address() -> None:
-    def at(addresses: tuple[int, int], flags: bytes) -> Prepared:
+    def at(addresses: tuple[int, int], flags: bytes) -> PreparedProfile:
         mapping = message(3, number(1, 1) + number(2, 4096) + flags)
         locations = b"".join(
             message(4, number(1, 7 + row) + number(2, 1) + number(3, address) + message(4, number(1, 9) + number(2, 5)))

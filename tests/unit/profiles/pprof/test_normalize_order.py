@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.stacks.columns import ProfileGroup, Symbols
 from tests.support.profiles.listings import encode_groups
 from tests.support.profiles.pprof_model import (
@@ -47,13 +47,13 @@ profiles = st.lists(st.builds(Sample, stacks, values, labels), max_size=25).map(
 Key = tuple[tuple[tuple[str, str], ...], int, int, str]
 
 
-def prepare(data: bytes) -> Prepared:
+def prepare(data: bytes) -> PreparedProfile:
     result = prepare_profile(data, "alice", SERIES, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
-def content(prepared: Prepared) -> dict[Key, tuple[int, ...]]:
+def content(prepared: PreparedProfile) -> dict[Key, tuple[int, ...]]:
     """Return the values by labels, span id, trace id and folded stack."""
     named = node_stacks(prepared.symbols)
     sums: defaultdict[Key, tuple[int, ...]] = defaultdict(lambda: (0, 0))
@@ -87,7 +87,7 @@ def modelled(profile: Profile) -> dict[Key, tuple[int, ...]]:
     return dict(sums)
 
 
-def ids(prepared: Prepared) -> dict[tuple[tuple[str, str], ...], bytes]:
+def ids(prepared: PreparedProfile) -> dict[tuple[tuple[str, str], ...], bytes]:
     return {group.labels: group.profile_id for group in prepared.groups}
 
 
@@ -156,7 +156,7 @@ def test_an_encoded_group_is_the_same_profile_again(profile: Profile) -> None:
     named = node_stacks(prepared.symbols)
     for group in prepared.groups:
         again = prepare_profile(encode_groups(prepared.symbols, group), "alice", group.labels, ANY_TIME, NOW_NS)
-        assert isinstance(again, Prepared)
+        assert isinstance(again, PreparedProfile)
         assert [found.profile_id for found in again.groups] == [group.profile_id]
         stacks_again = node_stacks(again.symbols)
         for column in range(2):

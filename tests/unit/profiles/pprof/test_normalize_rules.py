@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from tests.support.profiles.pprof_model import (
     ANY_TIME,
     NOW_NS,
@@ -29,13 +29,13 @@ ONE = Sample((MAIN,), (1,))
 TABLE = ["", "a.py", "cpu", "main", "nanoseconds", "x"]
 
 
-def prepare(data: bytes) -> Prepared:
+def prepare(data: bytes) -> PreparedProfile:
     result = prepare_profile(data, "alice", SERIES, ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     return result
 
 
-def stored(prepared: Prepared) -> Stored:
+def stored(prepared: PreparedProfile) -> Stored:
     stacks = node_stacks(prepared.symbols)
     rows = [
         (stacks[node], tuple(values))

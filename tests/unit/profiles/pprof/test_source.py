@@ -7,7 +7,7 @@ import json
 import pytest
 
 from ingest.profiles.pprof.source import MAX_BUILD_IDS
-from ingest.profiles.prepare import Prepared, prepare_profile
+from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, message, number, packed
 
@@ -28,7 +28,7 @@ def profile(build_ids: list[str]) -> Profile:
 
 def build_ids(build_ids: list[str], labels: Labels) -> list[str]:
     result = prepare_profile(profile(build_ids).encode(), "alice", tuple(sorted((*SERIES, *labels))), ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared), result
+    assert isinstance(result, PreparedProfile), result
     assert set(labels) <= set(result.groups[0].labels)
     return [result.symbols.string(index) for index in result.symbols.mapping_build_id.tolist()[1:]]
 
@@ -63,4 +63,4 @@ def test_more_build_ids_than_a_program_has_stay() -> None:
 
 def test_a_profile_without_mappings_is_stored_as_it_is() -> None:
     result = prepare_profile(Profile([]).encode(), "alice", tuple(sorted((*SERIES, *SOURCE))), ANY_TIME, NOW_NS)
-    assert isinstance(result, Prepared)
+    assert isinstance(result, PreparedProfile)

@@ -9,19 +9,22 @@ import pytest
 
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.native_frames import name_frames_of_locations, name_frames_of_names
-from ingest.profiles.stacks.places import Frame, Place
+from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.profiles.stacks.projection import project_by_name
 from ingest.profiles.stacks.symbols import merge_profiles
 from tests.support.profiles.stack_model import Location, build_profile, plain, read_profile, with_build_id
 
 LOADED = 0x7F12_3456_0000
 KNOWN = {
-    Place("abcdef01", 0x1136, False): (Frame("add", "_Z3add", "shop.cpp", 7), Frame("total", "", "shop.cpp", 20)),
-    Place("abcdef01", 0x136, True): (Frame("offset"),),
+    CodeAddress("abcdef01", 0x1136, False): (
+        NativeFrame("add", "_Z3add", "shop.cpp", 7),
+        NativeFrame("total", "", "shop.cpp", 20),
+    ),
+    CodeAddress("abcdef01", 0x136, True): (NativeFrame("offset"),),
 }
 
 
-def frames_of(places: Sequence[Place]) -> list[tuple[Frame, ...]]:
+def frames_of(places: Sequence[CodeAddress]) -> list[tuple[NativeFrame, ...]]:
     return [KNOWN.get(place, ()) for place in places]
 
 

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.stacks.columns import Symbols, empty_symbols
-from ingest.profiles.stacks.intern_table import SymbolStoreFull
+from ingest.profiles.stacks.intern_table import SymbolStoreFullError
 from ingest.profiles.stacks.symbols import SymbolStore, merge_profiles
 from tests.bench.synthetic import synthetic_profile
 from tests.support.profiles.stack_model import (
@@ -159,7 +159,7 @@ def test_a_full_table_is_refused_and_what_was_there_stays_readable() -> None:
     store = SymbolStore(max_rows=100)
     store.merge(build_profile([(plain(*(f"f{at}" for at in range(60))), 1)]).symbols)
     before, counts = store.columns(), store.counts
-    with pytest.raises(SymbolStoreFull, match="100 rows"):
+    with pytest.raises(SymbolStoreFullError, match="100 rows"):
         store.merge(build_profile([(plain(*(f"g{at}" for at in range(60))), 1)]).symbols)
     assert store.counts == counts
     assert store.columns().strings() == before.strings()

@@ -13,9 +13,9 @@ from ingest.profiles.tenant_limits.limit_table import (
     BY_COLUMN,
     BY_OPTION,
     LIMIT_TABLE,
+    InvalidLimit,
     LimitInfo,
     LimitKind,
-    NotALimit,
     format_limit,
     parse_limit,
     what_is_wrong,
@@ -82,7 +82,7 @@ def test_what_people_write_is_read_in_the_unit_of_the_field(column: str, text: s
 )
 def test_what_cannot_be_a_limit_is_told_in_a_sentence(column: str, text: str, words: str) -> None:
     found = parse_limit(BY_COLUMN[column], text)
-    assert isinstance(found, NotALimit)
+    assert isinstance(found, InvalidLimit)
     assert words in found.message
     assert len(found.message) < 300
 
@@ -97,4 +97,4 @@ def test_what_is_formatted_is_read_back(info: LimitInfo, data: st.DataObject) ->
 @given(st.sampled_from(NUMBERS), st.text(max_size=40))
 def test_any_text_is_a_limit_within_its_bounds_or_refused(info: LimitInfo, text: str) -> None:
     found = parse_limit(info, text)
-    assert isinstance(found, NotALimit) or what_is_wrong(info, found) is None
+    assert isinstance(found, InvalidLimit) or what_is_wrong(info, found) is None

@@ -9,7 +9,7 @@ import pytest
 
 from ring.core.desc import Change, Instance, RingDesc
 from ring.core.states import ALLOWED, READ, REPORTING, WRITE, InstanceState, Operation, step
-from ring.errors import IllegalTransition
+from ring.errors import IllegalTransitionError
 from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, with_instance, without
 
 OPERATIONS = {"W": WRITE, "R": READ, "Rep": REPORTING}
@@ -53,7 +53,7 @@ def test_the_allowed_changes_are_these_and_no_others() -> None:
     pairs = {(before, after) for before in InstanceState for after in InstanceState if before is not after}
     allowed = set()
     for before, after in pairs:
-        with suppress(IllegalTransition):
+        with suppress(IllegalTransitionError):
             assert step(before, after) is after
             allowed.add((before.value[0], after.value[0]))
     assert allowed == {("P", "J"), ("J", "P"), ("J", "A"), ("P", "A"), ("A", "L")}
@@ -61,7 +61,7 @@ def test_the_allowed_changes_are_these_and_no_others() -> None:
 
 
 def test_a_refused_change_names_both_states() -> None:
-    with pytest.raises(IllegalTransition, match="from ACTIVE to JOINING is not allowed"):
+    with pytest.raises(IllegalTransitionError, match="from ACTIVE to JOINING is not allowed"):
         step(InstanceState.ACTIVE, InstanceState.JOINING)
 
 

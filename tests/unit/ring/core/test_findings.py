@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ring.core.findings import Weight, placement_findings, zones_given_up
+from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.hashring import Snapshot
-from ring.core.replication import Refusal, RingRules
+from ring.core.replication import RingRejection, RingRules
 from ring.core.states import WRITE
 from tests.support.ring.rings import NOW_MS, random_ring, snapshot
 
-I, P, N = Weight.IMPOSSIBLE, Weight.PROBLEM, Weight.NOTICE  # noqa: E741
+I, P, N = Severity.IMPOSSIBLE, Severity.PROBLEM, Severity.NOTICE  # noqa: E741
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ I, P, N = Weight.IMPOSSIBLE, Weight.PROBLEM, Weight.NOTICE  # noqa: E741
     ],
 )  # fmt: skip
 def test_each_misfit_is_a_sentence(
-    factor: int, zones: Sequence[str], aware: bool, expected: list[tuple[Weight, str]]
+    factor: int, zones: Sequence[str], aware: bool, expected: list[tuple[Severity, str]]
 ) -> None:
     found = placement_findings(RingRules(factor, aware), list(zones))
     assert [finding.weight for finding in found] == [weight for weight, _ in expected]
@@ -58,7 +58,7 @@ def test_each_misfit_is_a_sentence(
 
 def refused_share(ring: Snapshot) -> float:
     sets = ring.replica_sets(list(range(0, 2**32, 2**26)), WRITE, NOW_MS)
-    return sum(isinstance(one, Refusal) for one in sets) / len(sets)
+    return sum(isinstance(one, RingRejection) for one in sets) / len(sets)
 
 
 @given(

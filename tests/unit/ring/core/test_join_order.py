@@ -9,7 +9,7 @@ import pytest
 from ring.core import lifecycle
 from ring.core.desc import Instance, RingDesc
 from ring.core.join_order import has_joined, predecessor
-from ring.core.lifecycle import CAN_JOIN_PAUSE_MS, Membership, Plan, View
+from ring.core.lifecycle import CAN_JOIN_PAUSE_MS, InstancePlan, Membership, View
 from ring.core.states import InstanceState
 from tests.support.ring.invariants import broken_invariants
 from tests.support.ring.rings import NOW_MS, instance
@@ -21,7 +21,7 @@ A, P = InstanceState.ACTIVE, InstanceState.PENDING
 
 def waiting(joins_after: str = "i-1", **fields: object) -> Membership:
     """Return the membership of i-2 after it started at 1000 ms of its clock and found nothing."""
-    plan = Plan(
+    plan = InstancePlan(
         id="i-2",
         addr="q",
         tokens_per_instance=4,
@@ -100,5 +100,5 @@ def test_one_that_leaves_while_it_waits_never_joins() -> None:
 
 def test_one_that_finds_its_tokens_waits_for_nobody() -> None:
     found = instance("i-2", (1, 2, 3, 4))
-    plan = Plan(id="i-2", addr="q", joins_after="i-1", can_join_timeout_ms=TIMEOUT_MS)
+    plan = InstancePlan(id="i-2", addr="q", joins_after="i-1", can_join_timeout_ms=TIMEOUT_MS)
     assert lifecycle.start(plan, View(RingDesc.of([found]), NOW_MS, 1), (), 0, RNG).membership.state is A

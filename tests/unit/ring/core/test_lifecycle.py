@@ -9,7 +9,7 @@ import pytest
 
 from ring.core import lifecycle
 from ring.core.desc import Instance, RingDesc
-from ring.core.lifecycle import Membership, Plan, Publish, Remove, SaveTokens, Step, View
+from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveTokens, Step, View
 from ring.core.states import InstanceState
 from tests.support.ring.invariants import broken_invariants
 from tests.support.ring.rings import NOW_MS, instance
@@ -18,8 +18,8 @@ RNG = random.Random(1)
 A, P, J, L = InstanceState.ACTIVE, InstanceState.PENDING, InstanceState.JOINING, InstanceState.LEAVING
 
 
-def plan(**fields: object) -> Plan:
-    return Plan(**{"id": "me", "addr": "queue.me", "zone": "z", "tokens_per_instance": 4, **fields})  # type: ignore[arg-type]
+def plan(**fields: object) -> InstancePlan:
+    return InstancePlan(**{"id": "me", "addr": "queue.me", "zone": "z", "tokens_per_instance": 4, **fields})  # type: ignore[arg-type]
 
 
 def view(*entries: Instance, revision: int = 7) -> View:

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from ring.core import lifecycle
 from ring.core.desc import Instance, RingDesc
-from ring.core.lifecycle import Membership, Plan, Publish, Remove, SaveTokens, Step, View
+from ring.core.lifecycle import InstancePlan, Membership, Publish, Remove, SaveTokens, Step, View
 from ring.core.states import ALLOWED, RESUMED, InstanceState
 from ring.core.tokens import attributed_tokens
 from tests.support.ring.invariants import broken_invariants
@@ -90,7 +90,7 @@ class Life(RuleBasedStateMachine):
         self, data: st.DataObject, observe: int, wait: int, lost: int | None, moves: list[tuple[str, int | None, int]]
     ) -> None:
         name = data.draw(st.sampled_from([name for name in "abc" if name not in self.members]))
-        made = Plan(
+        made = InstancePlan(
             id=name,
             addr=f"queue.{name}",
             zone="z",

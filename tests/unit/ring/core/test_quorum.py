@@ -6,29 +6,29 @@ from itertools import product
 
 import pytest
 
-from ring.core.quorum import KeyTracker, Verdict
-from ring.core.replication import Refusal, min_success, quorum_set
+from ring.core.quorum import KeyTracker, QuorumOutcome
+from ring.core.replication import RingRejection, min_success, quorum_set
 from tests.support.ring.rings import instance
 
 OK, CLIENT, SERVER = "ok", "client", "server"
 
 
-def feed(tracker: KeyTracker, outcomes: tuple[str, ...]) -> list[Verdict]:
+def feed(tracker: KeyTracker, outcomes: tuple[str, ...]) -> list[QuorumOutcome]:
     return [tracker.record(outcome == OK, outcome == CLIENT) for outcome in outcomes]
 
 
-def naive(outcomes: tuple[str, ...], max_errors: int) -> Verdict:
+def naive(outcomes: tuple[str, ...], max_errors: int) -> QuorumOutcome:
     """The verdict after these answers of ``replicas``, from the counts of the shortest prefix that decides."""
     replicas = len(outcomes)
     for length in range(1, replicas + 1):
         seen = outcomes[:length]
         if seen.count(OK) >= replicas - max_errors:
-            return Verdict.OK
+            return QuorumOutcome.OK
         if seen.count(CLIENT) > max_errors:
-            return Verdict.FAILED_CLIENT
+            return QuorumOutcome.FAILED_CLIENT
         if seen.count(SERVER) > max_errors:
-            return Verdict.FAILED_SERVER
-    return Verdict.FAILED_SERVER
+            return QuorumOutcome.FAILED_SERVER
+    return QuorumOutcome.FAILED_SERVER
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 4, 5])
@@ -37,29 +37,31 @@ def test_every_order_of_every_outcome_equals_the_naive_count(replicas: int) -> N
         for outcomes in product((OK, CLIENT, SERVER), repeat=replicas):
             verdicts = feed(KeyTracker(replicas, max_errors), outcomes)
             assert verdicts[-1] is naive(outcomes, max_errors), outcomes
-            decided = [verdict for verdict in verdicts if verdict is not Verdict.PENDING]
+            decided = [verdict for verdict in verdicts if verdict is not QuorumOutcome.PENDING]
             assert len(set(decided)) == 1, "a verdict is final"
-            assert (verdicts[-1] is Verdict.OK) == (outcomes.count(OK) >= replicas - max_errors)
+            assert (verdicts[-1] is QuorumOutcome.OK) == (outcomes.count(OK) >= replicas - max_errors)
 
 
 @pytest.mark.parametrize(
     ("outcomes", "answers_needed", "verdict"),
     [
-        pytest.param((OK, OK, SERVER), 2, Verdict.OK, id="the third answer is not awaited"),
-        pytest.param((SERVER, OK, OK), 3, Verdict.OK, id="one failed replica fails nothing"),
-        pytest.param((CLIENT, OK, OK), 3, Verdict.OK, id="one replica that refuses refuses nothing"),
-        pytest.param((CLIENT, CLIENT, OK), 2, Verdict.FAILED_CLIENT, id="a quorum refuses"),
-        pytest.param((SERVER, SERVER, OK), 2, Verdict.FAILED_SERVER, id="a quorum fails"),
-        pytest.param((CLIENT, SERVER, CLIENT), 3, Verdict.FAILED_CLIENT, id="two refusals around a failure"),
-        pytest.param((CLIENT, SERVER, SERVER), 3, Verdict.FAILED_SERVER, id="two failures after a refusal"),
-        pytest.param((CLIENT, SERVER, OK), 3, Verdict.FAILED_SERVER, id="neither family alone: worth another try"),
-        pytest.param((OK, CLIENT, SERVER), 3, Verdict.FAILED_SERVER, id="one success is no quorum"),
+        pytest.param((OK, OK, SERVER), 2, QuorumOutcome.OK, id="the third answer is not awaited"),
+        pytest.param((SERVER, OK, OK), 3, QuorumOutcome.OK, id="one failed replica fails nothing"),
+        pytest.param((CLIENT, OK, OK), 3, QuorumOutcome.OK, id="one replica that refuses refuses nothing"),
+        pytest.param((CLIENT, CLIENT, OK), 2, QuorumOutcome.FAILED_CLIENT, id="a quorum refuses"),
+        pytest.param((SERVER, SERVER, OK), 2, QuorumOutcome.FAILED_SERVER, id="a quorum fails"),
+        pytest.param((CLIENT, SERVER, CLIENT), 3, QuorumOutcome.FAILED_CLIENT, id="two refusals around a failure"),
+        pytest.param((CLIENT, SERVER, SERVER), 3, QuorumOutcome.FAILED_SERVER, id="two failures after a refusal"),
+        pytest.param(
+            (CLIENT, SERVER, OK), 3, QuorumOutcome.FAILED_SERVER, id="neither family alone: worth another try"
+        ),
+        pytest.param((OK, CLIENT, SERVER), 3, QuorumOutcome.FAILED_SERVER, id="one success is no quorum"),
     ],
 )
-def test_three_replicas(outcomes: tuple[str, ...], answers_needed: int, verdict: Verdict) -> None:
+def test_three_replicas(outcomes: tuple[str, ...], answers_needed: int, verdict: QuorumOutcome) -> None:
     verdicts = feed(KeyTracker(3, 1), outcomes)
     assert verdicts.index(verdict) + 1 == answers_needed
-    assert verdicts[: answers_needed - 1] == [Verdict.PENDING] * (answers_needed - 1)
+    assert verdicts[: answers_needed - 1] == [QuorumOutcome.PENDING] * (answers_needed - 1)
 
 
 @pytest.mark.parametrize("factor", [1, 2, 3, 4, 5])
@@ -72,21 +74,21 @@ def test_with_every_factor_and_extended_set_a_success_needs_a_majority_of_the_se
     walked = [instance(f"i{number}") for number in range(size)]
     for healthy in range(size + 1):
         found = quorum_set(walked, [number < healthy for number in range(size)], factor, False)
-        assert isinstance(found, Refusal) == (healthy < majority)
-        if isinstance(found, Refusal):
+        assert isinstance(found, RingRejection) == (healthy < majority)
+        if isinstance(found, RingRejection):
             continue
         assert found.min_success == min_success(factor, size) == majority
         for outcomes in product((OK, CLIENT, SERVER), repeat=healthy):
             verdict = feed(KeyTracker(healthy, found.max_errors), outcomes)[-1]
-            assert (verdict is Verdict.OK) == (outcomes.count(OK) >= majority), outcomes
-            assert verdict is not Verdict.PENDING
+            assert (verdict is QuorumOutcome.OK) == (outcomes.count(OK) >= majority), outcomes
+            assert verdict is not QuorumOutcome.PENDING
             refused = outcomes.count(CLIENT) > found.max_errors
-            assert refused or verdict is not Verdict.FAILED_CLIENT, "refused only if that many replicas refuse"
+            assert refused or verdict is not QuorumOutcome.FAILED_CLIENT, "refused only if that many replicas refuse"
 
 
 def test_without_tolerance_the_first_error_decides() -> None:
-    assert feed(KeyTracker(2, 0), (OK, SERVER)) == [Verdict.PENDING, Verdict.FAILED_SERVER]
-    assert feed(KeyTracker(2, 0), (CLIENT,)) == [Verdict.FAILED_CLIENT]
+    assert feed(KeyTracker(2, 0), (OK, SERVER)) == [QuorumOutcome.PENDING, QuorumOutcome.FAILED_SERVER]
+    assert feed(KeyTracker(2, 0), (CLIENT,)) == [QuorumOutcome.FAILED_CLIENT]
 
 
 @pytest.mark.parametrize(("replicas", "max_errors"), [(3, 3), (0, 0), (1, -1)])

@@ -14,9 +14,9 @@ from ring.core.desc import RingDesc
 from ring.core.hashring import Snapshot
 from ring.core.replication import (
     EMPTY_RING,
-    Refusal,
-    RefusalKind,
+    RejectionKind,
     ReplicaSet,
+    RingRejection,
     nothing_is_lost,
     quorum_set,
 )
@@ -28,9 +28,9 @@ from tests.support.ring.rings import NOW_MS, TIMEOUT_MS, instance, random_ring, 
 KEYS = np.random.default_rng(7).integers(0, RING_SIZE, 500).astype(np.uint32)
 
 
-def outcome(found: ReplicaSet | Refusal) -> tuple[int, int] | str:
+def outcome(found: ReplicaSet | RingRejection) -> tuple[int, int] | str:
     """Return (size, max errors), or the kind of refusal."""
-    return found.kind.name if isinstance(found, Refusal) else (len(found.instances), found.max_errors)
+    return found.kind.name if isinstance(found, RingRejection) else (len(found.instances), found.max_errors)
 
 
 @pytest.mark.parametrize(
@@ -69,13 +69,13 @@ def test_a_majority_has_to_be_alive(factor: int, health: str, expected: tuple[in
 def test_a_refusal_counts_what_was_needed_and_what_was_found(factor: int, health: str, needed: int, found: str) -> None:
     walked = [instance(f"i{n}") for n in range(len(health))]
     refusal = quorum_set(walked, [sign == "+" for sign in health], factor, False)
-    assert isinstance(refusal, Refusal)
+    assert isinstance(refusal, RingRejection)
     assert refusal.message == f"At least {needed} healthy instances are needed, {found}."
 
 
 def test_a_refusal_says_what_was_needed_what_was_found_and_who_is_unhealthy() -> None:
     found = snapshot(spaced("ASS")).replica_sets([5], WRITE, NOW_MS)[0]
-    assert isinstance(found, Refusal)
+    assert isinstance(found, RingRejection)
     assert found.message == "At least 2 healthy instances are needed, only 1 found; unhealthy: i1, i2."
     assert found.unhealthy == ("i1", "i2")
 
@@ -132,7 +132,7 @@ def test_an_empty_ring_refuses_every_key_and_says_so() -> None:
         assert ring.replica_sets(KEYS[:3], WRITE, NOW_MS) == [EMPTY_RING] * 3
         sets, which = ring.divide(KEYS[:3], WRITE, NOW_MS)
         assert (sets, which.tolist()) == ([EMPTY_RING], [0, 0, 0])
-        assert EMPTY_RING.kind is RefusalKind.EMPTY_RING
+        assert EMPTY_RING.kind is RejectionKind.EMPTY_RING
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_every_key_has_its_copies_in_different_zones(
 
 def test_one_zone_cannot_hold_three_copies_when_zones_count() -> None:
     found = snapshot(random_ring(16, "a"), 3, True).replica_sets([9], WRITE, NOW_MS)[0]
-    assert isinstance(found, Refusal)
+    assert isinstance(found, RingRejection)
     assert found.message.startswith("At least 2 healthy instances in different zones are needed, only 1 found")
 
 

@@ -16,13 +16,13 @@ from ingest.distributor.types import Outcome
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import decode_record, iter_records
-from ingest.querier.gather import Gathered, Gatherer
+from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import CanDoWithout, ReadSet
 from ingest.querier.types import MissingSource
 from ingest.reading.answer import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.storage.head.head import Head
-from ring.core.replication import Refusal
+from ring.core.replication import RingRejection
 from ring.core.states import WRITE
 from ring.core.tokens import token_for
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot
@@ -48,10 +48,10 @@ class Cluster:
         result = self._ingesters.push(*(one_series(number) for number in range(first, first + SERIES)))
         return Counter(item.outcome for item in result.items)
 
-    def query(self) -> Gathered:
+    def query(self) -> FanoutResult:
         """Read everything."""
         request = ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 2**62)
-        return Gatherer(self, self, self, 1.0, max_blocks=10).rows(request, 0)
+        return QueryFanout(self, self, self, 1.0, max_blocks=10).rows(request, 0)
 
     def close(self) -> None:
         self._ingesters.batcher.close()
@@ -74,7 +74,9 @@ class Cluster:
     def _place(self, placement: str) -> ReplicaSet | NoReplicaSet:
         members = [instance(one.id, one.tokens, "S" if one.id in self.dead else "A", ZONES[one.id]) for one in MEMBERS]
         found = snapshot(members, 3, zones=True).replica_sets([token_for(TENANT, placement)], WRITE, NOW_MS)[0]
-        return NoReplicaSet(found.message) if isinstance(found, Refusal) else ReplicaSet(found.ids, found.max_errors)
+        return (
+            NoReplicaSet(found.message) if isinstance(found, RingRejection) else ReplicaSet(found.ids, found.max_errors)
+        )
 
     def _store(self, batch: Batch, name: str) -> AckCode | None:
         if name in self.dead:

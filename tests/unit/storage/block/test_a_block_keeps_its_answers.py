@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.reading.answer import answer
 from ingest.reading.blocks import answer_from_blocks
 from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.reading.samples import OF_SAMPLES
-from ingest.storage.block.kept_answers import KeptAnswers
+from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.deletions import Deletion
 from tests.support.storage.merging import block_of
@@ -26,7 +26,7 @@ DIFFERENCES: list[dict[str, object]] = [
     {"start_ns": 20, "end_ns": 90},
     {"deleted": [Deletion(EVEN, 10, 50)]},
     {"by_name": False},
-    {"choice": SampleChoice(call_site=("main", "f1"))},
+    {"choice": SampleFilter(call_site=("main", "f1"))},
     {"labels": ["service_name"]},
     {"functions": True},
 ]
@@ -114,7 +114,7 @@ def test_what_moves_with_the_clock_leaves_no_answer_each_time(blocks: list[Block
 
 
 def test_kept_answers_take_no_more_than_they_may_and_the_least_recently_used_go_first() -> None:
-    kept = KeptAnswers(3000)
+    kept = BlockResultCache(3000)
     for name in (b"a", b"b"):
         kept.put(name, bytes(1000))
     kept.get(b"a")

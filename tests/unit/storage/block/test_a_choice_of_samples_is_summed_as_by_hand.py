@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleChoice
+from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -32,7 +32,7 @@ _groups = st.builds(
     st.lists(_samples, min_size=1, max_size=5),
 )
 _choices = st.builds(
-    SampleChoice,
+    SampleFilter,
     spans=st.sampled_from([(), (1,), (1, 3), (9,)]),
     traces=st.sampled_from([(), (TRACES[1],), tuple(sorted(TRACES)), (b"x" * 16,)]),
     call_site=st.sampled_from([(), ("main",), ("main", "in"), ("main", "work"), ("absent",)]),
@@ -51,7 +51,7 @@ def parts_of(groups: list[Group], directory: Path) -> tuple[Model, list[Part]]:
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(_groups, max_size=5), _choices)
 def test_head_and_block_sum_what_is_chosen(
-    tmp_path_factory: pytest.TempPathFactory, groups: list[Group], choice: SampleChoice
+    tmp_path_factory: pytest.TempPathFactory, groups: list[Group], choice: SampleFilter
 ) -> None:
     model, parts = parts_of(groups, tmp_path_factory.mktemp("blocks"))
     assert {part.sample_count for part in parts} == {sum(map(len, model.rows.values()))}
@@ -74,11 +74,11 @@ def test_head_and_block_sum_what_is_chosen(
         assert spans_of(part, rows, choice) == spans_by_hand(listed, chosen)
 
 
-def read_profile_by_name(part: Part, rows: np.ndarray, choice: SampleChoice) -> dict[tuple[str, ...], int]:
+def read_profile_by_name(part: Part, rows: np.ndarray, choice: SampleFilter) -> dict[tuple[str, ...], int]:
     return by_names(read_profile(part.merge(rows, by_name=True, choice=choice)))
 
 
-def spans_of(part: Part, rows: np.ndarray, choice: SampleChoice) -> dict[tuple[int, int], int]:
+def spans_of(part: Part, rows: np.ndarray, choice: SampleFilter) -> dict[tuple[int, int], int]:
     found: dict[tuple[int, int], int] = {}
     for some in part.span_totals(rows, choice):
         assert len(some.trace) == len(some.span)
@@ -101,8 +101,8 @@ def test_without_any_span_a_span_selects_nothing(tmp_path: Path) -> None:
     _, parts = parts_of([Group((Sample(plain("main"), (1, 2)),))], tmp_path)
     for part in parts:
         rows = part.rows(part.select_series(()), *ALWAYS).row_index
-        assert part.merge(rows, by_name=True, choice=SampleChoice(spans=(1,))).node_self.sum() == 0
-        assert part.row_totals(rows, SampleChoice(spans=(1,))).tolist() == [0, 0]
+        assert part.merge(rows, by_name=True, choice=SampleFilter(spans=(1,))).node_self.sum() == 0
+        assert part.row_totals(rows, SampleFilter(spans=(1,))).tolist() == [0, 0]
         assert sum(len(some.row) for some in part.span_totals(rows, EVERY_SAMPLE)) == 0
 
 
@@ -111,7 +111,7 @@ def test_stacks_are_cut_before_they_are_named(tmp_path: Path) -> None:
     for part in parts:
         rows = part.rows(part.select_series(()), *ALWAYS).row_index
         # Two locations of the one are three frames, and two frames of the other are left.
-        names = read_profile_by_name(part, rows, SampleChoice(keep_locations=2))
+        names = read_profile_by_name(part, rows, SampleFilter(keep_locations=2))
         assert names == {("main", "in", "work"): 1, ("in", "work"): 2}
 
 
@@ -120,4 +120,4 @@ def test_stacks_without_a_function_are_summed_up_at_the_root(tmp_path: Path) -> 
     _, parts = parts_of([Group(samples)], tmp_path)
     for part in parts:
         rows = part.rows(part.select_series(()), *ALWAYS).row_index
-        assert read_profile_by_name(part, rows, SampleChoice(function="in")) == {("main", "in", "work"): 1, (): 5}
+        assert read_profile_by_name(part, rows, SampleFilter(function="in")) == {("main", "in", "work"): 1, (): 5}

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher
 from ingest.storage.block import writer
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -36,7 +36,7 @@ def test_damage_of_other_row_groups_is_not_met(block: Block) -> None:
     """Service 0 has the first ten rows: groups 0, 1 and half of 2."""
     damage_pages(block, "profiles.parquet", list(range(3, SERVICES * PROFILES // 4)))
     assert len(read_stacks(block, [Matcher("service_name", "=", "s0")])) == PROFILES
-    with pytest.raises(BlockDamaged):
+    with pytest.raises(BlockDamagedError):
         read_rows(block, [Matcher("service_name", "=", "s5")])
 
 
@@ -45,7 +45,7 @@ def test_damage_of_other_times_is_not_met(block: Block) -> None:
     damage_pages(block, "profiles.parquet", [1])
     service = [Matcher("service_name", "=", "s0")]
     assert len(read_stacks(block, service, 0, 4)) == 4
-    with pytest.raises(BlockDamaged):
+    with pytest.raises(BlockDamagedError):
         read_rows(block, service, 0, 5)
 
 

@@ -1,4 +1,6 @@
-"""A damaged block raises BlockDamaged naming the file; it never gives a wrong answer and never another exception."""
+"""A damaged block raises BlockDamagedError naming the file; it never gives a wrong answer and never another
+exception.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from typing import Any
 import pytest
 
 from ingest.storage.block import meta
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import FORMATS, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
@@ -126,7 +128,7 @@ DAMAGES = [
 @pytest.mark.parametrize(("damage", "file", "why"), DAMAGES)
 def test_damage_names_the_file_and_the_reason(block: Path, damage: Callable[[Path], None], file: str, why: str) -> None:
     damage(block)
-    with pytest.raises(BlockDamaged) as caught:
+    with pytest.raises(BlockDamagedError) as caught:
         read_all(block)
     assert (caught.value.block, caught.value.file) == (ULID, file)
     assert why in caught.value.why
@@ -145,7 +147,7 @@ def test_a_flipped_byte_is_told_or_changes_no_answer(written: Path, block: Path,
         (block / path).write_bytes(damaged)
         try:
             assert read_all(block) == expected, f"byte {position} of {path} changed the answer"
-        except BlockDamaged:
+        except BlockDamagedError:
             told += 1
     assert told >= 20
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -38,7 +38,7 @@ def head_of(trace: int) -> Head:
 
 def of_trace(part: Part, trace: int) -> dict[tuple[str, ...], int]:
     rows = part.rows(part.select_series(()), *ALWAYS).row_index
-    choice = SampleChoice(traces=(trace.to_bytes(16, "big"),))
+    choice = SampleFilter(traces=(trace.to_bytes(16, "big"),))
     return read_names(part.merge(rows, by_name=True, choice=choice))
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from ingest.storage.block.shipper import ASKED_BYTES, Meta, Shipped, block_key, ship_block
+from ingest.storage.block.shipper import ASKED_BYTES, Meta, UploadStats, block_key, ship_block
 from ingest.storage.files.bucket import LocalBucket
-from ingest.storage.files.errors import AccessRefused, BlockIncomplete, BucketError
+from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError, BucketError
 from tests.support.storage.memory_bucket import MemoryBucket
 
 BLOCK_ID = "01JD0000000000000000000000"
@@ -47,14 +47,14 @@ def test_data_files_go_first_then_the_meta_and_then_the_block_is_made_visible(bl
     shipped = ship_block(block, bucket, PREFIX, lambda meta: steps.append(f"visible {meta['id']}"))
     assert steps == [*KEYS, META_KEY, f"visible {BLOCK_ID}"]
     assert bucket.objects == whole(block)
-    assert shipped == Shipped(4, sum(map(len, whole(block).values())), 0)
+    assert shipped == UploadStats(4, sum(map(len, whole(block).values())), 0)
 
 
 def test_a_block_that_is_in_the_bucket_is_not_uploaded_again_but_made_visible_again(block: Path) -> None:
     bucket = MemoryBucket()
     ship_block(block, bucket, PREFIX, lambda meta: None)
     seen: list[Meta] = []
-    assert ship_block(block, bucket, PREFIX, seen.append) == Shipped(0, 0, 4)
+    assert ship_block(block, bucket, PREFIX, seen.append) == UploadStats(0, 0, 4)
     assert seen == [json.loads((block / "meta.json").read_text())]
 
 
@@ -169,13 +169,13 @@ def test_who_may_not_learn_what_is_there_uploads_all_the_same_and_who_may_not_wr
 
     def refuse(operation: str, key: str) -> None:
         if operation in refused:
-            raise AccessRefused(f"{operation} of {key}")
+            raise AccessDeniedError(f"{operation} of {key}")
 
     bucket = MemoryBucket(before=refuse)
     assert ship_block(block, bucket, PREFIX, lambda meta: None).objects_put == 4
     assert bucket.objects == whole(block)
     refused.add("put")
-    with pytest.raises(AccessRefused, match="put of"):
+    with pytest.raises(AccessDeniedError, match="put of"):
         ship_block(block, bucket, PREFIX, lambda meta: pytest.fail("visible"))
 
 
@@ -202,7 +202,7 @@ def test_a_local_block_that_is_not_what_its_meta_says_is_not_uploaded(
 ) -> None:
     damage(block)
     bucket = MemoryBucket()
-    with pytest.raises(BlockIncomplete):
+    with pytest.raises(BlockIncompleteError):
         ship_block(block, bucket, PREFIX, lambda meta: pytest.fail("visible"))
     assert bucket.objects == {}
 

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.storage.files.bucket import Bucket, LocalBucket, check_key
-from ingest.storage.files.errors import BucketError, InvalidKey, NotFound
+from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
 from tests.support.storage.memory_bucket import MemoryBucket
 
 
@@ -45,7 +45,7 @@ def test_what_is_not_there_is_not_found(bucket: Bucket, key: str, tmp_path: Path
     bucket.put("t/1/a", b"x")
     assert not bucket.exists(key)
     for read in (bucket.get, bucket.size, lambda key: bucket.download(key, tmp_path / "out")):
-        with pytest.raises(NotFound) as caught:
+        with pytest.raises(ObjectNotFoundError) as caught:
             read(key)
         assert not caught.value.transient
     assert not (tmp_path / "out").exists()
@@ -90,14 +90,14 @@ def test_a_key_that_could_leave_its_place_is_refused(bucket: Bucket, key: str, t
         lambda: bucket.delete(key),
         lambda: bucket.download(key, tmp_path / "out"),
     ):
-        with pytest.raises(InvalidKey):
+        with pytest.raises(InvalidKeyError):
             call()
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_prefix_cannot_lead_outside(bucket: Bucket) -> None:
     for prefix in ("../", "a/../../", "/etc/"):
-        with pytest.raises(InvalidKey):
+        with pytest.raises(InvalidKeyError):
             list(bucket.list(prefix))
 
 
@@ -121,7 +121,7 @@ def test_the_folder_behaves_like_the_dictionary(
     for bucket in (local, memory):
         try:
             outcomes.append(list(bucket.list(prefix)))
-        except InvalidKey:
+        except InvalidKeyError:
             outcomes.append(["refused"])
     assert outcomes[0] == outcomes[1]
 
@@ -133,7 +133,7 @@ def test_keys_are_checked_the_same_way_for_every_bucket() -> None:
 def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
     with pytest.raises((BucketError, FileNotFoundError)) as caught:
         bucket.put("t/a", tmp_path / "absent")
-    assert not isinstance(caught.value, NotFound)
+    assert not isinstance(caught.value, ObjectNotFoundError)
     assert list(bucket.list("")) == []
 
 
@@ -168,7 +168,7 @@ def test_a_put_that_fails_leaves_nothing(tmp_path: Path) -> None:
         with pytest.raises(BucketError) as caught:
             bucket.put(key, b"y")
         assert not caught.value.transient
-        assert not isinstance(caught.value, NotFound)
+        assert not isinstance(caught.value, ObjectNotFoundError)
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["a", "file", "t"]
 
 

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from ingest.storage.head.head import Head
-from ingest.storage.head.states import ALLOWED, HeadState, IllegalTransition, Move, step
+from ingest.storage.head.states import ALLOWED, HeadState, HeadTransition, HeadTransitionError, step
 from tests.support.storage.pushes import Group, push, read_rows, samples
 
 WAY = [HeadState.SEALED, HeadState.WRITTEN, HeadState.UPLOADED, HeadState.EVICTED]
@@ -27,7 +27,7 @@ def test_only_the_five_listed_moves_are_legal(state: HeadState, to: HeadState) -
     if (state, to) in LEGAL:
         assert step(state, to) is to
     else:
-        with pytest.raises(IllegalTransition, match=f"a head that is {state} cannot become {to}"):
+        with pytest.raises(HeadTransitionError, match=f"a head that is {state} cannot become {to}"):
             step(state, to)
 
 
@@ -36,9 +36,9 @@ def test_every_state_has_a_line_in_the_table() -> None:
 
 
 def test_an_illegal_move_tells_what_happened_before() -> None:
-    story = [Move(5, HeadState.OPEN, "created"), Move(7, HeadState.SEALED, "older than an hour")]
+    story = [HeadTransition(5, HeadState.OPEN, "created"), HeadTransition(7, HeadState.SEALED, "older than an hour")]
     with pytest.raises(
-        IllegalTransition, match=r"open at 5 ns \(created\), then sealed at 7 ns \(older than an hour\)"
+        HeadTransitionError, match=r"open at 5 ns \(created\), then sealed at 7 ns \(older than an hour\)"
     ):
         step(HeadState.SEALED, HeadState.OPEN, story)
 
@@ -66,6 +66,6 @@ def test_a_view_taken_before_eviction_goes_on_answering() -> None:
 def test_a_sealed_head_takes_no_more_pushes() -> None:
     head = Head("01J", "team-a", "ingester-1", 0)
     head.advance(HeadState.SEALED, 1, "size")
-    with pytest.raises(IllegalTransition, match="sealed at 1 ns"):
+    with pytest.raises(HeadTransitionError, match="sealed at 1 ns"):
         head.append(push(Group(samples(main=1))))
     assert head.row_count == 0

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.labels.selector import Matcher
 from ingest.storage.block import symbol_groups, writer
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import HOUR_NS, compact
 from tests.support.profiles.stack_model import plain
@@ -57,7 +57,7 @@ def test_damage_of_the_symbols_of_another_service_is_not_met(block: Block, file:
     damage_pages(block, file, [groups - 1])
     for service in SERVICES[:-1]:
         assert by_names(read_stacks(block, of(service))) == expected(service)
-    with pytest.raises(BlockDamaged, match=file):
+    with pytest.raises(BlockDamagedError, match=file):
         read_stacks(block, of(SERVICES[-1]))
 
 

@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 
 from ingest.storage.block import writer
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.bounds import BOUNDS
 from ingest.storage.merge.compact import HOUR_NS, compact
-from ingest.storage.merge.errors import CompactionTooLarge, CompactionWrong
+from ingest.storage.merge.errors import CompactionMismatchError, CompactionTooLargeError
 from ingest.storage.merge.merged import MergedContent
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.faulty_files import FaultyFiles
@@ -52,7 +52,7 @@ def test_a_block_that_does_not_fit_is_refused_before_any_of_its_data_is_read(
 
     for name in ("_load_series", "_row_columns", "symbols"):
         monkeypatch.setattr(Block, name, read)
-    with pytest.raises(CompactionTooLarge, match=why) as refused:
+    with pytest.raises(CompactionTooLargeError, match=why) as refused:
         compact(blocks[::-1], HOUR_NS, tmp_path / "out", ulids(), bounds=replace(BOUNDS, **{bound: most}))
     assert refused.value.block == LARGE
     assert not (tmp_path / "out").exists()
@@ -64,7 +64,7 @@ def test_more_than_fits_at_one_moment_of_one_service_is_refused(
     monkeypatch.setattr(writer, "ROW_GROUP_ROWS", 10)
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
-    with pytest.raises(CompactionTooLarge, match="more than 17 rows at one timestamp of one service") as refused:
+    with pytest.raises(CompactionTooLargeError, match="more than 17 rows at one timestamp of one service") as refused:
         compact([block], HOUR_NS, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
     assert refused.value.block == LARGE
 
@@ -97,7 +97,7 @@ def test_damage_in_a_source_is_told_by_its_name(blocks: list[Block], tmp_path: P
     data = bytearray(path.read_bytes())
     data[60] ^= 0xFF  # in the first page or its header
     path.write_bytes(data)
-    with pytest.raises(BlockDamaged) as damaged:
+    with pytest.raises(BlockDamagedError) as damaged:
         compact(blocks, HOUR_NS, tmp_path / "out", ulids())
     assert damaged.value.block == LARGE
     assert left(tmp_path) == []
@@ -137,15 +137,15 @@ def test_an_output_that_differs_from_the_sources_is_noticed_and_removed(
         monkeypatch.setattr(MergedContent, "__init__", made_wrong)
 
     spoil("total", 1)
-    with pytest.raises(CompactionWrong, match="do not sum to total_value"):
+    with pytest.raises(CompactionMismatchError, match="do not sum to total_value"):
         compact(blocks, HOUR_NS, tmp_path / "out", ulids())
     monkeypatch.undo()
     spoil("id_lo", np.uint64(1))
-    with pytest.raises(CompactionWrong, match="do not hold what their sources do"):
+    with pytest.raises(CompactionMismatchError, match="do not hold what their sources do"):
         compact(blocks, HOUR_NS, tmp_path / "out", ulids())
     monkeypatch.undo()
     monkeypatch.setattr("ingest.storage.merge.compact.windows_of", lambda *_: [0, 1])
-    with pytest.raises(CompactionWrong, match=f"of 40 rows of {LARGE} read"):
+    with pytest.raises(CompactionMismatchError, match=f"of 40 rows of {LARGE} read"):
         compact(blocks, HOUR_NS, tmp_path / "out", ulids())
     assert left(tmp_path) == []
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.profiles.stacks.projection import function_names
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
@@ -30,7 +30,7 @@ def head_of(ulid: str, address: int) -> Head:
 
 def names(part: Part) -> set[str]:
     rows = part.rows(part.select_series(()), *ALWAYS)
-    return set(function_names(part.merge(rows.row_index, True, SampleChoice(keep_places=True)).symbols))
+    return set(function_names(part.merge(rows.row_index, True, SampleFilter(keep_places=True)).symbols))
 
 
 def test_head_block_and_merged_block_tell_the_same_places(tmp_path: Path) -> None:

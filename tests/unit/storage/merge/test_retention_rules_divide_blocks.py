@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
@@ -56,5 +56,5 @@ def test_only_a_block_with_a_rule_needs_a_reader_that_knows_rules(tmp_path: Path
     for meta in metas:
         assert BlockMeta.from_json(meta.to_json(), meta.ulid) == meta
         wrong = msgspec.structs.replace(meta, version=4 - meta.version).to_json()
-        with pytest.raises(BlockDamaged, match="with retention_rule"):
+        with pytest.raises(BlockDamagedError, match="with retention_rule"):
             BlockMeta.from_json(wrong, meta.ulid)

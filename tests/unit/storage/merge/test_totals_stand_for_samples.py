@@ -9,9 +9,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import SampleChoice
+from ingest.profiles.sample_choice import SampleFilter
 from ingest.storage.block import stack_totals, symbol_groups
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.merge.compact import HOUR_NS, compact
@@ -69,7 +69,7 @@ def test_any_question_is_answered_as_from_the_samples(block: Block) -> None:
 
 def test_spans_are_chosen_from_the_samples(block: Block) -> None:
     rows = block.rows(block.select_series([Matcher("service_name", "=", "s1")]), 0, PROFILES)
-    found = read_names(block.merge(rows.row_index, by_name=True, choice=SampleChoice(spans=(1,))))
+    found = read_names(block.merge(rows.row_index, by_name=True, choice=SampleFilter(spans=(1,))))
     assert found == expected([number for number in range(PROFILES) if number % 3 == 1 and number % 2])
 
 
@@ -78,7 +78,7 @@ def test_samples_are_not_read_where_all_of_a_service_is_asked_for(block: Block) 
     damage_pages(block, "profiles.parquet", range(groups), but=("series_index", "time_ns", "profile_id", "total_value"))
     service = [Matcher("service_name", "=", "s2")]
     assert by_names(read_stacks(block, service)) == expected(list(range(2, PROFILES, 3)))
-    with pytest.raises(BlockDamaged):
+    with pytest.raises(BlockDamagedError):
         read_stacks(block, service, 0, PROFILES - 2)
 
 
@@ -92,7 +92,7 @@ def test_wrong_totals_are_found_by_a_check(block: Block, monkeypatch: pytest.Mon
     )
     identity = BlockIdentity("01J9", block.tenant, "(compacted)", 0, level=2)
     write_block(block.content(), identity, tmp_path)
-    with pytest.raises(BlockDamaged, match="totals"):
+    with pytest.raises(BlockDamagedError, match="totals"):
         check_block(Block.open(tmp_path / "01J9"))
 
 

@@ -14,8 +14,8 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.reading import samples as reading
 from ingest.reading.messages import ReadOp, ReadRequest, decode_reply, encode_reply
-from ingest.reading.samples import AskerTooOld, answer_samples, decoded
-from ingest.storage.block.errors import BlockDamaged
+from ingest.reading.samples import CallerTooOldError, answer_samples, decoded
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge import samples as merge
@@ -96,7 +96,7 @@ def test_an_asker_that_knows_none_gets_floats_or_an_error_and_buckets_count_as_s
     old = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json([Matcher("__name__", "!=", "")]), 0, 10**9)
     new = msgspec.structs.replace(old, takes_histograms=True, takes_packed=True)
     assert spelled_kinds(map(decoded, decode_reply(encode_reply(answer_samples(new, [head, head], []))).samples)) == ALL
-    with pytest.raises(AskerTooOld):
+    with pytest.raises(CallerTooOldError):
         answer_samples(old, [head], [])
     of_floats = msgspec.structs.replace(old, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
     assert spelled_kinds(map(decoded, answer_samples(of_floats, [head], []).samples)) == {"up": FLOATS["up"]}
@@ -110,7 +110,7 @@ def test_a_changed_byte_is_found(tmp_path: Path) -> None:
     data = bytearray((copy / HISTOGRAMS).read_bytes())
     data[-int.from_bytes(data[-8:-4], "little") - 12] ^= 1  # in the last page
     (copy / HISTOGRAMS).write_bytes(data)
-    with pytest.raises(BlockDamaged, match=HISTOGRAMS):
+    with pytest.raises(BlockDamagedError, match=HISTOGRAMS):
         SampleBlock(Block.open(copy)).check()
 
 

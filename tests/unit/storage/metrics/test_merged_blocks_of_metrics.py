@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
-from ingest.storage.block.errors import BlockDamaged
+from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge import samples as merge
@@ -97,5 +97,5 @@ def test_a_block_that_is_not_what_its_meta_says_is_damaged(tmp_path: Path) -> No
     whole = block_of({"up": [(1, 1.0), (5, 2.0)]}, 1, tmp_path)
     other = block_of({"up": [(1, 1.0), (3, 2.0), (5, 2.0)]}, 2, tmp_path)
     SampleBlock(whole).check()
-    with pytest.raises(BlockDamaged, match="footer"):
+    with pytest.raises(BlockDamagedError, match="footer"):
         SampleBlock(Block(other.directory, whole.meta)).check()

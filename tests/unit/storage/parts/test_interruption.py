@@ -7,7 +7,7 @@ import pytest
 from ingest.reading.answer import answer
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.head.head import Head
-from ingest.storage.parts.interruption import Abandoned, Watch, check_wanted, reading_while
+from ingest.storage.parts.interruption import CancellationCheck, QueryCancelledError, check_wanted, reading_while
 from tests.support.reading.compacting_cluster import profile
 from tests.support.storage.pushes import push
 
@@ -25,7 +25,7 @@ def test_a_reading_ends_between_two_parts_once_nobody_waits() -> None:
             yield head.snapshot()
 
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
-    with pytest.raises(Abandoned), reading_while(lambda: len(read) < 3):
+    with pytest.raises(QueryCancelledError), reading_while(lambda: len(read) < 3):
         answer(request, parts())
     assert read == [0, 1, 2]
 
@@ -39,6 +39,6 @@ def test_what_is_read_for_nobody_in_particular_goes_on() -> None:
 def test_a_watch_looks_now_and_then_and_never_again_after_a_no() -> None:
     answers = [True, False, True]
     times = iter([0.0, 0.9, 1.0, 1.9, 2.0, 9.0])
-    is_wanted = Watch(lambda: answers.pop(0), 1.0, lambda: next(times))
+    is_wanted = CancellationCheck(lambda: answers.pop(0), 1.0, lambda: next(times))
     assert [is_wanted() for _ in range(5)] == [True, True, True, False, False]
     assert answers == [True]

@@ -15,7 +15,7 @@ from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.rollups import flamegraphs
-from ingest.storage.rollups.flamegraph_reader import Cell, FlameGraphFile
+from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.storage.rollups.schema import DAY_NS, HOUR_NS
 from tests.support.storage.pushes import read_names
 from tests.unit.storage.rollups.test_functions_hold_what_the_block_holds import CPU_TYPE, KEPT, day_block
@@ -36,11 +36,11 @@ def written(block: Block, folder: Path) -> FlameGraphFile:
     return FlameGraphFile(path)
 
 
-def of_file(file: FlameGraphFile, cells: list[Cell]) -> Sums:
+def of_file(file: FlameGraphFile, cells: list[RollupCell]) -> Sums:
     return read_names(merge_profiles((*file.trees(cells), empty_stack_profile())))
 
 
-def of_rows(block: Block, cell: Cell) -> tuple[Sums, int]:
+def of_rows(block: Block, cell: RollupCell) -> tuple[Sums, int]:
     """Return what the rows have that a cell is about, and their number."""
     conditions = (("__service_name__", cell.service), (LABEL_PROFILE_TYPE, CPU_TYPE), *cell.labels)
     series = block.select_series([Matcher(name, "=", value) for name, value in conditions])

@@ -20,8 +20,8 @@ from ingest.storage.block.reader import Block
 from ingest.storage.files.object_file import ObjectFile
 from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
 from ingest.storage.rollups import functions
-from ingest.storage.rollups.occurrences import Sought, read_occurrences
-from ingest.storage.rollups.reader import Wanted, read_function
+from ingest.storage.rollups.occurrences import FunctionSearch, read_occurrences
+from ingest.storage.rollups.reader import RollupQuery, read_function
 from ingest.storage.rollups.schema import GAUGES, SCHEMA
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.memory_bucket import MemoryBucket
@@ -135,7 +135,7 @@ def test_bounds_of_row_groups_tell_where_a_function_is(written: Path) -> None:
 
 
 def test_the_rows_of_one_function_and_the_whole_are_read(written: Path) -> None:
-    wanted = Wanted("leaf", CPU_TYPE, "service-1", 2 * HOUR_NS + 1, 4 * HOUR_NS)
+    wanted = RollupQuery("leaf", CPU_TYPE, "service-1", 2 * HOUR_NS + 1, 4 * HOUR_NS)
     found = {
         (one.service, CPU_TYPE, one.labels, one.time_ns, None if one.is_whole else "leaf"): (
             one.self_value, one.total_value, one.profiles,
@@ -153,7 +153,7 @@ def test_the_rows_of_one_function_and_the_whole_are_read(written: Path) -> None:
 @pytest.mark.parametrize("name", ["f", "leaf", "le", "f1", "", "zz"])
 @pytest.mark.parametrize("is_prefix", [False, True])
 def test_occurrences_are_those_in_the_rows(written: Path, name: str, is_prefix: bool) -> None:
-    table = read_occurrences(written, Sought(name, is_prefix, 2 * HOUR_NS, 9 * HOUR_NS), ["version", "region"])
+    table = read_occurrences(written, FunctionSearch(name, is_prefix, 2 * HOUR_NS, 9 * HOUR_NS), ["version", "region"])
     expected: dict[tuple[str, str, str, str], list[tuple[int, int]]] = defaultdict(list)
     for (service, profile_type, labels, hour, function), (_, _, profiles) in counted(map(group, range(96))).items():
         if function and (function == name or (is_prefix and function.startswith(name))) and 2 <= hour / HOUR_NS < 9:
@@ -189,7 +189,7 @@ def test_a_reader_of_one_function_fetches_little_of_a_large_file(tmp_path: Path)
     pq.write_table(table, tmp_path / "functions", row_group_size=10_000)
     bucket = CountingBucket()
     size_bytes = bucket.put("functions", tmp_path / "functions")
-    wanted = Wanted("f123456", CPU_TYPE, None, 0, HOUR_NS)
+    wanted = RollupQuery("f123456", CPU_TYPE, None, 0, HOUR_NS)
     found = list(read_function(ObjectFile(bucket, "functions", size_bytes), wanted))
     assert [(one.is_whole, one.total_value) for one in found] == [(True, random[0]), (False, random[123_456])]
     assert bucket.fetched_bytes < size_bytes / 5

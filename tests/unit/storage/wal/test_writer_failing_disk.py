@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.storage.files.errors import WalError, WalFailed, WalFull
+from ingest.storage.files.errors import WalError, WalFullError, WalWriteError
 from ingest.storage.wal.format import RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES
 from ingest.storage.wal.reader import Damage
 from ingest.storage.wal.writer import WalWriter, list_segments
@@ -35,7 +35,7 @@ def test_a_batch_the_disk_has_no_room_for_is_cut_off_and_the_writer_goes_on_when
     writer, files = opened(tmp_path)
     size = segment_path(tmp_path).stat().st_size
     files.room_bytes = room_bytes
-    with pytest.raises(WalFull):
+    with pytest.raises(WalFullError):
         writer.append(BATCH)
     assert segment_path(tmp_path).stat().st_size == size, "nothing of the batch stays"
     files.room_bytes = None
@@ -50,7 +50,7 @@ def test_a_segment_there_is_no_room_to_begin_leaves_nothing_behind(tmp_path: Pat
     writer.cut()
     files.room_bytes = room_bytes
     for _ in range(2):
-        with pytest.raises(WalFull):
+        with pytest.raises(WalFullError):
             writer.append(BATCH)
     assert list_segments(tmp_path) == [1]
     files.room_bytes = None
@@ -64,7 +64,7 @@ def test_a_batch_larger_than_a_segment_that_failed_is_tried_again_in_the_segment
     writer = WalWriter(tmp_path, 100, files)
     for _ in range(3):
         files.room_bytes = SEGMENT_HEADER_BYTES + 10
-        with pytest.raises(WalFull):
+        with pytest.raises(WalFullError):
             writer.append(BATCH)
     assert list_segments(tmp_path) == [1], "a disk that stays full is not filled with empty segments"
 
@@ -73,7 +73,7 @@ def test_opening_a_log_on_a_full_disk_works_and_appending_says_that_it_is_full(t
     files = FaultyFiles()
     files.failing["create"] = errno.ENOSPC
     writer = WalWriter(tmp_path, files=files)
-    with pytest.raises(WalFull):
+    with pytest.raises(WalFullError):
         writer.append(BATCH)
     writer.sync()
 
@@ -81,10 +81,10 @@ def test_opening_a_log_on_a_full_disk_works_and_appending_says_that_it_is_full(t
 @pytest.mark.parametrize(
     ("number", "kind"),
     [
-        pytest.param(errno.ENOSPC, WalFull, id="no space"),
-        pytest.param(errno.EDQUOT, WalFull, id="quota used up"),
-        pytest.param(errno.EIO, WalFailed, id="input/output error"),
-        pytest.param(errno.EFBIG, WalFailed, id="file too large"),
+        pytest.param(errno.ENOSPC, WalFullError, id="no space"),
+        pytest.param(errno.EDQUOT, WalFullError, id="quota used up"),
+        pytest.param(errno.EIO, WalWriteError, id="input/output error"),
+        pytest.param(errno.EFBIG, WalWriteError, id="file too large"),
     ],
 )
 def test_the_error_tells_a_full_disk_from_a_failing_one(tmp_path: Path, number: int, kind: type[WalError]) -> None:
@@ -102,7 +102,7 @@ def test_after_a_failed_write_the_next_record_goes_to_another_segment_and_older_
     writer, files = opened(tmp_path)
     writer.append([(1, b"not yet synced")])
     files.failing["writev"] = errno.EIO
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.append(BATCH)
     assert files.calls[-2:] == ["truncate", "sync_data"]
     files.failing.clear()
@@ -117,7 +117,7 @@ def test_a_partial_batch_that_cannot_be_cut_off_is_left_in_its_segment_and_repor
     writer, files = opened(tmp_path)
     files.room_bytes = 40
     files.failing["truncate"] = errno.EIO
-    with pytest.raises(WalFull):
+    with pytest.raises(WalFullError):
         writer.append(BATCH)
     files.room_bytes = None
     files.failing.clear()
@@ -132,7 +132,7 @@ def test_a_failed_flush_is_reported_and_never_tried_again_on_the_same_file(tmp_p
     writer, files = opened(tmp_path)
     writer.append(BATCH)
     files.failing["sync_data"] = errno.EIO
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.sync()
     files.failing.clear()
     files.calls.clear()
@@ -147,7 +147,7 @@ def test_a_flush_that_fails_for_lack_of_room_says_so(tmp_path: Path) -> None:
     writer, files = opened(tmp_path)
     writer.append(BATCH)
     files.failing["sync_data"] = errno.ENOSPC
-    with pytest.raises(WalFull):
+    with pytest.raises(WalFullError):
         writer.sync()
 
 
@@ -158,7 +158,7 @@ def test_a_flush_that_fails_while_a_segment_is_cut_is_reported_by_the_next_sync_
     files.failing["sync_data"] = errno.EIO
     assert writer.append(BATCH).segment == 2
     files.failing.clear()
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.sync()
     writer.sync()
     writer.append([(1, b"after")])
@@ -170,12 +170,12 @@ def test_a_flush_that_fails_in_an_explicit_cut_or_at_the_end_is_reported(tmp_pat
     writer.append(BATCH)
     files.failing["sync_data"] = errno.EIO
     assert writer.cut() == 2
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.sync()
     files.failing.clear()
     writer.append(BATCH)
     files.failing["sync_data"] = errno.EIO
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.close()
 
 
@@ -183,7 +183,7 @@ def test_a_segment_whose_name_cannot_be_made_durable_is_not_used(tmp_path: Path)
     writer, files = opened(tmp_path)
     writer.cut()
     files.failing["sync"] = errno.EIO
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.append(BATCH)
     files.failing.clear()
     assert list_segments(tmp_path) == [1]
@@ -194,7 +194,7 @@ def test_a_number_whose_file_cannot_be_taken_back_is_not_used_again(tmp_path: Pa
     writer, files = opened(tmp_path)
     writer.cut()
     files.failing |= {"sync": errno.EIO, "unlink": errno.EIO}
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.append(BATCH)
     files.failing.clear()
     assert writer.append([(1, b"after")]).segment == 3
@@ -207,7 +207,7 @@ def test_a_deletion_that_fails_can_be_repeated(tmp_path: Path) -> None:
     writer.cut()
     writer.append(BATCH)
     files.failing["unlink"] = errno.EIO
-    with pytest.raises(WalFailed):
+    with pytest.raises(WalWriteError):
         writer.truncate_before(2)
     files.failing.clear()
     assert writer.truncate_before(2) == 1

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.api.http.form import read_parts
 from ingest.api.proto import profile_pb2
-from ingest.profiles.formats.converted import Converted
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.convert import convert_upload
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
@@ -24,7 +24,7 @@ SETS = {"cart": {"route": "/a", "view": "b", "__name__": "c"}}
 STACK = (("main", "a.py", 1), ("work", "a.py", 2))
 
 
-def converted(*parts: Part, limits: Limits = LIMITS) -> list[Converted]:
+def converted(*parts: Part, limits: Limits = LIMITS) -> list[ConvertedProfile]:
     result = convert_upload(parts, NOW_NS, limits)
     assert not isinstance(result, Rejection), result
     return result
@@ -36,7 +36,7 @@ def parts_of(name: str) -> list[Part]:
     return [(part.name, part.content) for part in parts]
 
 
-def totals_of(profiles: list[Converted]) -> Counter[str]:
+def totals_of(profiles: list[ConvertedProfile]) -> Counter[str]:
     """Return the sum of each profile type."""
     totals: Counter[str] = Counter()
     for one in profiles:

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceRequest
-from ingest.profiles.formats.message_fields import Damaged
+from ingest.profiles.formats.message_fields import MalformedMessageError
 from ingest.profiles.formats.otlp.metrics import read_metrics
 from ingest.profiles.formats.sent_samples import STALE, Metadata, SentSamples
 from ingest.profiles.histograms import SUM
@@ -163,7 +163,7 @@ def test_damage_is_refused_or_read_as_something_else() -> None:
         spoiled[chance.randrange(len(whole))] = chance.randrange(256)
         found = read_metrics(bytes(spoiled))
         if isinstance(found, SentSamples):
-            with contextlib.suppress(Damaged):
+            with contextlib.suppress(MalformedMessageError):
                 [found.labels_of(key) for key in found.keys]
 
 
