@@ -16,8 +16,8 @@ from celery.signals import setup_logging
 from django.conf import settings
 from django.utils.module_loading import import_string
 
-from ingest.adapters.redis_connections import refuse_old_server
-from phlareweb.checks import refuse_bad_environment
+from ingest.adapters.redis_connections import reject_old_server
+from phlareweb.checks import reject_bad_environment
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 # Celery runs all system checks in each worker, which loads the whole web side into it; ours are run below.
@@ -36,8 +36,8 @@ def _leave_logging_alone(**_kwargs: Any) -> None:
 
 
 if settings.ROLE:
-    refuse_bad_environment(settings.PHLARE_ENVIRONMENT)
-    refuse_old_server(settings.REDIS_URL)
+    reject_bad_environment(settings.PHLARE_ENVIRONMENT)
+    reject_old_server(settings.REDIS_URL)
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
     import_string("phlareweb.role_checks.install")()  # by name, so that only who serves them loads a server
 if settings.ROLE == "ingester":

@@ -66,7 +66,7 @@ def _is_loopback(bind: str) -> bool:
         return False  # a name, or nothing: it may stand for any address
 
 
-def refuse_bad_environment(environment: Environment) -> None:
+def reject_bad_environment(environment: Environment) -> None:
     """End a process that is about to serve, with a line for each problem: the system checks do not run in it.
 
     Raises :class:`SystemExit`.

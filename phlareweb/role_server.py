@@ -35,11 +35,11 @@ class Pulse:
     def __init__(
         self,
         patience_seconds: float,
-        redis_answers: Callable[[], bool],
+        redis_responds: Callable[[], bool],
         clock_seconds: Callable[[], float] = time.monotonic,
     ) -> None:
         self._patience_seconds = patience_seconds
-        self._redis_answers = redis_answers
+        self._redis_answers = redis_responds
         self._clock_seconds = clock_seconds
         self._last_seconds: float | None = None
 

@@ -9,10 +9,10 @@ from django.core.wsgi import get_wsgi_application
 from django.urls import is_valid_path
 from django.utils.module_loading import import_string
 
-from ingest.adapters.redis_connections import refuse_old_server
+from ingest.adapters.redis_connections import reject_old_server
 from ingest.profiles import compiling
 from phlareweb.base_path import BasePath
-from phlareweb.checks import refuse_bad_environment, warn_of_open_ports
+from phlareweb.checks import reject_bad_environment, warn_of_open_ports
 from phlareweb.up.launch import die_with_parent
 from phlareweb.up.loading import rarely_collect
 
@@ -21,9 +21,9 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 if settings.ROLE == "web":
     # The web server starts its workers itself; without this they would outlive it when it is killed.
     die_with_parent(os.getppid())
-refuse_bad_environment(settings.PHLARE_ENVIRONMENT)
+reject_bad_environment(settings.PHLARE_ENVIRONMENT)
 if settings.ROLE == "web":
-    refuse_old_server(settings.REDIS_URL)
+    reject_old_server(settings.REDIS_URL)
 rarely_collect()
 _site = get_wsgi_application()
 # By name, because what it imports needs the applications that the line above sets up.

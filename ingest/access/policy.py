@@ -34,7 +34,7 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
     )
 
 
-def refusal_for(principal: Principal, tenants: tuple[str, ...], scope: Scope) -> Rejection | None:
+def rejection_for(principal: Principal, tenants: tuple[str, ...], scope: Scope) -> Rejection | None:
     """Return why the principal may not do this with the data of each of the tenants; None for one who may."""
     for tenant in tenants:
         if not principal.may(tenant, scope):

@@ -48,7 +48,7 @@ def aside(tenant: str, person: str) -> list[Dismissal]:
         return [Dismissal(row.finding, row.size, row.at_ms) for row in rows]
 
 
-def put_aside(tenant: str, person: str, finding: Finding, now_ms: int) -> None:
+def dismiss(tenant: str, person: str, finding: Finding, now_ms: int) -> None:
     """Hide a finding from a person, or from everybody."""
     with database(UnavailableError):
         PutAsideRecord.objects.filter(at_ms__lt=now_ms - _KEPT_MS).delete()

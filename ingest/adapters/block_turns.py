@@ -57,10 +57,10 @@ class Slice(msgspec.Struct, array_like=True, frozen=True):
 _decoder = msgspec.msgpack.Decoder(Slice)
 
 
-def adding(tenant: str, slices: Sequence[Slice], keep_seconds: int) -> Command:
+def adding(tenant: str, slices: Sequence[Slice], ttl_seconds: int) -> Command:
     """Return the command that has the slices of a question wait for their turns."""
     encoded = [msgspec.msgpack.encode(one) for one in slices]
-    return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, keep_seconds, *encoded
+    return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, ttl_seconds, *encoded
 
 
 def take_turn(line: PinnedConnection) -> Slice | None:

@@ -55,7 +55,7 @@ class DatabaseCopy:
         if found != "ok":
             raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
 
-    def set_aside(self, folder: Path) -> None:
+    def quarantine(self, folder: Path) -> None:
         """Save the current content in a new folder. SQLite's files are moved, so they may be damaged."""
         if self.kind == "sqlite":
             connection.close()

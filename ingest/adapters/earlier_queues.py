@@ -57,13 +57,13 @@ end
 class LegacyQueues:
     """Moves messages to the queues of this ring, once or on a thread until it is closed."""
 
-    def __init__(self, client: redis.Redis, prefix: str, keep_seconds: float, queues: Sequence[str] = ()) -> None:
-        """``prefix`` is what names of this ring begin with, ``keep_seconds`` the life of a payload. The thread fills
+    def __init__(self, client: redis.Redis, prefix: str, ttl_seconds: float, queues: Sequence[str] = ()) -> None:
+        """``prefix`` is what names of this ring begin with, ``ttl_seconds`` the life of a payload. The thread fills
         ``queues``.
         """
         self._client = client
         self._prefix = prefix
-        self._keep_ms = round(keep_seconds * 1000)
+        self._keep_ms = round(ttl_seconds * 1000)
         self._queues = queues
         self._default_ring = RedisRingStore(client, DEFAULT_NAME)
         self._move = client.register_script(_MOVE)

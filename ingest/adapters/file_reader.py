@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from ingest.adapters.reader_loop import answer_calls
+from ingest.adapters.reader_loop import serve_calls
 from ingest.profiles.formats.convert import convert_text
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import inspect_file
@@ -12,4 +12,4 @@ from ingest.profiles.formats.time_order import time_order_of_file
 from ingest.profiles.uploads import read_upload
 
 if __name__ == "__main__":
-    answer_calls((import_file, inspect_file, time_order_of_file, convert_text, read_upload), *map(int, sys.argv[1:]))
+    serve_calls((import_file, inspect_file, time_order_of_file, convert_text, read_upload), *map(int, sys.argv[1:]))

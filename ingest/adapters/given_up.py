@@ -16,7 +16,7 @@ from ingest.querier.types import UnavailableError
 from ingest.storage.parts.interruption import CancellationCheck
 
 #: How long it is known that a query was given up; whoever answers it looks several times a second.
-KEEP_SECONDS = 60
+TTL_SECONDS = 60
 #: Pause between two looks.
 LOOK_SECONDS = 0.25
 
@@ -30,7 +30,7 @@ class CancelledQueries:
     def add(self, query: UUID) -> None:
         """Mark a query as abandoned. Raises UnavailableError when Redis cannot be reached."""
         try:
-            self._client.set(given_up_key(query), b"", ex=KEEP_SECONDS)
+            self._client.set(given_up_key(query), b"", ex=TTL_SECONDS)
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
 

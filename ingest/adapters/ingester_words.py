@@ -69,12 +69,12 @@ def parsed(said: bytes | None) -> Mapping[str, Any]:
 class PeriodicWork:
     """Finds out since when there was no periodic round. For one thread."""
 
-    def __init__(self, keep_seconds: float, patience_seconds: float, listens_anew: bool = True) -> None:
-        """The word of a round lives for ``keep_seconds``; one is late after ``patience_seconds``.
+    def __init__(self, ttl_seconds: float, patience_seconds: float, listens_anew: bool = True) -> None:
+        """The word of a round lives for ``ttl_seconds``; one is late after ``patience_seconds``.
 
         ``listens_anew``: patience begins when rounds are first listened for, for they may have begun as late.
         """
-        self._keep_ms = round(1000 * keep_seconds)
+        self._keep_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)
         self._from_ms = None if listens_anew else 0  #: since when nothing was missed of what was to be heard
         self._latest_ms = 0

@@ -58,13 +58,13 @@ TURNS_KEY = f"{_PREFIX}phlare:turns"
 TICK_KEY = f"{_PREFIX}phlare:tick"
 RETENTION_KEY = f"{_PREFIX}phlare:retention"
 UNREADABLE_KEY = f"{_PREFIX}phlare:unreadable"
-TOLD_PREFIX = f"{_PREFIX}phlare:told:"
+NOTIFIED_PREFIX = f"{_PREFIX}phlare:told:"
 RECEIVERS_KEY = f"{_PREFIX}phlare:receivers"
 RECEIVER_PREFIX = f"{_PREFIX}phlare:receiver:"
 
 #: Seconds an unread answer waits for its reader. Readers wait seconds, so a minute only bounds what crashes leave
 #: behind.
-REPLY_KEEP_SECONDS = 60
+REPLY_TTL_SECONDS = 60
 
 _WRITE_QUEUE = re.compile(re.escape(_PREFIX) + r"ingester\.([A-Za-z0-9_-][A-Za-z0-9._-]{0,199})")
 _READ_SUFFIX = ".read"

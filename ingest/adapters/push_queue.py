@@ -109,7 +109,7 @@ class PushQueue(QueueReader):
         An answer that is refused makes its pusher wait for its deadline, nothing worse.
         """
         answers = ack_commands(self._answers)
-        found = self._line.ask_each(*answers, *commands) if answers or commands else []
+        found = self._line.execute_each(*answers, *commands) if answers or commands else []
         refused = [one for one in found[: len(answers)] if isinstance(one, redis.RedisError)]
         if refused:
             log.warning("acks_not_sent", acks=len(self._answers), error=str(refused[0]))

@@ -16,7 +16,7 @@ from ingest.reading.progress import Progress
 log = structlog.get_logger(__name__)
 
 #: How long it is known how far a query was.
-KEEP_SECONDS = 60
+TTL_SECONDS = 60
 #: Pause between two messages; clients look less often.
 TELL_SECONDS = 1.0
 
@@ -34,7 +34,7 @@ class QueryProgress:
 
         def tell(read: int, blocks: int) -> None:
             try:
-                self._client.set(progress_key(query), msgspec.msgpack.encode((read, blocks)), ex=KEEP_SECONDS)
+                self._client.set(progress_key(query), msgspec.msgpack.encode((read, blocks)), ex=TTL_SECONDS)
             except redis.RedisError as error:  # the answer does not depend on it
                 log.warning("query_progress_not_told", problem=str(error))
 

@@ -53,7 +53,7 @@ class RedisShardMonitor:
 
     def is_away(self, name: str) -> bool:
         """Return whether a Redis did not answer at the last look."""
-        return self.memories[name].away_since_ms is not None
+        return self.memories[name].unavailable_since_ms is not None
 
     def depths(self) -> Counter[str]:
         """Return the messages of pushes that waited for each ingester at the last look, on all Redis together."""
@@ -67,8 +67,8 @@ class RedisShardMonitor:
         memory = self.memories.get(name)
         if memory is None:
             return RedisFault(RedisFaultKind.UNKNOWN)
-        if memory.away_since_ms is not None:
-            return RedisFault(RedisFaultKind.AWAY, memory.away_since_ms)
+        if memory.unavailable_since_ms is not None:
+            return RedisFault(RedisFaultKind.AWAY, memory.unavailable_since_ms)
         return None if memory.refusal() is None else RedisFault(RedisFaultKind.FULL)
 
     def _readers(self, name: str) -> list[str]:
@@ -76,7 +76,7 @@ class RedisShardMonitor:
 
     def _show(self) -> None:
         """Show the fullest, so that one alert covers all."""
-        shares = [memory.share for memory in self.memories.values() if memory.away_since_ms is None]
+        shares = [memory.share for memory in self.memories.values() if memory.unavailable_since_ms is None]
         show_redis(max(shares, default=0.0), self.depths())
 
 

@@ -19,7 +19,7 @@ from ingest.profiles.reasons import Rejection
 _NICENESS = 10
 
 
-def answer_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_bytes: int) -> None:
+def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_bytes: int) -> None:
     """Answer calls of ``functions``, the first parameter of each of which is the file, until the input ends.
 
     One that takes more seconds of CPU, or more memory, is the end of the process. Time that others have is not counted:

@@ -47,7 +47,7 @@ def decode_arguments(function: Callable[..., Any], data: bytes) -> tuple[Any, ..
     return arguments
 
 
-def decode_answer(function: Callable[..., Any], data: bytes) -> Any:
+def decode_response(function: Callable[..., Any], data: bytes) -> Any:
     """Return the result of a function that did not refuse."""
     return _types(function)[1].decode(data)
 

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from ingest.adapters.reader_messages import decode_answer, encode, receive, send
+from ingest.adapters.reader_messages import decode_response, encode, receive, send
 from ingest.profiles.reasons import Reason, Rejection
 
 T = TypeVar("T")
@@ -77,7 +77,7 @@ class ReaderProcesses:
         except (OSError, EOFError):
             return self._why_it_ended(process)
         self._keep(process)
-        return msgspec.msgpack.decode(refusal, type=Rejection | None) or decode_answer(function, answer)
+        return msgspec.msgpack.decode(refusal, type=Rejection | None) or decode_response(function, answer)
 
     def _take(self) -> subprocess.Popen[bytes]:
         with self._lock:

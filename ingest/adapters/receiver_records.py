@@ -148,7 +148,7 @@ class ReceiverRecords:
             before: bytes | None = pipeline.execute()[0]
         return (before or b"").decode()
 
-    def note_refusal(self, receiver: ReceiverInfo, subject: NotificationSubject, why: str) -> bool:
+    def record_rejection(self, receiver: ReceiverInfo, subject: NotificationSubject, why: str) -> bool:
         """Write down that a receiver does not take what others sent it; returns whether that is new."""
         key = _refused_key(receiver)
         pipeline = self._client.pipeline(transaction=True)
@@ -158,7 +158,7 @@ class ReceiverRecords:
         with _redis():
             return bool(pipeline.execute()[0])
 
-    def forget_refusal(self, receiver: ReceiverInfo, subject: NotificationSubject) -> None:
+    def clear_rejection(self, receiver: ReceiverInfo, subject: NotificationSubject) -> None:
         """Write down that a receiver takes messages about a subject."""
         with _redis():
             self._client.hdel(_refused_key(receiver), msgspec.json.encode(subject))

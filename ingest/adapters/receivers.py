@@ -57,7 +57,7 @@ class NotificationSender:
 
     records: ReceiverRecords
 
-    def tell_of_alerts(
+    def notify_of_alerts(
         self, endpoint: ReceiverEndpoint, about: AlertOrigin, alerts: Sequence[Alert], now_ms: int
     ) -> DeliveryResult:
         """Send the alerts of one rule to an Alertmanager or a webhook."""
@@ -100,10 +100,10 @@ class NotificationSender:
         """Write down what became of a message; returns whether the one before fared otherwise."""
         try:
             if answer.is_refusal:
-                return self.records.note_refusal(named, subject, f"{answer.problem} {answer.said}".strip())
+                return self.records.record_rejection(named, subject, f"{answer.problem} {answer.said}".strip())
             before = self.records.note(named, answer, time.time_ns() // 1_000_000)
             if not answer.problem:
-                self.records.forget_refusal(named, subject)
+                self.records.clear_rejection(named, subject)
         except UnavailableError:
             return bool(answer.problem)
         return answer.problem != before
@@ -127,4 +127,4 @@ class NotificationSender:
             labels, (("summary", text),), 1.0, now_ms, state=AlertState.FIRING, fired_ms=now_ms, summary=summary
         )
         about = AlertOrigin(site, order.tenant, notices.AGAIN_MS)
-        return self.tell_of_alerts(endpoint, about, [alert], now_ms)
+        return self.notify_of_alerts(endpoint, about, [alert], now_ms)

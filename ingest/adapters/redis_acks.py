@@ -12,7 +12,7 @@ import msgspec
 import redis
 import structlog
 
-from ingest.adapters.keys import REPLY_KEEP_SECONDS, payload_key
+from ingest.adapters.keys import REPLY_TTL_SECONDS, payload_key
 from ingest.adapters.redis_line import POLL_SECONDS, Command, PinnedConnection
 from ingest.profiles.record.acks import Ack
 
@@ -41,7 +41,7 @@ def ack_commands(acks: Sequence[tuple[str, Ack]]) -> list[Command]:
         ("RPUSH", reply_to, msgspec.msgpack.encode(WireAck(ack.batch_id, ack.instance, dict(ack.codes))))
         for reply_to, ack in acks
     ]
-    return commands + [("EXPIRE", reply_to, REPLY_KEEP_SECONDS) for reply_to in {reply_to for reply_to, _ in acks}]
+    return commands + [("EXPIRE", reply_to, REPLY_TTL_SECONDS) for reply_to in {reply_to for reply_to, _ in acks}]
 
 
 class AckReader:

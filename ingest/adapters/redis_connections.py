@@ -163,7 +163,7 @@ def redis_client(url: str, timeout_seconds: float, connect_seconds: float, **opt
     return redis.Redis.from_pool(pool)
 
 
-def refuse_old_server(url: str) -> None:
+def reject_old_server(url: str) -> None:
     """End a process that is about to serve if the server at ``url`` is too old. One that is away may still come.
 
     Raises :class:`SystemExit`.

@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 #: Life of a copy that no process offers any more. It bounds how stale the copy of a stopped installation can be.
-KEEP_SECONDS = 24 * 3600
+TTL_SECONDS = 24 * 3600
 #: A copy that is so much later than a look just made is from a clock that has been set back since.
 CLOCK_STEP_MS = 60_000
 
@@ -65,7 +65,7 @@ class RedisCopy(Generic[T]):
         signed = self._signed
         if signed is None or signed[0] is not own.records:
             signed = self._signed = (own.records, signature_of(self._key, _encoded(own.records)))
-        arguments: list[Any] = [own.at_ms, signed[1], int(is_fresh), CLOCK_STEP_MS, KEEP_SECONDS]
+        arguments: list[Any] = [own.at_ms, signed[1], int(is_fresh), CLOCK_STEP_MS, TTL_SECONDS]
         if not self._offer([self._key], arguments):
             self._offer([self._key], [*arguments, _encoded(own.records)])
 

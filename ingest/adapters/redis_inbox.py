@@ -109,10 +109,10 @@ redis.call('EXPIRE', key, ARGV[2])
 class RedisInbox:
     """Reads and writes inboxes."""
 
-    def __init__(self, client: redis.Redis, max_rows: int, max_tenants: int, keep_seconds: int) -> None:
+    def __init__(self, client: redis.Redis, max_rows: int, max_tenants: int, ttl_seconds: int) -> None:
         """``max_rows``: of those that went well, and again of the others, for each tenant."""
         self._client = client
-        self._bounds = (max_rows, max_tenants, keep_seconds)
+        self._bounds = (max_rows, max_tenants, ttl_seconds)
         self._write_script = client.register_script(_WRITE)
         self._count_script = client.register_script(_COUNT)
 

@@ -34,13 +34,13 @@ class PinnedConnection:
 
     def ask(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
         """Return the answers. Raises :class:`redis.RedisError`, also when the server refuses any of the commands."""
-        answers = self.ask_each(*commands, meanwhile=meanwhile)
+        answers = self.execute_each(*commands, meanwhile=meanwhile)
         for answer in answers:
             if isinstance(answer, redis.RedisError):
                 raise answer
         return answers
 
-    def ask_each(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
+    def execute_each(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
         """Return the answers, the server's refusals among them. Raises :class:`redis.RedisError` when it is away.
 
         Asks once more on a new connection, for one that the server had closed. ``meanwhile`` is called each time

@@ -47,7 +47,7 @@ class RedisMemory:
         """``bound_bytes`` counts for a server without a bound. ``instances`` names whose queues to ``show``."""
         self._show = show
         self.depths: Mapping[str, int] = {}  #: messages of pushes by ingester; empty while Redis is away
-        self.away_since_ms: int | None = None  #: Unix time of the first look without an answer; None: it answers
+        self.unavailable_since_ms: int | None = None  #: Unix time of the first look without an answer; None: it answers
         self._client = client
         self._bound_bytes = bound_bytes
         self._instances = instances
@@ -73,7 +73,7 @@ class RedisMemory:
         return self._share
 
     @property
-    def has_room_for_hints(self) -> bool:
+    def has_capacity_for_hints(self) -> bool:
         """Return whether Redis has room for messages to unavailable ingesters."""
         return self._share < HINTS_BELOW
 
@@ -99,9 +99,9 @@ class RedisMemory:
             memory, *depths = pipeline.execute(raise_on_error=False)
         except redis.RedisError as error:
             log.debug("redis_memory_unknown", error=str(error))
-            self.away_since_ms, self.depths = self.away_since_ms or asked_ms, {}
+            self.unavailable_since_ms, self.depths = self.unavailable_since_ms or asked_ms, {}
             return
-        self.away_since_ms = None
+        self.unavailable_since_ms = None
         if isinstance(memory, Exception):
             # INFO is not allowed: only a refused write tells that Redis is full, and only another that it still is.
             self._share = 0.0

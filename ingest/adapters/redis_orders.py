@@ -17,7 +17,7 @@ import redis
 import structlog
 
 from ingest.adapters.celery_messages import task_message
-from ingest.adapters.keys import REPLY_KEEP_SECONDS, ingester_status_key, new_name, payload_key, read_queue, reply_key
+from ingest.adapters.keys import REPLY_TTL_SECONDS, ingester_status_key, new_name, payload_key, read_queue, reply_key
 from ingest.administration.types import (
     SLOW_ORDERS,
     ActionOutcome,
@@ -135,14 +135,14 @@ def take_order(client: redis.Redis, name: str) -> IngesterCommand | None:
 def send_result(client: redis.Redis, reply_to: str, result: ActionResult) -> None:
     """Answer an order; what the asker does not read any more expires."""
     wire = WireResult(result.outcome.value, result.message, dict(result.details))
-    send_answer(client, reply_to, msgspec.msgpack.encode(wire))
+    send_reply(client, reply_to, msgspec.msgpack.encode(wire))
 
 
-def send_answer(client: redis.Redis, reply_to: str, answer: bytes) -> None:
+def send_reply(client: redis.Redis, reply_to: str, answer: bytes) -> None:
     """Answer an order in any form."""
     pipeline = client.pipeline(transaction=False)
     pipeline.rpush(reply_to, answer)
-    pipeline.expire(reply_to, REPLY_KEEP_SECONDS)
+    pipeline.expire(reply_to, REPLY_TTL_SECONDS)
     try:
         pipeline.execute()
     except redis.RedisError as error:

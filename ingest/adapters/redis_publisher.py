@@ -75,7 +75,7 @@ class RedisPublisher:
         late = {instance: AckCode.BACKLOGGED for instance in batch.messages if self._is_backlogged(instance)}
         targets = {**batch.messages, **batch.hints}
         hinted = [*late, *batch.hints]
-        if hinted and not self._memory.has_room_for_hints:
+        if hinted and not self._memory.has_capacity_for_hints:
             for instance in hinted:
                 count_hint(instance, skipped="memory")
                 del targets[instance]
@@ -94,7 +94,7 @@ class RedisPublisher:
     def _send(self, commands: Sequence[Command]) -> list[object] | None:
         """Return the answers; None when Redis is away."""
         try:
-            answers = self._line.ask_each(*commands)
+            answers = self._line.execute_each(*commands)
         except redis.RedisError as error:
             log.warning("push_batch_not_published", error=str(error))
             return None

@@ -17,7 +17,7 @@ import redis
 from ingest.adapters.block_turns import Slice, adding
 from ingest.adapters.celery_messages import task_message
 from ingest.adapters.database import give_back
-from ingest.adapters.keys import BLOCKS_QUEUE, REPLY_KEEP_SECONDS, new_name, payload_key, read_queue, reply_key
+from ingest.adapters.keys import BLOCKS_QUEUE, REPLY_TTL_SECONDS, new_name, payload_key, read_queue, reply_key
 from ingest.adapters.redis_line import Command, PinnedConnection
 from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, CanDoWithout
@@ -63,7 +63,7 @@ class _Round:
     blocks: dict[str, int] = field(default_factory=dict)  #: whose samples a slice reads, by its label
 
     @property
-    def keep_seconds(self) -> int:
+    def ttl_seconds(self) -> int:
         """Seconds for which Redis keeps a request whose sender died before it could remove it."""
         return round(self.timeout_seconds) + 1
 
@@ -75,7 +75,7 @@ class _Round:
 
     def keep(self, name: str, request: ReadRequest) -> None:
         """Have Redis keep a request under its name."""
-        self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.keep_seconds))
+        self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
     def take_back(self) -> None:
         """Remove the requests that nobody has answered; an answer that comes all the same expires."""
@@ -107,7 +107,7 @@ class RedisSources:
             self._collect(asked, time.monotonic() + timeout_seconds, can_do_without, replies)
         return _by_source(asked.labels, replies, time.monotonic() - started_seconds)
 
-    def ask_quorum(
+    def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,
@@ -198,7 +198,7 @@ class RedisSources:
         if asked.blocks:
             current().begin(sum(asked.blocks.values()))
         asked.unsent += [
-            adding(request.tenant, slices, asked.keep_seconds),
+            adding(request.tenant, slices, asked.ttl_seconds),
             ("LPUSH", BLOCKS_QUEUE, *map(slice_message, slices)),
         ]
 
@@ -256,6 +256,6 @@ def send_reply(line: PinnedConnection, reply_to: str, source: str, reply: ReadRe
     wire = WireReply(source, reply, b"") if isinstance(reply, str) else WireReply(source, "", encode_reply(reply))
     line.ask(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),
-        ("EXPIRE", reply_to, REPLY_KEEP_SECONDS),
+        ("EXPIRE", reply_to, REPLY_TTL_SECONDS),
         ("UNLINK", payload_key(request_name)),
     )

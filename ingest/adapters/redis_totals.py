@@ -13,7 +13,7 @@ from itertools import chain
 import redis
 
 from ingest.adapters.keys import totals_key
-from ingest.distributor.deltas import KEEP_SECONDS, TotalsUnavailableError
+from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
 
 #: Totals in one command, which holds up everybody else.
 _AT_ONCE = 500
@@ -64,7 +64,7 @@ class RedisTotals:
                 some = changes[first : first + _AT_ONCE]
                 keys = [totals_key(tenant, name) for name, _, _ in some]
                 values = chain.from_iterable(one[1:] for one in some)
-                done += map(bool, self._swap(keys=keys, args=[KEEP_SECONDS, run, *values]))
+                done += map(bool, self._swap(keys=keys, args=[TTL_SECONDS, run, *values]))
         except redis.RedisError as error:
             raise TotalsUnavailableError(str(error)) from error
         return done

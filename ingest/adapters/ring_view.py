@@ -20,7 +20,7 @@ from ring.core.desc import MAIN_REDIS
 from ring.status import InstanceStatus, RingStatus, ring_status
 
 #: Seconds an ingester's word about itself is kept: a page that shows older figures would mislead.
-STATUS_KEEP_SECONDS = 60
+STATUS_TTL_SECONDS = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,9 +158,9 @@ def _silent(member: InstanceStatus) -> InstanceCard:
 
 def publish_status(client: redis.Redis, instance: str, status: dict[str, Any]) -> None:
     """Store the status of an ingester."""
-    client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_KEEP_SECONDS)
+    client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_TTL_SECONDS)
     if status.get("phase") == Phase.LEFT:  # the ring does not lead to it any more
         pipeline = client.pipeline()
         pipeline.sadd(shut_down_key(), instance)
-        pipeline.expire(shut_down_key(), STATUS_KEEP_SECONDS)
+        pipeline.expire(shut_down_key(), STATUS_TTL_SECONDS)
         pipeline.execute()

@@ -155,13 +155,13 @@ def is_unchanged(kept: StoredRuleGroup) -> bool:
         return RuleGroup.objects.filter(id=kept.id, state=kept.state).exists()
 
 
-def keep_told(kept: StoredRuleGroup, state: bytes) -> None:
+def save_notifications(kept: StoredRuleGroup, state: bytes) -> None:
     """Store the messages that receivers got, unless another worker has the group by now. Raises RetryLaterError."""
     with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state)
 
 
-def hasten(kept: StoredRuleGroup, due_ms: int) -> None:
+def reschedule(kept: StoredRuleGroup, due_ms: int) -> None:
     """Have the group taken at a time unless it is sooner, or another worker has it by now. Raises RetryLaterError."""
     with database(RetryLaterError):
         RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)

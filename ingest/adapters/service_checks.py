@@ -101,10 +101,10 @@ def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -
     return ""
 
 
-def look_at_rounds(client: redis.Redis, keep_seconds: float, patience_seconds: float) -> str:
+def look_at_rounds(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
     """Tell by the clock of Redis how long ago the last periodic round was, and name the clocks that differ from it.
 
-    The word of a round lives for ``keep_seconds``; one is late after ``patience_seconds``.
+    The word of a round lives for ``ttl_seconds``; one is late after ``patience_seconds``.
     """
     pipeline = client.pipeline(transaction=True)
     pipeline.get(TICK_KEY)
@@ -113,7 +113,7 @@ def look_at_rounds(client: redis.Redis, keep_seconds: float, patience_seconds: f
     if found is None:
         raise LookupError("no periodic run within the last hour")
     now = redis_seconds(client)
-    age_seconds = max(0.0, keep_seconds - left_ms / 1000)
+    age_seconds = max(0.0, ttl_seconds - left_ms / 1000)
     differences = (
         shown_difference("the worker's clock", int(found) / 1000 - (now - age_seconds)),
         shown_difference("the clock of this web process", time.time() - now),

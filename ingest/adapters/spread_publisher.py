@@ -64,7 +64,7 @@ class RedisShard:
 
     def take(self, batch: Batch) -> Mapping[str, AckCode]:
         """Take a batch without waiting for Redis; returns its ingesters if it is clear that they will not get it."""
-        if self._memory.refusal() is not None and self._memory.away_since_ms is None:
+        if self._memory.refusal() is not None and self._memory.unavailable_since_ms is None:
             return _missed(batch, "memory", AckCode.OVERLOADED)
         with self._changed:
             if self._waiting_bytes < self._max_waiting_bytes and time.monotonic() >= self._paused_until_seconds:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ingest.adapters.reader_loop import answer_calls
+from ingest.adapters.reader_loop import serve_calls
 from ingest.profiles.elf import Segment, read_elf_head
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.places import NativeFrame
@@ -126,4 +126,4 @@ def _rust_sign(found: re.Match[str]) -> str:
 
 
 if __name__ == "__main__":
-    answer_calls((make_symbols, find_frames), *map(int, sys.argv[1:]))
+    serve_calls((make_symbols, find_frames), *map(int, sys.argv[1:]))

@@ -19,7 +19,7 @@ from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.administration.facts import DamagedBlock
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
-from ingest.storage.block.meta import ASIDE_FILE, META_FILE
+from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 
@@ -62,7 +62,7 @@ def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecor
     return [row for records in every for row in records.objects.filter(ulid__in=ulids, state=BlockState.KEPT)]
 
 
-def set_aside(bucket: Bucket, ulid: str) -> bool:
+def quarantine(bucket: Bucket, ulid: str) -> bool:
     """Leave a block out of all queries, and return whether it exists. Its files stay in the bucket.
 
     No reader of any version takes a folder without ``meta.json`` for a block. Raises BucketError and DatabaseError.
@@ -70,22 +70,22 @@ def set_aside(bucket: Bucket, ulid: str) -> bool:
     for records in (BlockRecord, MetricBlockRecord):
         row = records.objects.filter(ulid=ulid).first()
         if row is not None:
-            _rename(bucket, f"{row.prefix}/{ulid}", META_FILE, ASIDE_FILE)
+            _rename(bucket, f"{row.prefix}/{ulid}", META_FILE, QUARANTINE_FILE)
             row.delete()
             return True
     key = next((key for key in bucket.list("") if key.endswith(f"/{ulid}/{META_FILE}")), None)
     if key is not None:
-        _rename(bucket, key.rpartition("/")[0], META_FILE, ASIDE_FILE)
+        _rename(bucket, key.rpartition("/")[0], META_FILE, QUARANTINE_FILE)
     return key is not None
 
 
 def put_back(bucket: Bucket, ulid: str) -> bool:
-    """Undo :func:`set_aside`; return whether the block was set aside."""
-    ending = f"/{ulid}/{ASIDE_FILE}"
+    """Undo :func:`quarantine`; return whether the block was set aside."""
+    ending = f"/{ulid}/{QUARANTINE_FILE}"
     key = next((key for key in bucket.list("") if key.endswith(ending)), None)
     if key is None:
         return False
-    _rename(bucket, key.rpartition("/")[0], ASIDE_FILE, META_FILE)
+    _rename(bucket, key.rpartition("/")[0], QUARANTINE_FILE, META_FILE)
     add_unlisted(bucket, OrmCatalogue())
     return True
 

@@ -16,7 +16,7 @@ from ingest.adapters.keys import UNUPLOADED_KEY
 from ingest.querier.types import UnavailableError
 
 #: How long an answer is good for. What matters is held for longer than the look-back, which is hours.
-KEEP_SECONDS = 1.0
+TTL_SECONDS = 1.0
 
 
 def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) -> None:
@@ -28,7 +28,7 @@ def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) ->
 
 
 class PendingUploads:
-    """Asks for the oldest of all, at most once in :data:`KEEP_SECONDS`."""
+    """Asks for the oldest of all, at most once in :data:`TTL_SECONDS`."""
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float] = time.monotonic) -> None:
         self._client = client
@@ -38,7 +38,7 @@ class PendingUploads:
     def oldest_ms(self, instances: Collection[str]) -> int | None:
         """Return since when any of these ingesters holds such data. Raises UnavailableError when Redis is away."""
         known, now_seconds = self._known, self._clock_seconds()
-        if known is None or now_seconds - known[0] >= KEEP_SECONDS:
+        if known is None or now_seconds - known[0] >= TTL_SECONDS:
             known = self._known = now_seconds, self._ask()
         return min((since_ms for name, since_ms in known[1].items() if name in instances), default=None)
 

@@ -12,7 +12,7 @@ import msgspec
 import redis
 import urllib3
 
-from ingest.adapters.keys import TOLD_PREFIX
+from ingest.adapters.keys import NOTIFIED_PREFIX
 from ingest.addresses import ServerUrl
 from ingest.querier.releases import Release
 from ingest.querier.types import UnavailableError
@@ -138,4 +138,4 @@ class RedisNotifiedReleases:
 
 def _key(tenant: str, release: Release) -> str:
     names = msgspec.json.encode([tenant, release.service_name, release.before, release.value])
-    return TOLD_PREFIX + hashlib.blake2b(names, digest_size=16).hexdigest()
+    return NOTIFIED_PREFIX + hashlib.blake2b(names, digest_size=16).hexdigest()

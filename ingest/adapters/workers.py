@@ -19,7 +19,7 @@ from ingest.adapters.redis_sources import send_reply, slice_message
 from ingest.adapters.unreadable_blocks import note_unreadable
 from ingest.ingester.service import Ingester
 from ingest.querier.ports import BUCKET
-from ingest.reading.blocks import answer_from_blocks
+from ingest.reading.blocks import execute_on_blocks
 from ingest.reading.messages import ReadReply, ReadRequest, decode_request
 from ingest.storage.parts.interruption import CancellationCheck, QueryCancelledError, reading_while
 
@@ -90,7 +90,7 @@ class BlockWorker:
             damaged: list[str] = []
             with reading_while(_still_waited_for(self._client, asked.request_name)):
                 blocks = self._cache.each(request.blocks, damaged, unreachable)
-                answered: ReadReply | str = answer_from_blocks(request, blocks, damaged)
+                answered: ReadReply | str = execute_on_blocks(request, blocks, damaged)
             if isinstance(answered, ReadReply) and answered.damaged:
                 outcome = ReadOutcome.FAILED
                 for note in answered.damaged:

@@ -11,7 +11,7 @@ from django.conf import settings
 from ingest.models import Tenant, TenantChange
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
-from ingest.profiles.units import quantity, shown_moment
+from ingest.profiles.units import format_timestamp, quantity
 
 #: Changes on the page of a tenant; the list of changes has all.
 MAX_CHANGES = 20
@@ -69,10 +69,12 @@ def shown_changes(tenant: str) -> list[FormattedChange]:
     infos = {info.column: info for info in LIMIT_TABLE}
     return [
         FormattedChange(
-            at=shown_moment(change.changed_at),
+            at=format_timestamp(change.changed_at),
             title=infos[change.setting].title if change.setting in infos else change.setting,
             value=change_value(change),
-            effective=shown_moment(change.effective_at) if change.effective_at > change.changed_at else "immediately",
+            effective=format_timestamp(change.effective_at)
+            if change.effective_at > change.changed_at
+            else "immediately",
             by=change.changed_by,
         )
         for change in TenantChange.objects.filter(tenant=tenant)[:MAX_CHANGES]
@@ -105,10 +107,10 @@ def _effect(change: TenantChange | None, now: datetime, is_pending: bool) -> str
     if change is None:
         return ""
     if change.effective_at > now:
-        return f"effective {shown_moment(change.effective_at)}, changed by {change.changed_by}"
+        return f"effective {format_timestamp(change.effective_at)}, changed by {change.changed_by}"
     if is_pending:
         return f"effective within seconds, changed by {change.changed_by}"
-    return f"{shown_moment(change.effective_at)} by {change.changed_by}"
+    return f"{format_timestamp(change.effective_at)} by {change.changed_by}"
 
 
 def _used(info: LimitInfo, limit: int | str, used: Mapping[str, int]) -> str:

@@ -15,7 +15,7 @@ from django.http import HttpRequest
 from ingest.admin_pages.navigation import list_url
 from ingest.api.metrics import discarded_profiles
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
-from ingest.profiles.units import format_duration, quantity, shown_moment, shown_ns
+from ingest.profiles.units import format_duration, format_timestamp, quantity, shown_ns
 from ingest.retention.plan import BlockState
 from ingest.wiring.processes import get_ring_view
 from ingest.wiring.verdict import get_health_watch
@@ -75,7 +75,7 @@ def _storage() -> dict[str, Any]:
         "profiles": sums["profiles"],
         "size": quantity(sums["size"] + metrics["size"], "bytes"),
         "metrics": quantity(metrics["size"], "bytes") if metrics["size"] else "",
-        "newest": "" if newest is None else shown_moment(newest),
+        "newest": "" if newest is None else format_timestamp(newest),
     }
 
 
@@ -124,7 +124,7 @@ def _refused() -> dict[str, Any]:
 def _audit() -> dict[str, Any]:
     rows = [
         {
-            "at": shown_moment(entry.at),
+            "at": format_timestamp(entry.at),
             "actor": entry.actor,
             "action": entry.action,
             "target": entry.tenant or entry.instance or entry.detail[:80],

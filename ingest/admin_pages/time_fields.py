@@ -36,7 +36,7 @@ class SplitTimestampField(forms.SplitDateTimeField):
 
 
 def _moment_ns(text: str) -> int:
-    moment_ns = parse_time_ns(text, time.time_ns())
-    if moment_ns is None:
+    timestamp_ns = parse_time_ns(text, time.time_ns())
+    if timestamp_ns is None:
         raise ValidationError(no_time(text))
-    return moment_ns
+    return timestamp_ns

@@ -25,7 +25,7 @@ class IngesterObservation:
     is_young: bool  #: whoever judges has just started, so ingesters may be starting too
 
     @property
-    def can_be_asked(self) -> bool:
+    def is_queryable(self) -> bool:
         """Whether it should answer a read."""
         return self.member.readable and not self.stale_seconds and not self.word.is_starting
 

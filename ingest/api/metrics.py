@@ -62,7 +62,7 @@ def observe_push(tenant: str, result: PushResult) -> None:
             _SUSPECT.labels(suspect.value, tenant).inc()
 
 
-def observe_refused(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
+def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
     """Count the profiles of a push that was refused as a whole. Those over the tenant's rate are rejected ones."""
     observe_discarded(tenant, reason, profiles, size_bytes)
     if reason is Reason.RATE_LIMITED:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import structlog
 
-from ingest.api.metrics import observe_discarded, observe_push, observe_refused, observe_samples
+from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.formats.sent_samples import SentSamples
 from ingest.profiles.reasons import Reason, Rejection
@@ -52,7 +52,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
         raw = [len(profile) for one in series for profile in one.profiles]
-        observe_refused(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
+        observe_rejected(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
     if not result.ok:
         log_push(origin.tenant, result)
     get_inbox_buffer().note(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, series, result)
@@ -63,7 +63,7 @@ def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], Se
     """Store the metrics of a request that ``read`` understands; returns as :func:`store` does."""
     result = processes.get_distributor().samples.push(origin.tenant, message, os.urandom(16).hex(), read)
     if result.request_rejection is not None:
-        refuse_unread(origin, result.request_rejection)
+        reject_unread(origin, result.request_rejection)
         return result
     observe_samples(origin.tenant, result)
     if not result.ok:
@@ -72,7 +72,7 @@ def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], Se
     return result
 
 
-def refuse_unread(origin: PushOrigin, rejection: Rejection) -> None:
+def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:
     """Record a push that was refused before its profiles were read."""
     observe_discarded(origin.tenant, rejection.reason, 1, origin.body_bytes)
     log_unread_push(origin.tenant, rejection)

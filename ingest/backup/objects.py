@@ -20,7 +20,7 @@ from typing import Final, TypeVar
 
 from ingest.backup.checksums import checksum, matches, verify_block, verify_parquet
 from ingest.storage.block.errors import BlockDamagedError
-from ingest.storage.block.meta import ASIDE_FILE, META_FILE, BlockMeta
+from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import ObjectNotFoundError
 
@@ -134,7 +134,7 @@ class MirrorUpdate:
         folder, names = item
         if not (is_readable.get(folder) or META_FILE in names):
             # The files of an unfinished upload or of a block that was set aside need not be valid.
-            is_block = folder in is_readable or ASIDE_FILE in names
+            is_block = folder in is_readable or QUARANTINE_FILE in names
             return _merged(self._copy_object(_key(folder, name), may_be_damaged=is_block) for name in names)
         try:
             checksums = self._verified[folder] = self._verified.get(folder) or self._copy_block(folder)

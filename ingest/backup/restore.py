@@ -34,7 +34,7 @@ class TargetDatabase(Protocol):
     def check_copy(self, source: Path) -> None:
         """Raise unless the copy can be read here."""
 
-    def set_aside(self, folder: Path) -> None:
+    def quarantine(self, folder: Path) -> None:
         """Save the current content, even if it is damaged, in a new folder. Does nothing if there is none."""
 
     def restore(self, source: Path) -> None:
@@ -110,7 +110,7 @@ def restore_database(
                 "The configured bucket is not the one that was backed up. Correct PHLARE_BUCKET_DIR or PHLARE_S3_*, or "
                 "restore everything into an empty installation."
             )
-        target.database.set_aside(aside)
+        target.database.quarantine(aside)
         (target.data_dir / RESTORE_MARK).touch()
         _replace_database(chosen, target)
     return chosen

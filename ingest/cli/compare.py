@@ -14,7 +14,7 @@ import click
 
 from ingest.cli.comparison_formats import FORMATS, Limit
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import say_json
+from ingest.cli.output import print_json
 from ingest.cli.reading import QueryOptions, range_options
 from ingest.profiles.units import no_time, parse_percentage, parse_time_ns
 
@@ -98,7 +98,7 @@ def compare(
         parameters.append(("profile_type", asked["profile_type"]))
     answer = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _LEAST_POINTS)))])
     if context.as_json or format_name == "json":
-        say_json({**answer, "failed": bool(fails.exceeded(answer))})
+        print_json({**answer, "failed": bool(fails.exceeded(answer))})
     else:
         click.echo(FORMATS[format_name](answer, fails))
     if fails.exceeded(answer):
@@ -135,8 +135,8 @@ def _from_time(text: str, service: str, start: str, until: str) -> ComparedRelea
 
 
 def _moment(text: str, now_ns: int) -> int:
-    moment_ns = parse_time_ns(text, now_ns)
-    return _refuse(text) if moment_ns is None else moment_ns
+    timestamp_ns = parse_time_ns(text, now_ns)
+    return _refuse(text) if timestamp_ns is None else timestamp_ns
 
 
 def _refuse(text: str) -> NoReturn:

@@ -7,7 +7,7 @@ from typing import Any, Final
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import printable, say_json, table
+from ingest.cli.output import print_json, printable, table
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.units import counted, shown_ns
 
@@ -52,7 +52,7 @@ def costs(
     }  # fmt: skip
     answer = context.server().get("/api/v1/costs", [(name, value) for name, value in asked.items() if value])
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     tables = [_table(name, answer[name]) for name in _NAMES if answer.get(name)]
     nothing = f"{printable(function or library)} took no CPU time." if library else "No profiles of CPU time."

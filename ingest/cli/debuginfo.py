@@ -10,7 +10,7 @@ from typing import IO, Any, Final
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import printable, say_json, table
+from ingest.cli.output import print_json, printable, table
 from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
 from ingest.debuginfo.types import STATE_HEADER, DebugState
 from ingest.profiles.elf import read_elf_head
@@ -44,7 +44,7 @@ def upload(context: Context, files: tuple[Path, ...]) -> None:
         if not context.as_json:
             click.echo(printable(f"{one['file']}: {_sentence(one)}"), err=bool(one["problem"]))
     if context.as_json:
-        say_json({"files": results})
+        print_json({"files": results})
     if exit_code:
         raise SystemExit(exit_code)
 
@@ -55,7 +55,7 @@ def list_binaries(context: Context) -> None:
     """List binaries with their build IDs. Flame graphs show addresses for `wanted` and `missing` ones."""
     answer = context.server().get("/api/v1/binaries")
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
     else:
         rows = [[printable(str(one[column])) for column in _COLUMNS] for one in answer["binaries"]]
         click.echo(table(list(_COLUMNS), rows))

@@ -14,7 +14,7 @@ import click
 from ingest.api.proto import profile_pb2, push_pb2, types_pb2
 from ingest.cli import forks
 from ingest.cli.context import Context, TokenType, server_options
-from ingest.cli.output import counted, printable, say_json
+from ingest.cli.output import counted, print_json, printable
 from ingest.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from ingest.inbox.agents import IN_EACH_FORK
 from phlareweb import local_servers
@@ -91,7 +91,7 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
         if not context.as_json:
             _show(finding)
     if context.as_json:
-        say_json({"healthy": _is_healthy(found), "findings": [asdict(one) for one in found]})
+        print_json({"healthy": _is_healthy(found), "findings": [asdict(one) for one in found]})
     if not _is_healthy(found):
         raise SystemExit(1)
 

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, printable, say_json, share, table
+from ingest.cli.output import amount, print_json, printable, share, table
 from ingest.profiles.units import format_duration
 
 _HOUR_MS = 3_600_000
@@ -40,7 +40,7 @@ def history(
     }  # fmt: skip
     answer = context.server().get("/api/v1/history", [(name, value) for name, value in asked.items() if value])
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     unit, by_hour = answer["unit"], answer["step_ms"] % (24 * _HOUR_MS) != 0
     rows = [
@@ -76,7 +76,7 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
     asked = [("function", function), ("query", _selector(service)), ("from", start), ("until", until)]
     answer = context.server().get("/api/v1/occurrences", [*asked, *([("prefix", "true")] if prefix else [])])
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     found = answer["occurrences"]
     names = list(dict.fromkeys(name for one in found for name in one["labels"]))

@@ -9,7 +9,7 @@ import click
 from ingest.access.new_tenants import NewTenant
 
 
-def refusal_of(found: NewTenant | None) -> str:
+def rejection_of(found: NewTenant | None) -> str:
     """Ask whether a new tenant is meant; return why nothing may be done, or nothing where it may.
 
     Scripts that make tenants go on, unless there is one with a similar name.

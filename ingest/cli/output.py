@@ -63,7 +63,7 @@ def share(part: float, whole: float) -> str:
     return f"{100 * part / whole:.1f} %" if whole else "-"
 
 
-def say_json(document: Any, indent: int | None = 2) -> None:
+def print_json(document: Any, indent: int | None = 2) -> None:
     """Print a document for programs."""
     click.echo(json_text(document, indent))
 

@@ -13,7 +13,7 @@ import click
 from tqdm import tqdm
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import counted, printable, say_json
+from ingest.cli.output import counted, print_json, printable
 from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
 from ingest.cli.typed_options import COUNT
 
@@ -71,7 +71,7 @@ def push(
         if not context.as_json:
             _show(results[-1])
     if context.as_json:
-        say_json({"files": [_document(one) for one in results]})
+        print_json({"files": [_document(one) for one in results]})
     if any(one.reason for one in results):
         raise SystemExit(1)
 

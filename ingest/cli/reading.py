@@ -14,7 +14,7 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, printable, say_json, share, table
+from ingest.cli.output import amount, print_json, printable, share, table
 from ingest.cli.server import Server
 from ingest.cli.typed_options import COUNT, PERCENTAGE
 from ingest.profiles.notices import APPROXIMATE_NOTICE
@@ -72,7 +72,7 @@ def types(context: Context, start: str, until: str) -> None:
     """List the profile types with data in the range."""
     answer = context.server().get("/api/v1/profile-types", [("from", start), ("until", until)])
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     for one in answer["profile_types"]:
         click.echo(printable(one["id"]))
@@ -92,7 +92,7 @@ def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> N
     server = context.server()
     answer = server.get("/api/v1/flamegraph", chosen.parameters(server))
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     for line in call_tree(answer, depth, least / 100):
         click.echo(line)
@@ -110,7 +110,7 @@ def top(context: Context, chosen: QueryOptions, limit: int) -> None:
     parameters = [*chosen.parameters(server), ("limit", str(limit))]
     answer = server.get("/api/v1/top", parameters)
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     whole, unit = answer["total"], answer["unit"]
     rows = [
@@ -158,7 +158,7 @@ def diff(
     parameters += [(f"right_{name}", right[name]) for name in left]
     answer = server.get("/api/v1/diff/top", [*parameters, ("limit", str(limit))])
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     _show_diff(answer)
 
@@ -184,7 +184,7 @@ def export(context: Context, chosen: QueryOptions, format_name: str, output: Pat
     path = output or Path(_file_name(answer.headers.get("content-disposition", ""), f"profile.{format_name}"))
     path.write_bytes(answer.body)
     if context.as_json:
-        say_json(
+        print_json(
             {"file": str(path), "bytes": len(answer.body), "profiles": int(answer.headers.get("phlare-profiles", 0))}
         )
     else:
@@ -225,12 +225,12 @@ def earlier(moment: str, by: str) -> str:
     if seconds is None:
         raise click.UsageError(no_duration(by))
     now_ns = time.time_ns()
-    moment_ns, later_ns = parse_time_ns(moment, now_ns), parse_time_ns(moment, now_ns + 1)
-    if moment_ns is None or later_ns is None:
+    timestamp_ns, later_ns = parse_time_ns(moment, now_ns), parse_time_ns(moment, now_ns + 1)
+    if timestamp_ns is None or later_ns is None:
         raise click.UsageError(no_time(moment))
-    if later_ns == moment_ns:
-        return str(moment_ns // 1_000_000 - round(1000 * seconds))
-    return f"now-{format_duration((now_ns - moment_ns) // 1_000_000 / 1000 + seconds)}"
+    if later_ns == timestamp_ns:
+        return str(timestamp_ns // 1_000_000 - round(1000 * seconds))
+    return f"now-{format_duration((now_ns - timestamp_ns) // 1_000_000 / 1000 + seconds)}"
 
 
 def _type_of(server: Server, chosen: QueryOptions) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, printable, say_json
+from ingest.cli.output import amount, print_json, printable
 
 _HTML_ENDINGS = (".html", ".htm")
 
@@ -44,7 +44,7 @@ def report(context: Context, service: str, start: str, until: str, format_name: 
     if context.as_json and (is_file or format_name):
         raise click.UsageError("--json prints the report for programs. Leave out --format and --output.")
     if context.as_json:
-        say_json(context.server().get("/api/v1/report", [*asked, ("format", "json")]))
+        print_json(context.server().get("/api/v1/report", [*asked, ("format", "json")]))
         return
     chosen = format_name or ("html" if output.suffix.lower() in _HTML_ENDINGS else "markdown")
     body = context.server().get_bytes("/api/v1/report", [*asked, ("format", chosen)]).body

@@ -25,10 +25,10 @@ _TABLE_ROWS = 1000
 
 
 def _moment(context: click.Context, parameter: click.Parameter, text: str | None) -> int | None:
-    moment_ns = None if text is None else parse_time_ns(text, time.time_ns())
-    if text is not None and moment_ns is None:
+    timestamp_ns = None if text is None else parse_time_ns(text, time.time_ns())
+    if text is not None and timestamp_ns is None:
         raise click.BadParameter(no_time(text))
-    return moment_ns
+    return timestamp_ns
 
 
 @click.command()

@@ -8,8 +8,8 @@ import click
 
 from ingest.access.new_tenants import NewTenant
 from ingest.cli.context import Context, server_options
-from ingest.cli.new_tenants import refusal_of
-from ingest.cli.output import printable, say_json, table
+from ingest.cli.new_tenants import rejection_of
+from ingest.cli.output import print_json, printable, table
 from ingest.token_text import token_name
 
 
@@ -35,7 +35,7 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
     if not yes:
         found = context.server().get("/api/v1/tokens")
         is_new = found.get("tenant_is_new", False)
-        refusal = refusal_of(NewTenant(context.tenant, found["similar_tenant"])) if is_new else ""
+        refusal = rejection_of(NewTenant(context.tenant, found["similar_tenant"])) if is_new else ""
         if refusal:
             raise click.ClickException(refusal)
     parameters = [("name", name), ("scopes", ",".join(scopes)), *([("expires_in", expires_in)] if expires_in else [])]
@@ -44,7 +44,7 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
         raise answer.refusal
     made = answer.document()
     if context.as_json:
-        say_json(made)
+        print_json(made)
     else:
         click.echo(printable(made["token"]))
         click.echo("Save it now: it is not shown again. It is valid within seconds.", err=True)
@@ -56,7 +56,7 @@ def list_tokens(context: Context) -> None:
     """List the tenant's tokens, including expired and revoked ones."""
     answer = context.server().get("/api/v1/tokens")
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     rows = [[_text(one.get(column)) for column in _COLUMNS] for one in answer["tokens"]]
     click.echo(table(list(_COLUMNS), rows))
@@ -72,7 +72,7 @@ def revoke(context: Context, prefix: str) -> None:
     if answer.status != 200:
         raise answer.refusal
     if context.as_json:
-        say_json(answer.document())
+        print_json(answer.document())
     else:
         click.echo(f"{prefix} is revoked; every process rejects it within seconds.")
 

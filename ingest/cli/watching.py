@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, printable, say_json, table
+from ingest.cli.output import amount, print_json, printable, table
 
 #: Pause between two looks; a row appears within a second of its push.
 PERIOD_SECONDS = 1.0
@@ -37,7 +37,7 @@ def tail(context: Context, trouble: bool, service_name: str, once: bool) -> None
             if not answer["enabled"]:
                 raise click.ClickException("The inbox of this server is disabled (PHLARE_INBOX_ROWS is 0).")
             for row in reversed(answer["rows"]):
-                say_json_line(row) if context.as_json else click.echo(row_line(row))
+                print_json_line(row) if context.as_json else click.echo(row_line(row))
             cursor = max(cursor, answer["cursor"])
             if once:
                 return
@@ -52,7 +52,7 @@ def limits(context: Context) -> None:
     """Show the tenant's limits and their current usage."""
     answer = context.server().get("/api/v1/limits")
     if context.as_json:
-        say_json(answer)
+        print_json(answer)
         return
     rows = [
         [one["name"], one["shown"].partition("\n")[0], used(one), "default" if one["own"] is None else "tenant"]
@@ -78,6 +78,6 @@ def row_line(row: dict[str, Any]) -> str:
     return f"{at} {verdict} {printable(what)} from {printable(source)}{count}: {printable(said)}"
 
 
-def say_json_line(row: dict[str, Any]) -> None:
+def print_json_line(row: dict[str, Any]) -> None:
     """Print a row as one line of JSON."""
-    say_json(row, indent=None)
+    print_json(row, indent=None)

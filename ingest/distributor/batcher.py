@@ -165,14 +165,14 @@ class Batcher:
         new_batch_id: Callable[[], str],
         clock_seconds: Callable[[], float],
         max_outstanding_bytes: int,
-        keep_seconds: float,
+        ttl_seconds: float,
         max_unresolved_batches: int = MAX_UNRESOLVED_BATCHES,
     ) -> None:
         self._publisher = publisher
         self._new_batch_id = new_batch_id
         self._clock_seconds = clock_seconds
         self._max_outstanding_bytes = max_outstanding_bytes
-        self._ttl_seconds = keep_seconds
+        self._ttl_seconds = ttl_seconds
         self._waiting: deque[Write] = deque()
         self._outstanding_bytes = 0
         self._sent: OrderedDict[str, _InflightBatch] = OrderedDict()

@@ -23,7 +23,7 @@ from ingest.promql.histogram_math import pairwise_sums
 from ingest.storage.metrics.union import F64
 
 #: A total expires after this long without a delta.
-KEEP_SECONDS: Final = 3600
+TTL_SECONDS: Final = 3600
 #: Deltas per series that are recognised as retries: the Collector retries for five minutes, at one delta per ten
 #: seconds.
 _MAX_RECENT_DELTAS: Final = 32

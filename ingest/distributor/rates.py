@@ -35,7 +35,7 @@ PAUSE_SECONDS = 0.02
 #: Accounts per distributor. An evicted account loses its lease, which is harmless.
 MAX_ACCOUNTS = 10_000
 #: After a failure the store is not queried for this long.
-AWAY_SECONDS = 1.0
+UNAVAILABLE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ class RateLimiter:
         if now_seconds >= self._unavailable_until_seconds:
             lease = self._store.lend(tenant, need_bytes, need_bytes + ahead_bytes, rate, burst)
             if lease is None:
-                self._unavailable_until_seconds = now_seconds + AWAY_SECONDS
+                self._unavailable_until_seconds = now_seconds + UNAVAILABLE_SECONDS
         if lease is None:
             account.balance_bytes = size_bytes
             return 0

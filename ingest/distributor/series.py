@@ -26,9 +26,9 @@ from ingest.profiles.stacks.columns import SampleType
 #: Length of a window; the same as Pyroscope's timeout for idle series.
 WINDOW_SECONDS = 600
 #: Size of the cache of label sets over all tenants, at about 60 bytes each. Above it the cache is cleared.
-MAX_REMEMBERED = 250_000
+MAX_CACHED = 250_000
 #: After a failure the registry is not contacted for this long.
-AWAY_SECONDS = 1.0
+UNAVAILABLE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class SeriesLimiter:
         limit = limits.max_global_series_per_tenant
         registration = self._registry.register(tenant, [groups[index] for index in missing], limit)
         if registration is None:
-            self._unavailable_until_seconds = now_seconds + AWAY_SECONDS
+            self._unavailable_until_seconds = now_seconds + UNAVAILABLE_SECONDS
             return {}
         rejected = {missing[index] for index in registration.refused}
         self._cache(
@@ -135,7 +135,7 @@ class SeriesLimiter:
         with self._lock:
             if registration.window < self._window:
                 return  # the window has ended, so these series must be registered again
-            if registration.window > self._window or self._cached_count + len(keys) > MAX_REMEMBERED:
+            if registration.window > self._window or self._cached_count + len(keys) > MAX_CACHED:
                 self._forget()
             self._window = registration.window
             self._window_ends_seconds = now_seconds + registration.window_left_seconds

@@ -40,7 +40,7 @@ class Fault:
     """A fault of an agent in all versions before the one that mended it."""
 
     client: str
-    mended_in: str
+    fixed_in: str
     runtime_since: str  #: the version of the language from which on it shows; empty: all
     text: str
     advice: str
@@ -49,7 +49,7 @@ class Fault:
 FAULTS: Final = (
     Fault(
         client="com.grafana.pyroscope/nodejs",
-        mended_in="0.6.2",
+        fixed_in="0.6.2",
         runtime_since="24.16",
         text="This version of the agent leaks memory on every upload with Node 24.16 and later.",
         advice="Upgrade @pyroscope/nodejs to 0.6.2 or later.",
@@ -65,7 +65,7 @@ def faults_of(client: str, version: str, runtime: str) -> list[Fault]:
         fault
         for fault in FAULTS
         if fault.client == client
-        and _numbers(version) < _numbers(fault.mended_in)
+        and _numbers(version) < _numbers(fault.fixed_in)
         and (not fault.runtime_since or _numbers(runtime) >= _numbers(fault.runtime_since))
     ]
 

@@ -19,9 +19,9 @@ from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
 from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
-from ingest.reading.answer import answer_ahead
+from ingest.reading.answer import execute_read_ahead
 from ingest.reading.messages import ReadReply, ReadRequest
-from ingest.reading.samples import OF_SAMPLES, answer_samples
+from ingest.reading.samples import OF_SAMPLES, execute_sample_read
 from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.parts.interruption import QueryCancelledError, check_wanted, reading_while
@@ -238,9 +238,9 @@ class Ingester:
             with reading_while(is_wanted):
                 check_wanted()
                 if request.op in OF_SAMPLES:
-                    result = answer_samples(request, self._store.sample_parts(request.tenant), [])
+                    result = execute_sample_read(request, self._store.sample_parts(request.tenant), [])
                 else:
-                    result = answer_ahead(request, self._store.parts(request.tenant))
+                    result = execute_read_ahead(request, self._store.parts(request.tenant))
             reply(result)
         except QueryCancelledError:
             return

@@ -11,7 +11,7 @@ from django.db import models
 from ingest.access.types import Role
 from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
-from ingest.profiles.units import shown_moment
+from ingest.profiles.units import format_timestamp
 
 #: Most active tokens of one tenant, and most revoked ones whose rows are kept.
 MAX_TOKENS = 1000
@@ -59,7 +59,9 @@ class ApiToken(models.Model):
         """Refuse a token without a scope or with an end in the past, and more than processes keep in memory."""
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
             raise ValidationError(
-                {"expires_at": f"{shown_moment(self.expires_at)} UTC is in the past. Write a later time, or now+90d."}
+                {
+                    "expires_at": f"{format_timestamp(self.expires_at)} UTC is in the past. Write a later time, or now+90d."
+                }
             )
         if not (self.can_push or self.can_query or self.can_admin):
             raise ValidationError("Select at least one scope: push, query or admin.")

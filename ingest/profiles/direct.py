@@ -17,8 +17,15 @@ import numpy as np
 from ingest.profiles import direct_kernels as kernels
 from ingest.profiles.compiling import DIRECT_KERNELS, OptionalKernels
 from ingest.profiles.limits import Limits
-from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, told_language
-from ingest.profiles.pprof.normalize import SLOT_SEED, dropped_of, mended_types, plain_type, reserved_labels, with_head
+from ingest.profiles.pprof.language import LANGUAGES, MARKS, Language, declared_language
+from ingest.profiles.pprof.normalize import (
+    SLOT_SEED,
+    dropped_of,
+    plain_type,
+    repaired_types,
+    reserved_labels,
+    with_head,
+)
 from ingest.profiles.pprof.source import around_build_id
 from ingest.profiles.prepare import StoredSeries, has_gauge, stored_series
 from ingest.profiles.reasons import Rejection
@@ -111,7 +118,7 @@ class FastPathDecoder:
             limits.max_profile_stacktrace_depth,
             limits.max_label_groups_per_profile,
         )
-        told = told_language(labels)
+        told = declared_language(labels)
         self._arguments: tuple[Any, ...] = (
             np.array(bounds, np.int64),
             -1 if told is None else LANGUAGES.index(told),
@@ -181,7 +188,7 @@ _known_series = lru_cache(2 * _KNOWN)(_series)
 def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:
     """Return sample types and period type from their names and units; None for those that are refused."""
     *named, period_type = _pairs(texts)
-    sample_types = mended_types(named)
+    sample_types = repaired_types(named)
     return None if isinstance(sample_types, Rejection) else (sample_types, plain_type(*period_type))
 
 

@@ -184,8 +184,8 @@ def _prepared(
     decoded, dropped = normalized.decoded, normalized.dropped
     if checked.truncated_strings:
         dropped["truncated_strings"] = checked.truncated_strings
-    if checked.mended_strings:
-        dropped["damaged_texts"] = checked.mended_strings
+    if checked.repaired_strings:
+        dropped["damaged_texts"] = checked.repaired_strings
     suspects = suspect_content(
         decoded.sample_count,
         len(normalized.kept),
@@ -219,7 +219,7 @@ def _prepared(
         dropped,
         rejected,
         tuple(suspects),
-        checked.mended_text,
+        checked.repaired_text,
     )
 
 

@@ -147,11 +147,11 @@ def parse_time_ns(text: str, now_ns: int) -> int | None:
         return None
     if text.lower() == "now":
         return now_ns
-    moment_ns = _epoch_ns(text)
-    if moment_ns is None:
-        moment_ns = _iso_ns(text)
-    if moment_ns is not None:
-        return moment_ns if 0 <= moment_ns <= _MAX_NS else None
+    timestamp_ns = _epoch_ns(text)
+    if timestamp_ns is None:
+        timestamp_ns = _iso_ns(text)
+    if timestamp_ns is not None:
+        return timestamp_ns if 0 <= timestamp_ns <= _MAX_NS else None
     text = _MONTHS.sub(r"\1mon", _only_reading(text) or "")
     offset = _FROM_NOW.fullmatch(text)
     back = _AGO.fullmatch(text)
@@ -280,11 +280,11 @@ def _iso_ns(text: str) -> int | None:
     if match is None:
         return None
     year, month, day, hour, minute, second, fraction, sign, zone_hours, zone_minutes = match.groups(default="")
-    moment_ns = _calendar(year, month, day, hour, minute, second)
-    if moment_ns is None:
+    timestamp_ns = _calendar(year, month, day, hour, minute, second)
+    if timestamp_ns is None:
         return None
     zone_ns = (int(zone_hours or 0) * 60 + int(zone_minutes or 0)) * _UNIT_NS["m"]
-    return moment_ns + int(fraction.ljust(9, "0")) + (zone_ns if sign == "-" else -zone_ns)
+    return timestamp_ns + int(fraction.ljust(9, "0")) + (zone_ns if sign == "-" else -zone_ns)
 
 
 def _calendar(*parts: str) -> int | None:
@@ -344,6 +344,6 @@ def shown_ns(time_ns: int) -> str:
     return datetime.fromtimestamp(time_ns // 1_000_000_000, UTC).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def shown_moment(moment: datetime) -> str:
+def format_timestamp(moment: datetime) -> str:
     """Return a moment as people read it, in UTC and to the second."""
     return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")

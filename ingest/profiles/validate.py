@@ -24,7 +24,7 @@ from ingest.profiles.pprof import check_kernels as check
 from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.pprof.digest_kernels import digest_strings
-from ingest.profiles.pprof.text_kernels import mend_texts
+from ingest.profiles.pprof.text_kernels import repair_texts
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import U64
 from ingest.profiles.units import shown_ns
@@ -41,8 +41,8 @@ class ValidatedProfile:
     time_ns: int  #: the profile's own time, or now when it has none
     string_digests: U64  #: uint64[S, 2]
     truncated_strings: int
-    mended_strings: int  #: that were not UTF-8
-    mended_text: str  #: the first of them, with U+FFFD where it was damaged
+    repaired_strings: int  #: that were not UTF-8
+    repaired_text: str  #: the first of them, with U+FFFD where it was damaged
     raw_bytes: int  #: of the message, uncompressed
 
 
@@ -96,8 +96,8 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
 def _with_valid_texts(decoded: DecodedProfile, limits: Limits) -> tuple[DecodedProfile, int, str]:
     """Return a profile whose strings are all UTF-8, how many were not, and the first of these."""
     report = np.zeros(2, np.int64)
-    texts = np.zeros(mend_texts(decoded.raw, decoded.strings, np.zeros(0, np.uint8), report), np.uint8)
-    mend_texts(decoded.raw, decoded.strings, texts, report)
+    texts = np.zeros(repair_texts(decoded.raw, decoded.strings, np.zeros(0, np.uint8), report), np.uint8)
+    repair_texts(decoded.raw, decoded.strings, texts, report)
     raw = np.concatenate((decoded.raw, texts))
     raw.flags.writeable = False
     check.truncate_strings(raw, decoded.strings, limits.max_profile_symbol_value_length)

@@ -281,7 +281,7 @@ class QueryFanout:
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
             requests |= dict.fromkeys(asking.first(reading.apart) & requests.keys(), eager)
-        asked = self._minimized.sources.ask_quorum(requests, self._timeout_seconds, asking)
+        asked = self._minimized.sources.query_quorum(requests, self._timeout_seconds, asking)
         reading.expect(asked)
         return self._noted(reading, asked)
 

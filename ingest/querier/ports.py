@@ -91,7 +91,7 @@ class Sources(Protocol):
 class QuorumSources(Protocol):
     """The way to as few sources as an answer needs."""
 
-    def ask_quorum(
+    def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,

@@ -11,7 +11,7 @@ from ingest.profiles.source_links import Repository
 from ingest.querier.types import TimeSeries
 
 
-def labels_to_ask(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:
+def labels_to_query(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:
     """Return the labels that say where the source is, with those that the rules look at."""
     of_rules = {matcher.name for rule in rules for matcher in rule.matchers}
     return tuple(sorted({LABEL_SERVICE_NAME, *REPOSITORY_LABELS, *of_rules}))

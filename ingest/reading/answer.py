@@ -70,7 +70,7 @@ def answer(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | Non
     return reply if request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
 
-def answer_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
+def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
     """Answer a request for digests, and what it asks ahead as if every row with a digest had been named."""
     found = answer(request, parts)
     if request.ahead is None or found.damaged:

@@ -15,7 +15,7 @@ import msgspec
 from ingest.profiles.gauges import MAX_GAP_NS, is_settled
 from ingest.reading.answer import answer
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
-from ingest.reading.samples import OF_SAMPLES, answer_samples
+from ingest.reading.samples import OF_SAMPLES, execute_sample_read
 from ingest.reading.slices import joined
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
@@ -25,10 +25,10 @@ from ingest.storage.parts.interruption import check_wanted
 _KEPT: Final = frozenset({ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES})
 
 
-def answer_from_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
+def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
     """Answer one request over ``blocks``, as :func:`~ingest.reading.answer.answer` does."""
     if request.op in OF_SAMPLES:
-        return answer_samples(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
+        return execute_sample_read(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
     if not (request.op in _KEPT or request.timestamps) or (is_merge and not request.by_name) or request.functions:

@@ -73,7 +73,7 @@ class SamplePart(Protocol):
         """Yield about the weight of what :meth:`read` yields, for runs of series, each with its last one."""
 
 
-def answer_samples(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
+def execute_sample_read(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
     """Answer one request over ``parts``. ``damaged`` is what could not be opened; it may grow meanwhile.
 
     Raises CallerTooOldError.

@@ -12,7 +12,7 @@ from ingest.profiles.repositories import RepositoryRule
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.service import Querier
-from ingest.querier.source_code import labels_to_ask, repository_of_series
+from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
 
 #: Share of everything from which a change is of interest.
@@ -111,6 +111,6 @@ class Explainer:
 
     def _repository(self, selection: Selection) -> Repository | None:
         step_ms = max(1, (selection.end_ms - selection.start_ms) // _MOMENTS)
-        every, labels = replace(selection, adds_up=True), labels_to_ask(self.repositories)
+        every, labels = replace(selection, adds_up=True), labels_to_query(self.repositories)
         series = whole(self.querier.select_series(every, step_ms, labels, None, average=False))
         return repository_of_series(series, self.repositories)

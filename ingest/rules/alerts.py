@@ -96,7 +96,7 @@ def is_due(alert: Alert, receiver: str, now_ms: int, again_ms: int | None) -> bo
     return again_ms is not None and now_ms - told.at_ms >= again_ms
 
 
-def with_told(alert: Alert, receiver: str, now_ms: int) -> Alert:
+def with_notification(alert: Alert, receiver: str, now_ms: int) -> Alert:
     """Return an alert of which a receiver has heard."""
     told = LastNotification(alert.state, alert.fired_ms, now_ms)
     return msgspec.structs.replace(alert, told={**alert.told, receiver: told})

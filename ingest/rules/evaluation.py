@@ -75,7 +75,7 @@ def evaluate(
     Samples are written together, once a rule may read them and at the end. Once somebody is away the rules that follow
     wait as well, for they may need what this one writes. ``site`` is the address of the pages, for templates.
     """
-    last_ms = last_moment_ms(group, now_ms)
+    last_ms = last_evaluation_ms(group, now_ms)
     after: dict[str, RuleState] = {}
     waiting: list[_Result] = []
     is_away = False
@@ -148,7 +148,7 @@ def lag_ms(group: Group, states: States, now_ms: int) -> int | None:
     return max(0, now_ms - min(done) - group.every_ms - group.behind_ms) if done else None
 
 
-def last_moment_ms(group: Group, now_ms: int) -> int:
+def last_evaluation_ms(group: Group, now_ms: int) -> int:
     """Return the newest moment that is to be evaluated."""
     return (now_ms - group.behind_ms) // group.every_ms * group.every_ms
 

@@ -17,7 +17,7 @@ from ingest.rules.telling import AlertOrigin
 from ingest.rules.templates import Piece
 
 #: Alerts of one message; a webhook is told how many more there are.
-MOST_TOLD: Final = 100
+MAX_LISTED: Final = 100
 #: How often Alertmanager is told of the same alert.
 AGAIN_MS: Final = 60_000
 #: It takes an alert for resolved of which it does not hear for so many intervals.
@@ -60,11 +60,11 @@ def for_webhook(about: AlertOrigin, alerts: Sequence[Alert], escape: Escape) -> 
     """Return the message about alerts of one rule. Chats show its ``text``, where ``escape`` makes text of values."""
     name = dict(alerts[0].labels)["alertname"]
     firing = [alert for alert in alerts if alert.state is AlertState.FIRING]
-    shown = [_for_webhook(about, alert) for alert in alerts[:MOST_TOLD]]
+    shown = [_for_webhook(about, alert) for alert in alerts[:MAX_LISTED]]
     return {
         "version": "4",
         "groupKey": f'{{}}:{{alertname="{name}"}}',
-        "truncatedAlerts": max(0, len(alerts) - MOST_TOLD),
+        "truncatedAlerts": max(0, len(alerts) - MAX_LISTED),
         "status": "firing" if firing else "resolved",
         "receiver": "phlareweb",
         "groupLabels": {"alertname": name},
@@ -72,7 +72,7 @@ def for_webhook(about: AlertOrigin, alerts: Sequence[Alert], escape: Escape) -> 
         "commonAnnotations": _common([alert.annotations for alert in alerts]),
         "externalURL": f"{about.site}/alerts" if about.site else "",
         "alerts": shown,
-        "text": "\n".join(_sentence(alert, name, escape) for alert in alerts[:MOST_TOLD]),
+        "text": "\n".join(_sentence(alert, name, escape) for alert in alerts[:MAX_LISTED]),
     }
 
 

@@ -24,7 +24,7 @@ from ingest.promql.series import QueryError, Series, SeriesSource, TooManySample
 from ingest.storage.metrics.samples import in_order
 
 #: What a round keeps, 16 bytes a sample; a series counts as so many samples.
-MAX_KEPT_SAMPLES: Final = 4_000_000
+MAX_CACHED_SAMPLES: Final = 4_000_000
 _SERIES_SAMPLES: Final = 20
 #: So many samples cost about as much as a read. A family with more for each of its selectors is read by selector.
 _READ_SAMPLES: Final = 20_000
@@ -223,7 +223,7 @@ class SharedReads:
         with self._lock:
             if key in self._reads:
                 self._sizes[key] = self._sizes.get(key, 0) + size
-            beyond = sum(self._sizes.values()) - MAX_KEPT_SAMPLES
+            beyond = sum(self._sizes.values()) - MAX_CACHED_SAMPLES
             while beyond > 0:
                 beyond -= self._sizes.pop(self._reads.popitem(last=False)[0], 0)
 

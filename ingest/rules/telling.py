@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 import structlog
 
-from ingest.rules.alerts import Alert, is_due, with_told
+from ingest.rules.alerts import Alert, is_due, with_notification
 from ingest.rules.evaluation import RuleState, States
 
 log = structlog.get_logger(__name__)
@@ -144,7 +144,7 @@ def is_known(states: States, receivers: Iterable[str]) -> bool:
 
 def _heard(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:
     alerts = (
-        with_told(alert, receiver, now_ms) if is_chosen else alert
+        with_notification(alert, receiver, now_ms) if is_chosen else alert
         for alert, is_chosen in zip(state.alerts, due, strict=True)
     )
     return msgspec.structs.replace(state, alerts=tuple(alerts))

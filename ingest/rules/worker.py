@@ -17,7 +17,7 @@ import structlog
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
 from ingest.rules.alerts import AlertState
-from ingest.rules.evaluation import RetryLaterError, RuleState, States, evaluate, lag_ms, last_moment_ms
+from ingest.rules.evaluation import RetryLaterError, RuleState, States, evaluate, lag_ms, last_evaluation_ms
 from ingest.rules.groups import METRICS_OFFSET_MS, Group
 from ingest.rules.telling import AlertOrigin, Notifier, PendingNotifications, is_known
 
@@ -77,10 +77,10 @@ class RuleGroupStore(Protocol):
     def is_latest(self, kept: StoredRuleGroup) -> bool:
         """Return whether no other worker has taken the group since."""
 
-    def keep_told(self, kept: StoredRuleGroup, state: bytes) -> None:
+    def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
         """Store the messages that receivers got, unless another worker has the group by now."""
 
-    def hasten(self, kept: StoredRuleGroup, due_ms: int) -> None:
+    def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
         """Have the group taken at a time unless it is sooner, or another worker has it by now."""
 
     def forget(self, kept: StoredRuleGroup) -> None:
@@ -114,7 +114,7 @@ class Claims:
             self._is_ending = True
             try:
                 for kept in self._taken:
-                    records.hasten(kept, kept.now_ms)
+                    records.reschedule(kept, kept.now_ms)
             except RetryLaterError as error:
                 log.warning("rules_not_handed_over", problem=str(error))
 
@@ -181,7 +181,7 @@ class RuleWorker:
 
         about = self.about(kept.tenant, group.every_ms)
         states = evaluate(group, before, now_ms, ask, partial(self.write, kept.tenant), self.seconds, about.site)
-        last_ms = last_moment_ms(group, now_ms)
+        last_ms = last_evaluation_ms(group, now_ms)
         is_done = all(states[key].until_ms >= last_ms for key in group.rule_keys())
         due_ms = max(last_ms + group.every_ms + group.behind_ms if is_done else 0, now_ms + _PAUSE_MS)
         # Kept before anybody is told: whoever lost the group to another worker tells nobody.
@@ -228,13 +228,13 @@ class _GroupStateStore:
 
     def keep(self, states: States) -> None:
         try:
-            self.worker.records.keep_told(self.kept, msgspec.msgpack.encode(states))
+            self.worker.records.save_notifications(self.kept, msgspec.msgpack.encode(states))
             self.worker.forget_if_known(self.kept, states)
         except RetryLaterError as error:
             log.warning("told_alerts_not_kept", problem=str(error))
 
     def try_again(self) -> None:
         try:
-            self.worker.records.hasten(self.kept, self.kept.now_ms + _AGAIN_MS)
+            self.worker.records.reschedule(self.kept, self.kept.now_ms + _AGAIN_MS)
         except RetryLaterError as error:
             log.warning("alerts_told_late", problem=str(error))

@@ -22,7 +22,7 @@ from ingest.querier.types import UnavailableError
 from ingest.ui import sparklines
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
-from ingest.wiring.attention import get_attention, put_aside, take_back
+from ingest.wiring.attention import dismiss, get_attention, take_back
 
 #: What a sentence is about, in a word.
 _NAMES: Final = {
@@ -73,7 +73,7 @@ def aside(request: HttpRequest) -> HttpResponse:
     person, finding = caller_of(request), request.POST.get("finding", "")
     try:
         if "back" not in request.POST:
-            put_aside(tenant, "" if is_for_all else person.name, finding)
+            dismiss(tenant, "" if is_for_all else person.name, finding)
         else:
             take_back(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
     except UnavailableError as error:

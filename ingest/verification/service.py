@@ -18,7 +18,7 @@ from ulid import ULID
 
 from ingest.retention.plan import BlockState, StateDelays
 from ingest.storage.block.errors import BlockDamagedError
-from ingest.storage.block.meta import ASIDE_FILE, META_FILE, BlockMeta
+from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE, BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
@@ -117,7 +117,7 @@ class Verifier:
         if row is None:
             if META_FILE in names:
                 return BlockProblem(BlockProblemKind.UNLISTED, folder, "it is whole, but not in the catalogue")
-            if ASIDE_FILE in names:
+            if QUARANTINE_FILE in names:
                 return None
             is_old = now_ns - ULID.from_str(_ulid(folder)).milliseconds * 10**6 >= PATIENCE_NS
             return (

@@ -176,13 +176,13 @@ def get_attention(tenant: str, person: str) -> Attention:
     )
 
 
-def put_aside(tenant: str, person: str, finding: str) -> None:
+def dismiss(tenant: str, person: str, finding: str) -> None:
     """Hide a finding from a person, or from everybody with an empty name; one that is over needs none. Raises
     UnavailableError.
     """
     for one in get_attention(tenant, person).findings:
         if one.id == finding:
-            attention_records.put_aside(tenant, person, one, _now_ms())
+            attention_records.dismiss(tenant, person, one, _now_ms())
 
 
 def _has_profiles(tenant: str) -> bool:

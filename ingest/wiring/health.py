@@ -18,7 +18,7 @@ from ingest.administration.ingester_health import KIND, IngesterObservation, jud
 from ingest.querier.ports import BUCKET
 from ingest.wiring import processes
 from ingest.wiring.once import once
-from ingest.wiring.queues import TICK_KEEP_SECONDS
+from ingest.wiring.queues import TICK_TTL_SECONDS
 from ingest.wiring.verdict import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds
 from ring.core.desc import MAIN_REDIS
 
@@ -41,7 +41,7 @@ def get_health_checks() -> HealthChecks:
             ComponentCheck(
                 "beat and worker",
                 "process",
-                partial(service_checks.look_at_rounds, client, TICK_KEEP_SECONDS, patience_seconds()),
+                partial(service_checks.look_at_rounds, client, TICK_TTL_SECONDS, patience_seconds()),
                 is_timed=False,
             ),
             ComponentCheck("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),
@@ -92,7 +92,7 @@ def all_components() -> list[Component]:
     stale_seconds = view.stale_seconds()
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
     ask = get_source_probe()
-    asked = [ComponentCheck(one.member.id, KIND, partial(ask, one.member.id)) for one in ingesters if one.can_be_asked]
+    asked = [ComponentCheck(one.member.id, KIND, partial(ask, one.member.id)) for one in ingesters if one.is_queryable]
     found = get_health_checks().components(asked)
     answers = {one.name: one for one in found if one.kind == KIND}
     others = [one for one in found if one.kind != KIND]

@@ -32,7 +32,7 @@ def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
     return AllMetrics(profiles, StoredSamples(_querier, tenants))
 
 
-def get_kept_steps() -> ResultsCache:
+def get_results_cache() -> ResultsCache:
     """Return the results of range queries that this process keeps."""
     return once("kept_steps", lambda: ResultsCache(_state, time.monotonic))
 

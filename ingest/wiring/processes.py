@@ -173,7 +173,7 @@ def _build_distributor() -> Distributor:
         get_tenant_settings().limits,
         time.time_ns,
         settings.INGEST.push_deadline_seconds,
-        redis_refusal(),
+        redis_rejection(),
         RateLimiter(get_shared_limits(), time.monotonic),
         SeriesLimiter(get_shared_limits(), time.monotonic),
         get_shared_limits(),
@@ -192,7 +192,7 @@ def get_shared_limits() -> RedisLimits:
     return _once("shared_limits", lambda: RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS)))
 
 
-def redis_refusal() -> Callable[[], Rejection | None]:
+def redis_rejection() -> Callable[[], Rejection | None]:
     """Return the check of whether Redis is too full for any push. One of several only costs its ingesters."""
     return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
 
@@ -256,7 +256,7 @@ def _batcher(publisher: Publisher) -> Batcher:
         new_batch_id=new_name,
         clock_seconds=time.monotonic,
         max_outstanding_bytes=settings.INGEST.max_outstanding_bytes,
-        keep_seconds=settings.INGEST.payload_keep_seconds,
+        ttl_seconds=settings.INGEST.payload_keep_seconds,
     )
 
 

@@ -21,7 +21,7 @@ REROUTE_SECONDS = 30.0
 #: The part of a general worker's time between two ticks that rerouting may take.
 REROUTE_SECONDS_A_TICK = 5.0
 #: How long the word of a periodic round is kept.
-TICK_KEEP_SECONDS = 3600
+TICK_TTL_SECONDS = 3600
 
 
 def get_queues() -> dict[str, RedisQueues]:
@@ -66,7 +66,7 @@ def purge_queue(instance_id: str) -> QueueOutcome:
 
 def note_tick() -> None:
     """Leave word that a periodic round was done, for whoever asks how scheduler and worker do."""
-    get_redis().set(TICK_KEY, time.time_ns() // 1_000_000, ex=TICK_KEEP_SECONDS)
+    get_redis().set(TICK_KEY, time.time_ns() // 1_000_000, ex=TICK_TTL_SECONDS)
 
 
 def reroute_orphans() -> None:

@@ -19,7 +19,7 @@ from ingest.adapters.receiver_records import (
     ReceiverTestRequest,
 )
 from ingest.adapters.receivers import NotificationSender, ReceiverEndpoint
-from ingest.adapters.redis_orders import send_answer
+from ingest.adapters.redis_orders import send_reply
 from ingest.adapters.webhook import DeliveryResult
 from ingest.addresses import ServerUrl, parse_address
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -146,7 +146,7 @@ def _tested(order: ReceiverTestRequest) -> DeliveryResult:
 def _test(order: ReceiverTestRequest, reply_to: str) -> None:
     answer = _tested(order)
     log.info("receiver_tested", receiver=order.receiver, by=order.by, problem=answer.problem)
-    send_answer(get_redis(), reply_to, msgspec.json.encode(answer))
+    send_reply(get_redis(), reply_to, msgspec.json.encode(answer))
 
 
 def _records() -> ReceiverRecords:

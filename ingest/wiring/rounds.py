@@ -24,7 +24,7 @@ from ingest.wiring import (
 from ingest.wiring.once import once
 
 #: Time between two looks of a worker at everything in the bucket.
-MEND_SECONDS = 3600.0
+REPAIR_SECONDS = 3600.0
 #: Time between two checks while the bucket is missing or blocks are damaged, so that health follows a repair quickly.
 RECHECK_SECONDS = 2.0
 
@@ -52,7 +52,7 @@ def retain() -> None:
 def mend() -> None:
     """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
     compare = catalogue.get_storage_maintenance().compare_with_catalogue
-    once("mendings", lambda: PeriodicRunner(MEND_SECONDS, time.monotonic)).run(compare)
+    once("mendings", lambda: PeriodicRunner(REPAIR_SECONDS, time.monotonic)).run(compare)
 
 
 def compact() -> None:

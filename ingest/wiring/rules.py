@@ -139,7 +139,7 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
             return False
         if own is None:
             return True
-        answer = receivers.get_sender().tell_of_alerts(own, about, alerts, now_ms)
+        answer = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
         if answer.problem and not answer.is_refusal and own is endpoint:  # those of other tenants may be there
             raise ReceiverUnavailableError
         return not answer.problem

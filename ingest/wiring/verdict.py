@@ -32,7 +32,7 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
 from ingest.wiring.access import access_problems
 from ingest.wiring.once import once
-from ingest.wiring.queues import TICK_KEEP_SECONDS
+from ingest.wiring.queues import TICK_TTL_SECONDS
 from ingest.wiring.tenants import get_tenant_settings
 from ring.core.desc import RingDesc
 from ring.core.hashring import Snapshot
@@ -100,7 +100,7 @@ def _look() -> HealthFacts:
             processes.get_ring(),
             processes.get_redis(),
             Outages(_service_checks(), time.monotonic, _now_ms),
-            PeriodicWork(TICK_KEEP_SECONDS, patience_seconds()),
+            PeriodicWork(TICK_TTL_SECONDS, patience_seconds()),
             settings.INGEST.max_queue_messages,
         )
 
@@ -112,7 +112,7 @@ def _look() -> HealthFacts:
         unprepared.append("Tenant settings have not been loaded yet: the database is unavailable.")
     return replace(
         with_queue_redises(found, processes.get_queue_redises(), settings.INGEST.max_queue_messages),
-        is_redis_full=processes.redis_refusal()() is not None,
+        is_redis_full=processes.redis_rejection()() is not None,
         shards=_shards(tenants),
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
@@ -130,7 +130,7 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 # ----------------------------------------------------------------------------------------------------------- command
 
 
-def look_once() -> HealthStatus:
+def check_once() -> HealthStatus:
     """Return the verdict as a command finds it, which starts no thread that stays and asks everybody once."""
     storage = StorageMonitor(partial(look_at_storage, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
@@ -147,7 +147,7 @@ def look_once() -> HealthStatus:
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
         heard = listen(client, ring.instances, settings.INGEST.max_queue_messages)
         words = heard.words
-        away |= PeriodicWork(TICK_KEEP_SECONDS, patience_seconds(), listens_anew=False).away(heard, _now_ms())
+        away |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(heard, _now_ms())
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
             several.look()

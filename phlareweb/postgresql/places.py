@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 #: Seconds after which a connection that nobody needed is closed.
-KEEP_SECONDS = 60.0
+TTL_SECONDS = 60.0
 #: How often one who waits looks for connections of threads that ended without giving them back.
 _LOOK_SECONDS = 0.25
 
@@ -64,8 +64,8 @@ class ConnectionPool:
         now = self._clock_seconds()
         with self._lock:
             self._lent.discard(connection)
-            old = [one for since, one in self._idle if now - since > KEEP_SECONDS]
-            self._idle = [(since, one) for since, one in self._idle if now - since <= KEEP_SECONDS]
+            old = [one for since, one in self._idle if now - since > TTL_SECONDS]
+            self._idle = [(since, one) for since, one in self._idle if now - since <= TTL_SECONDS]
             if is_reusable:
                 self._idle.append((now, connection))
             else:

@@ -24,7 +24,7 @@ _LOOKS = 4
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def redis_answers(socket_path: Path) -> bool:
+def redis_responds(socket_path: Path) -> bool:
     """Return whether a Redis answers PING on ``socket_path``. Without the client library, which would cost 10 MB."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
@@ -36,7 +36,7 @@ def redis_answers(socket_path: Path) -> bool:
         return False
 
 
-def why_redis_is_away(url: str) -> str | None:
+def why_redis_is_unavailable(url: str) -> str | None:
     """Return why nobody listens where a URL of Redis points to, or None. Its password is neither used nor told."""
     parts = urlsplit(url)
     try:

@@ -9,7 +9,7 @@ from django.http import HttpRequest
 
 from ingest.access.types import Principal
 from ingest.administration.types import Actor
-from ingest.api.access.credentials import actor_of, principal_of, tell_denial
+from ingest.api.access.credentials import actor_of, audit_denial, principal_of
 from ingest.profiles.reasons import Reason, Rejection
 
 
@@ -19,16 +19,16 @@ def administrator_of(request: HttpRequest) -> Actor | Rejection:
     """
     principal = principal_of(request)
     if isinstance(principal, Rejection):
-        tell_denial(request, principal)
+        audit_denial(request, principal)
         return principal
-    rejection = staff_refusal(principal)
+    rejection = staff_rejection(principal)
     if rejection is not None:
-        tell_denial(request, rejection, principal.name)
+        audit_denial(request, rejection, principal.name)
         return rejection
     return actor_of(request, principal.name)
 
 
-def staff_refusal(principal: Principal) -> Rejection | None:
+def staff_rejection(principal: Principal) -> Rejection | None:
     """Return why the principal may not look at the installation and act on the ring; None for one who may."""
     if principal.is_staff:
         return None

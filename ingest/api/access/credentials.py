@@ -108,7 +108,7 @@ def actor_of(request: Request, name: str) -> Actor:
     return Actor(name, source_address(request.META))
 
 
-def tell_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
+def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
     """Count a refusal, and have the audit log tell of credentials that were not enough.
 
     A request without any is only counted: every browser sends one before its user signs in.

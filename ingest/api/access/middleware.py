@@ -17,8 +17,8 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from ingest.access.types import Principal
-from ingest.api.access.administrators import staff_refusal
-from ingest.api.access.credentials import is_secret, principal_of, tell_denial, token_of
+from ingest.api.access.administrators import staff_rejection
+from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
 from ingest.api.http.refusals import refusal
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
@@ -77,10 +77,10 @@ class AccessMiddleware:
             rejection, name = principal, ""
         else:
             request.principal = principal
-            rejection, name = (None if whom is Audience.KNOWN else staff_refusal(principal)), principal.name
+            rejection, name = (None if whom is Audience.KNOWN else staff_rejection(principal)), principal.name
         if rejection is None:
             return None
-        tell_denial(request, rejection, name)
+        audit_denial(request, rejection, name)
         return _refused(request, rejection, _is_for_a_person(request, view), principal)
 
 

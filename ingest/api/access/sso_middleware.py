@@ -20,7 +20,7 @@ from django.http import HttpRequest, HttpResponse
 from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse_username
 from ingest.access.types import UNKNOWN
 from ingest.administration.types import Actor
-from ingest.api.access.credentials import tell_denial
+from ingest.api.access.credentials import audit_denial
 from ingest.api.http.refusals import refusal
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.access import note_denial, sync_rights
@@ -47,7 +47,7 @@ class SsoMiddleware(RemoteUserMiddleware):
             return refusal(Rejection(Reason.DATABASE_UNAVAILABLE, "Sign-in failed: the database is unavailable."))
         if rejection is None:
             return self.get_response(request)
-        tell_denial(request, rejection, request.META.get(self.header, UNKNOWN))
+        audit_denial(request, rejection, request.META.get(self.header, UNKNOWN))
         return refusal(rejection)
 
     def _sign_in(self, request: HttpRequest) -> Rejection | None:

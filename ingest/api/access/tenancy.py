@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from django.conf import settings
 
-from ingest.access.policy import refusal_for, resolve_tenants
+from ingest.access.policy import rejection_for, resolve_tenants
 from ingest.access.types import Principal, Scope
-from ingest.api.access.credentials import Request, principal_of, tell_denial
+from ingest.api.access.credentials import Request, audit_denial, principal_of
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT, validate_tenant, validate_tenants
 
@@ -25,17 +25,17 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
         return _named(request, scope)
     principal = principal_of(request)
     if isinstance(principal, Rejection):
-        tell_denial(request, principal)
+        audit_denial(request, principal)
         return principal
     tenants = _decided(request, principal, scope)
     if isinstance(tenants, Rejection):
         if tenants.reason is Reason.FORBIDDEN:
-            tell_denial(request, tenants, principal.name)
+            audit_denial(request, tenants, principal.name)
         return tenants
-    refusal = refusal_for(principal, tenants, scope)
+    refusal = rejection_for(principal, tenants, scope)
     if refusal is None:
         return tenants
-    tell_denial(request, refusal, principal.name, "|".join(tenants))
+    audit_denial(request, refusal, principal.name, "|".join(tenants))
     return refusal
 
 
@@ -43,7 +43,7 @@ def no_tenant(request: Request) -> tuple[str, ...] | Rejection:
     """Return nothing for a call that is about no tenant, or why whoever sends it is answered nothing at all."""
     principal = principal_of(request) if settings.ACCESS_ENABLED else None
     if isinstance(principal, Rejection):
-        tell_denial(request, principal)
+        audit_denial(request, principal)
         return principal
     return ()
 

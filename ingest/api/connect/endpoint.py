@@ -12,7 +12,14 @@ from functools import partial
 
 from django.http import HttpRequest, HttpResponse
 
-from ingest.api.grpc.web import WEB_TYPES, answer_web, grpc_error_response, is_grpc, web_error_response, web_type_of
+from ingest.api.grpc.web import (
+    WEB_TYPES,
+    grpc_error_response,
+    handle_grpc_web,
+    is_grpc,
+    web_error_response,
+    web_type_of,
+)
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import MIN_BYTES, compress
 from ingest.api.metrics import observe_request
@@ -72,7 +79,7 @@ def _answer_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> t
     if request.method != "POST":
         response = _wrong_method()
     elif (web_type := web_type_of(content_type)) is not None:
-        return answer_web(rpc, request, web_type, started)
+        return handle_grpc_web(rpc, request, web_type, started)
     elif is_grpc(content_type):
         response = grpc_error_response()
     else:

@@ -9,7 +9,7 @@ from google.protobuf.message import DecodeError
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.proto import push_pb2, types_pb2
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rpc.codec import Codec, decode
 from ingest.api.rpc.errors import ConnectError, invalid, refused
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
@@ -151,7 +151,7 @@ RPC = Rpc(
     request_type=list[RawSeries],
     handler=push,
     max_body_bytes=attrgetter("ingestion_body_limit_bytes"),
-    on_unread=lambda call, rejection: refuse_unread(_origin(call), rejection),
+    on_unread=lambda call, rejection: reject_unread(_origin(call), rejection),
     scope=Scope.PUSH,
     parse=read,
 )

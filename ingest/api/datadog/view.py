@@ -20,7 +20,7 @@ from ingest.api.http.form import read_parts
 from ingest.api.http.json_answers import json_response
 from ingest.api.ingest import answers
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
 from ingest.distributor.types import RawSeries
 from ingest.profiles.budget import MAX_BATCH_BYTES
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -100,7 +100,7 @@ def _push(request: HttpRequest) -> HttpResponse:
         if isinstance(converted, Rejection):
             return _unread(origin, converted, answers.status_of_conversion(converted, BodyFormat.FORM))
         result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
-    return answers.answer_push(result, BodyFormat.FORM)
+    return answers.ingest_response(result, BodyFormat.FORM)
 
 
 def _max_body_bytes(limits: Limits) -> int:
@@ -122,5 +122,5 @@ def _client(request: HttpRequest) -> str:
 
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
-    refuse_unread(origin, rejection)
+    reject_unread(origin, rejection)
     return answers.refused(rejection, status)

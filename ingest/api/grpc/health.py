@@ -11,7 +11,7 @@ from ingest.wiring.verdict import get_health_watch
 HEALTH_PATH = "grpc.health.v1.Health/Check"
 
 
-def answer_health(message: bytes) -> bytes:
+def check_health(message: bytes) -> bytes:
     """Return the response to a check, which is the same for every service. Raises ConnectError."""
     try:
         health_pb2.HealthCheckRequest.FromString(message)

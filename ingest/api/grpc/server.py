@@ -26,7 +26,7 @@ from django.db import close_old_connections
 
 from ingest.api.grpc import status
 from ingest.api.grpc.framing import unpacked
-from ingest.api.grpc.health import HEALTH_PATH, answer_health
+from ingest.api.grpc.health import HEALTH_PATH, check_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
 from ingest.api.rpc.errors import ConnectError, invalid, refused
@@ -129,7 +129,7 @@ class GrpcServer:
         return message
 
     async def _check_health(self, context: _Context) -> bytes:
-        return answer_health(await self._receive(context))
+        return check_health(await self._receive(context))
 
     async def _call(self, rpc: Rpc[RequestT], context: _Context) -> bytes:
         """Return the response to a call. Raises ConnectError."""

@@ -58,7 +58,9 @@ def is_grpc(content_type: str) -> bool:
     return _GRPC.fullmatch(content_type.partition(";")[0].strip().lower()) is not None
 
 
-def answer_web(rpc: Rpc[RequestT], request: HttpRequest, kind: WebType, started: float) -> tuple[HttpResponse, int]:
+def handle_grpc_web(
+    rpc: Rpc[RequestT], request: HttpRequest, kind: WebType, started: float
+) -> tuple[HttpResponse, int]:
     """Answer a request of gRPC-Web; returns the answer, and the status of HTTP that metrics count it under."""
     try:
         content, headers = _call(rpc, request, kind, started)

@@ -85,7 +85,7 @@ def _exhausted(reason: Reason) -> bool:
     return CONNECT_CODE[reason] is ConnectCode.RESOURCE_EXHAUSTED
 
 
-def answer_push(result: PushResult, body_format: BodyFormat) -> HttpResponse:
+def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse:
     """Return the answer that reports a push: what failed before what was refused, else success."""
     headers = {"Phlare-Push-Id": result.push_id}
     if result.ok:

@@ -16,7 +16,7 @@ from ingest.api.http.body import content_length, read_body
 from ingest.api.http.form import is_form, read_form
 from ingest.api.ingest import answers
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import convert_body, convert_text
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, format_of, parse_parameters
@@ -100,11 +100,11 @@ def _convert_and_store(
     if not converted:
         return answers.stored("")
     result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
-    return answers.answer_push(result, body_format)
+    return answers.ingest_response(result, body_format)
 
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
-    refuse_unread(origin, rejection)
+    reject_unread(origin, rejection)
     return answers.refused(rejection, status)
 
 

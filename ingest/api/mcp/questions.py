@@ -106,10 +106,10 @@ def range_ms(start: str, until: str, now_ns: int) -> tuple[int, int]:
     """Return both ends of a range in Unix milliseconds."""
     ends = []
     for text in (start, until):
-        moment_ns = parse_time_ns(text, now_ns)
-        if moment_ns is None:
+        timestamp_ns = parse_time_ns(text, now_ns)
+        if timestamp_ns is None:
             raise ToolError(no_time(text))
-        ends.append(max(1, moment_ns // 1_000_000))
+        ends.append(max(1, timestamp_ns // 1_000_000))
     if ends[0] >= ends[1]:
         raise ToolError(f"The range is empty: it begins at {start} and ends at {until}.")
     return ends[0], ends[1]

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
-from ingest.api.pushing import PushOrigin, refuse_unread, store, store_samples
+from ingest.api.pushing import PushOrigin, reject_unread, store, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, refused
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
@@ -33,7 +33,7 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
     """Store the profiles of an encoded request; raises ConnectError unless something was taken."""
     converted = convert_otlp(data, processes.get_limits(origin.tenant).max_profile_size_bytes)
     if isinstance(converted, Rejection):
-        refuse_unread(origin, converted)
+        reject_unread(origin, converted)
         if converted.reason is Reason.NO_PROFILES:
             return _partial(0, converted.message)
         raise refused(converted)
@@ -49,7 +49,7 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
 def _tell_of(origin: PushOrigin, converted: ConvertedRequest) -> None:
     """Have metrics and log tell of profiles that could not be read, once for each reason."""
     for rejection in {one.reason: one for _, one in converted.rejected}.values():
-        refuse_unread(origin, rejection)
+        reject_unread(origin, rejection)
 
 
 def _answer(converted: ConvertedRequest, result: PushResult) -> otlp_pb2.ExportProfilesServiceResponse:

@@ -21,7 +21,7 @@ from ingest.api.http.body import read_body
 from ingest.api.http.json_answers import json_response
 from ingest.api.http.refusals import RequestRejectedError
 from ingest.api.prometheus import answers
-from ingest.api.prometheus.rules import actor_in, yaml_answer
+from ingest.api.prometheus.rules import actor_in, yaml_response
 from ingest.api.prometheus.view import PrometheusView
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
@@ -90,7 +90,7 @@ class ConfigView(_AlertmanagerView):
     @extend_schema(operation_id="alertmanagerConfig", responses={(200, "application/yaml"): OpenApiTypes.OBJECT})
     def get(self, _request: Request) -> HttpResponse:
         """Return `alertmanager_config` and `template_files` as YAML; without any, a configuration that tells nobody."""
-        return yaml_answer(msgspec.structs.asdict(config_of(self.tenant()) or BLANK))
+        return yaml_response(msgspec.structs.asdict(config_of(self.tenant()) or BLANK))
 
     @extend_schema(
         operation_id="setAlertmanagerConfig",

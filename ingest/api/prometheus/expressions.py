@@ -21,7 +21,7 @@ from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
-from ingest.wiring.metrics import get_kept_steps
+from ingest.wiring.metrics import get_results_cache
 
 _NS_PER_MS = 1_000_000
 #: As many points of a line as Prometheus gives.
@@ -119,7 +119,7 @@ class RangeQueryView(_ExpressionView):
         if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
             value, kept = evaluator.evaluate(_drawable(query)), 0
         else:
-            value, kept = get_kept_steps().evaluate(tenant, query, _drawable, evaluator)
+            value, kept = get_results_cache().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
             raise BadParameterError("a range query cannot return a string")
         response = self.result(request, answers.over_time(value, when), evaluator)

@@ -17,7 +17,7 @@ from django.http import HttpRequest, HttpResponse
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store_samples
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS
 from ingest.distributor.types import Outcome, PushResult
 from ingest.profiles.budget import MAX_BATCH_BYTES
@@ -86,7 +86,7 @@ def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _WriteCoun
     max_bytes = min(processes.get_limits(tenant).ingestion_body_limit_bytes, MAX_BATCH_BYTES)
     message = _message(request, version, max_bytes)
     if isinstance(message, Rejection):
-        refuse_unread(origin, message)
+        reject_unread(origin, message)
         return _refused(message), _WriteCounts()
     result = store_samples(origin, message, _READERS[version])
     if result.request_rejection is not None:

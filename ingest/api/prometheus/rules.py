@@ -119,7 +119,7 @@ class _ConfigView(PrometheusView):
         found: dict[str, list[Any]] = {}
         for kept in groups_of((self.tenant(),), namespace):
             found.setdefault(kept.namespace, []).append(group_document(kept.group))
-        return yaml_answer(found)
+        return yaml_response(found)
 
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
         """Delete a group, or all of a namespace."""
@@ -183,7 +183,7 @@ class GroupView(_ConfigView):
             return self.listed(namespace)
         for kept in groups_of((self.tenant(),), namespace):
             if kept.group.name == group:
-                return yaml_answer(group_document(kept.group))
+                return yaml_response(group_document(kept.group))
         return answers.failure(404, "not_found", "group does not exist")
 
     @extend_schema(exclude=True)
@@ -223,7 +223,7 @@ def _accepted() -> HttpResponse:
     return response
 
 
-def yaml_answer(document: Any) -> HttpResponse:
+def yaml_response(document: Any) -> HttpResponse:
     """Return a document as YAML."""
     return HttpResponse(yaml_text(document), content_type="application/yaml")
 

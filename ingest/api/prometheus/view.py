@@ -50,7 +50,7 @@ class PrometheusView(ApiView):
     """A view whose errors have the form of Prometheus' API. Parameters come in the address or as a form."""
 
     takes_partial = False
-    error_answer = shapes.FAILURE
+    error_response = shapes.FAILURE
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request, packed where the client takes that: series over a day are megabytes."""
@@ -83,10 +83,10 @@ class PrometheusView(ApiView):
             return default_ms
         if _FEW_SECONDS.fullmatch(text):
             return int(text) * 1000
-        moment_ns = parse_time_ns(text, time.time_ns())
-        if moment_ns is None:
+        timestamp_ns = parse_time_ns(text, time.time_ns())
+        if timestamp_ns is None:
             raise BadParameterError(f"invalid parameter {name!r}: {no_time(text)}")
-        return moment_ns // _NS_PER_MS
+        return timestamp_ns // _NS_PER_MS
 
     def limit(self, request: Request, name: str = "limit", default: int = 0) -> int:
         """Return the most entries that the client wants; 0 = all."""

@@ -80,7 +80,7 @@ class TenantAdminView(ApiView):
     """The base of routes for administrators of a tenant."""
 
     scope = Scope.ADMIN
-    always_asks = True
+    always_authenticates = True
     actor: Actor
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
@@ -113,7 +113,7 @@ class TokensView(TenantAdminView):
     def post(self, request: Request) -> HttpResponse:
         """Make a token. It is in the answer and is never shown again; it works within seconds."""
         tenant = self.tenant()
-        query = self.read_query(shapes.CreateTokenQuery, refuse_others=True)
+        query = self.read_query(shapes.CreateTokenQuery, reject_others=True)
         lifetime_ms = query["expires_in"]
         expires_at = None if lifetime_ms is None else datetime.fromtimestamp(time.time() + lifetime_ms / 1000, UTC)
         token = unsaved_token(tenant, query["name"], query["scopes"], expires_at)

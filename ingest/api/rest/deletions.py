@@ -88,7 +88,7 @@ class DeletionsView(TenantAdminView):
     def post(self, request: Request) -> HttpResponse:
         """Delete profiles for good: from queries at once, from the bucket within hours. This cannot be undone."""
         tenant = self.tenant()
-        query: dict[str, Any] = self.read_query(DeleteQuery, refuse_others=True)
+        query: dict[str, Any] = self.read_query(DeleteQuery, reject_others=True)
         sel = Selection((tenant,), query["matchers"], query["profile_type"], query["from"], query["until"])
         if query["dry_run"]:
             counted = processes.get_querier().count(sel)

@@ -61,10 +61,10 @@ class TimeField(serializers.CharField):
 
     def to_internal_value(self, data: Any) -> Any:
         text = super().to_internal_value(data)
-        moment_ns = parse_time_ns(text, time.time_ns())
-        if moment_ns is None:
+        timestamp_ns = parse_time_ns(text, time.time_ns())
+        if timestamp_ns is None:
             raise serializers.ValidationError(no_time(text))
-        return max(1, moment_ns // 1_000_000)  # 0 means that there is none
+        return max(1, timestamp_ns // 1_000_000)  # 0 means that there is none
 
 
 class DurationField(serializers.CharField):

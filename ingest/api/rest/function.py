@@ -19,7 +19,7 @@ from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import SourceLine, lines_of_function
 from ingest.profiles.stacks.function_places import function_places
-from ingest.querier.source_code import labels_to_ask, repository_of_series
+from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.tenants import get_limits
@@ -125,7 +125,7 @@ def _repository(selection: Selection) -> Repository | None:
         rules.extend(() if isinstance(of_tenant, Rejection) else of_tenant)
     step_ms = max(1, (selection.end_ms - selection.start_ms) // _MOMENTS)
     every = replace(selection, adds_up=True)  # its times count, whatever it is of
-    series = processes.get_querier().select_series(every, step_ms, labels_to_ask(rules), None, False)
+    series = processes.get_querier().select_series(every, step_ms, labels_to_query(rules), None, False)
     return repository_of_series(series.value, rules)
 
 

@@ -15,7 +15,7 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_answers import json_response
 from ingest.api.http.refusals import RETRY_AFTER_SECONDS, RequestRejectedError, refusal
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.spellings import labels_beside_pprof
 from ingest.api.rest.view import ApiView
@@ -71,27 +71,27 @@ class PushView(ApiView):
             tenant, Endpoint.REST, request.META.get("HTTP_USER_AGENT", ""), content_length(request.environ)
         )
         if isinstance(raw, Rejection):
-            refuse_unread(origin, raw)
+            reject_unread(origin, raw)
             raise RequestRejectedError(raw)
         if not raw:
             empty = Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile.")
-            refuse_unread(origin, empty)
+            reject_unread(origin, empty)
             raise RequestRejectedError(empty)
         labels = labels_beside_pprof(request.query_params.pairs())
         if isinstance(labels, Rejection):
-            refuse_unread(origin, labels)
+            reject_unread(origin, labels)
             raise RequestRejectedError(labels)
         described = describe_pprof(raw, limits)
         if isinstance(described, Rejection) and _NAME not in labels:
-            refuse_unread(origin, described)
+            reject_unread(origin, described)
             raise RequestRejectedError(described)
         # A damaged profile that has a name goes on, so that its rejection is recorded under the labels of its series.
         name, notes = ("", ()) if isinstance(described, Rejection) else described
         labels.setdefault(_NAME, name)
-        return push_answer(store(origin, [RawSeries(tuple(labels.items()), (raw,))]), {}, notes)
+        return push_response(store(origin, [RawSeries(tuple(labels.items()), (raw,))]), {}, notes)
 
 
-def push_answer(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:
+def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:
     """Return the answer that reports a push of one file, with what its converter reported if it is a success."""
     if result.request_rejection is not None:
         later = {} if result.retry_after_seconds is None else {"retry_after_seconds": result.retry_after_seconds}

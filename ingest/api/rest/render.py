@@ -223,10 +223,10 @@ def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
 def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int:
     """Return the milliseconds of a time."""
     text = values_of(request.query_params, {name: CharField()}).get(name, "")
-    moment_ns = parse_time_ns(text, now_ns) if text.strip() else default_ns
-    if moment_ns is None:
+    timestamp_ns = parse_time_ns(text, now_ns) if text.strip() else default_ns
+    if timestamp_ns is None:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{name}: {no_time(text)}"))
-    return moment_ns // _NS_PER_MS
+    return timestamp_ns // _NS_PER_MS
 
 
 def _max_nodes(request: Request) -> int:

@@ -103,7 +103,7 @@ class ForecastView(ApiView):
 class AdministrationView(ApiView):
     """The base of routes for administrators."""
 
-    always_asks = True
+    always_authenticates = True
     actor: Actor
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:

@@ -49,7 +49,7 @@ class ApiSchema(AutoSchema):
         schemes: list[dict[str, list[str]]] = [
             {name: []} for name in SECURITY_SCHEMES if name != "token" or whom is not Audience.STAFF
         ]
-        return schemes if settings.ACCESS_ENABLED or self.view.always_asks else [*schemes, {}]
+        return schemes if settings.ACCESS_ENABLED or self.view.always_authenticates else [*schemes, {}]
 
     def get_serializer_name(self, serializer: Any, direction: Any) -> str:
         """Return the schema name. Response schemas end in ``Answer``: generated clients depend on the
@@ -59,5 +59,5 @@ class ApiSchema(AutoSchema):
 
     def _get_response_bodies(self, direction: Any = "response") -> Any:
         answers = super()._get_response_bodies(direction)
-        errors: Any = self._get_response_for_code(self.view.error_answer, "4XX")  # type: ignore[no-untyped-call]
+        errors: Any = self._get_response_for_code(self.view.error_response, "4XX")  # type: ignore[no-untyped-call]
         return {**answers, "4XX": errors, "5XX": errors}

@@ -20,10 +20,10 @@ from ingest.api.http.compression import compress
 from ingest.api.http.form import FormPart, is_form, read_parts
 from ingest.api.http.json_answers import json_response
 from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.pushing import Endpoint, PushOrigin, refuse_unread, store
+from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
-from ingest.api.rest.push import push_answer
+from ingest.api.rest.push import push_response
 from ingest.api.rest.spellings import understood
 from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
@@ -195,10 +195,10 @@ class _FileView(ApiView):
         checked.is_valid(raise_exception=True)
         query = checked.validated_data
         now_ns, notes = self.clock(tenant, data, said, limits)
-        moment_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
-        if moment_ns is None:
+        timestamp_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
+        if timestamp_ns is None:
             self.refuse(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
-        hints = ImportHints(query["type"], query["sample_rate"], moment_ns, now_ns)
+        hints = ImportHints(query["type"], query["sample_rate"], timestamp_ns, now_ns)
         labels = {name: value for name, value in said.items() if name not in checked.fields}
         return _UploadedFile(tenant, limits, data, hints, query, labels, notes)
 
@@ -264,7 +264,7 @@ class UploadView(_FileView):
             RawSeries(tuple({**dict(one.labels), **brought.labels}.items()), (one.pprof,)) for one in imported.profiles
         ]
         result = store(self._origin(brought.tenant), series)
-        return push_answer(result, imported.dropped, [*brought.notes, *imported.notes], format=imported.format.value)
+        return push_response(result, imported.dropped, [*brought.notes, *imported.notes], format=imported.format.value)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
         """Return the time of the first attempt if this request repeats an upload."""
@@ -273,7 +273,7 @@ class UploadView(_FileView):
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Record the refusal like that of a push, and end the request."""
-        refuse_unread(self._origin(tenant), rejection)
+        reject_unread(self._origin(tenant), rejection)
         raise RequestRejectedError(rejection)
 
     def _origin(self, tenant: str) -> PushOrigin:

@@ -36,8 +36,8 @@ class ApiView(APIView):
     parser_classes: list[type] = []
     renderer_classes = [JSONRenderer]
     schema: Any = ApiSchema()
-    error_answer: Any = ErrorResponse  #: the form of its errors
-    always_asks = False  #: whether it takes credentials while access control is off, too
+    error_response: Any = ErrorResponse  #: the form of its errors
+    always_authenticates = False  #: whether it takes credentials while access control is off, too
     takes_partial = True  #: whether its answers have a place for what is missing from them
     scope: Scope | None = Scope.QUERY  #: what it wants to do with the data of tenants; None = it is about none
     _tenants: tuple[str, ...] | None = None
@@ -88,10 +88,10 @@ class ApiView(APIView):
             raise RequestRejectedError(tenant)
         return tenant
 
-    def read_query(self, serializer: type[Serializer], *, refuse_others: bool = False) -> dict[str, Any]:
+    def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
         """Return the validated query parameters. Where a misspelt one would do lasting harm, others are refused."""
         query = serializer(data=values_of(self.request.query_params, serializer().fields))
-        if not query.is_valid() or (refuse_others and self.request.unread):
+        if not query.is_valid() or (reject_others and self.request.unread):
             raise ValidationError(
                 {**query.errors, **{name[:40]: "is no parameter." for name in self.request.unread[:3]}}
             )

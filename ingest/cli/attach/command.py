@@ -21,7 +21,7 @@ from ingest.cli.attach.pprof import encode
 from ingest.cli.attach.sampler import Sampler, SamplerError, find_program
 from ingest.cli.attach.windows import Window, windows
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, printable, say_json
+from ingest.cli.output import amount, print_json, printable
 from ingest.cli.pushing import label
 from ingest.cli.stopping import stopped_by_ctrl_c
 from phlareweb.agent.delivery.process_slots import host_label
@@ -133,7 +133,7 @@ def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
     total_ns = window.times.total()
     if as_json:
         told = {"from_ms": window.began_ns // 1_000_000, "type": time_type, "total_ns": total_ns, "waiting": waiting}
-        say_json(told, indent=None)
+        print_json(told, indent=None)
         return
     ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / _SECOND_NS))
     where = f" in {window.processes} processes" if window.processes > 1 else ""

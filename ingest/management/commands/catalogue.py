@@ -10,7 +10,7 @@ from django.db import DatabaseError
 from tqdm import tqdm
 
 from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.adapters.unreadable_blocks import put_back, set_aside
+from ingest.adapters.unreadable_blocks import put_back, quarantine
 from ingest.administration.identity import IncidentError
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState
@@ -47,7 +47,7 @@ class Command(BaseCommand):
         is_put_back = action == "put-back"
         try:
             installation.require_own_bucket(blocks_bucket())
-            was_there = (put_back if is_put_back else set_aside)(blocks_bucket(), block)
+            was_there = (put_back if is_put_back else quarantine)(blocks_bucket(), block)
         except (IncidentError, StorageError, DatabaseError) as error:
             raise CommandError(f"{block} stays as it is: {error}") from error
         if not was_there:

@@ -102,10 +102,10 @@ class Command(CommandWithExamples):
 
 
 def _time_ms(text: str, now_ns: int) -> int:
-    moment_ns = parse_time_ns(text, now_ns)
-    if moment_ns is None:
+    timestamp_ns = parse_time_ns(text, now_ns)
+    if timestamp_ns is None:
         raise CommandError(no_time(text))
-    return moment_ns // _MS_NS
+    return timestamp_ns // _MS_NS
 
 
 def _line(row: ProfileDeletion) -> str:

@@ -18,7 +18,7 @@ from ingest.importing.finding import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
 from ingest.importing.source import UnreadableSourceError
 from ingest.management.examples import CommandWithExamples
-from ingest.management.tenant_question import add_yes, ask_if_new
+from ingest.management.tenant_question import add_yes, confirm_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.profiles.units import counted, format_duration, shown_ns
 from ingest.storage.files.errors import StorageError
@@ -72,7 +72,7 @@ class Command(CommandWithExamples):
             found.add(path)
         try:
             if tenant != DEFAULT_TENANT:
-                ask_if_new(tenant, options)
+                confirm_if_new(tenant, options)
             if found.sources:
                 with importer(tenant, tuple(dict(options["label"]).items())) as importing:
                     self._import(importing, found, options["again"])

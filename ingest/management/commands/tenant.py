@@ -16,7 +16,7 @@ from ingest.adapters.redis_connections import redis_client
 from ingest.adapters.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
 from ingest.cli.output import printable
 from ingest.management.examples import CommandWithExamples
-from ingest.management.tenant_question import add_yes, ask_if_new
+from ingest.management.tenant_question import add_yes, confirm_if_new
 from ingest.management.typed_options import whole_number
 from ingest.models import Tenant, TenantChange, column_value
 from ingest.profiles.tenant_limits.limit_table import (
@@ -143,7 +143,7 @@ class Command(CommandWithExamples):
         if isinstance(value, InvalidLimit):
             raise CommandError(value.message)
         setattr(tenant, info.column, column_value(info, value))
-        ask_if_new(name, options)
+        confirm_if_new(name, options)
         save_tenant(_checked(tenant), _who())
         when = f"; writes follow in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
         self._say(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")

@@ -16,7 +16,7 @@ from ingest.administration.types import Actor
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
-from ingest.management.tenant_question import add_yes, ask_if_new
+from ingest.management.tenant_question import add_yes, confirm_if_new
 from ingest.models import ApiToken
 from ingest.profiles.units import no_duration, parse_period
 from ingest.token_text import token_name
@@ -81,7 +81,7 @@ class Command(CommandWithExamples):
         expires_at = None if options["expires_in"] is None else _end(options["expires_in"])
         scopes = [Scope(name) for name in options["scope"]]
         token = unsaved_token(options["tenant"], options["name"], scopes, expires_at)
-        ask_if_new(token.tenant, options)
+        confirm_if_new(token.tenant, options)
         try:
             text = create_token(token, _actor())
         except ValidationError as error:

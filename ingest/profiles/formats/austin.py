@@ -87,7 +87,7 @@ def _lines(data: bytes) -> Iterator[tuple[bytes, list[int]]]:
 
 
 def _converted(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_ns: int) -> ConvertedProfile:
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), duration_ns)
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), duration_ns)
     return ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)
 
 

@@ -41,7 +41,7 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
         )
     # What a name holds besides the function is seen by all of them together.
     tree.read_names(layout_of)
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 

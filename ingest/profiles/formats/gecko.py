@@ -161,7 +161,7 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
     full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
     return [
         ConvertedProfile(
-            ((LABEL_NAME, meaning.metric_name),), tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
+            ((LABEL_NAME, meaning.metric_name),), tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
         )
         for meaning, tree in full
     ]

@@ -24,6 +24,6 @@ class ImportHints:
         """Return the storage type of values in nanoseconds; ``kind`` when the sender named none."""
         return time_meaning_of(f".{self.kind or kind}", period_ns)
 
-    def moment_ns(self, file_ns: int = 0) -> int:
+    def timestamp_ns(self, file_ns: int = 0) -> int:
         """Return the time of a profile for which the file says ``file_ns`` (0: nothing)."""
         return self.time_ns or file_ns or self.now_ns

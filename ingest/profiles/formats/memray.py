@@ -112,7 +112,7 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
 
 
 def _converted(tree: StackTree, hints: ImportHints) -> list[ConvertedProfile]:
-    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]
+    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.timestamp_ns()))]
 
 
 def _frame(tree: StackTree, text: str) -> int:

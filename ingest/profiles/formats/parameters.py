@@ -48,18 +48,18 @@ def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters 
     app = parse_app_name(query.get("name", ""))
     if isinstance(app, Rejection):
         return app
-    moments_ns = {}
+    timestamps_ns = {}
     for edge in ("from", "until"):
         text = query.get(edge, "")
-        moment_ns = parse_time_ns(text, now_ns) if text.strip() else now_ns
-        if moment_ns is None:
+        timestamp_ns = parse_time_ns(text, now_ns) if text.strip() else now_ns
+        if timestamp_ns is None:
             return Rejection(Reason.BAD_REQUEST, f"{edge}: {no_time(text)}")
-        moments_ns[edge] = moment_ns
+        timestamps_ns[edge] = timestamp_ns
     sample_rate = _sample_rate(query.get("sampleRate", ""))
     return IngestParameters(
         app=app,
-        from_ns=moments_ns["from"],
-        until_ns=moments_ns["until"],
+        from_ns=timestamps_ns["from"],
+        until_ns=timestamps_ns["until"],
         sample_rate=DEFAULT_SAMPLE_RATE if sample_rate is None else sample_rate,
         spy_name=query.get("spyName", "") or _UNKNOWN_SPY,
         units=query.get("units", "") or "samples",

@@ -94,7 +94,7 @@ def convert_perf_script(
         labels = ((LABEL_EVENT, event),) if len(trees) > 1 else ()
         for meaning, column in _measures(counter, hints if follows_hints else None, len(periods[counter]) > 1):
             pprof = tree.column(column, meaning.sample_type, meaning.factor).pprof(
-                meaning.period_type, meaning.period, hints.moment_ns()
+                meaning.period_type, meaning.period, hints.timestamp_ns()
             )
             notes = (_periods_note(meaning.sample_type),) if column else ()
             profiles.append(ConvertedProfile(((LABEL_NAME, meaning.metric_name), *labels), pprof, notes=notes))

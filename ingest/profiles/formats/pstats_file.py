@@ -58,7 +58,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
         tree_nodes[index] = tree.child(tree_nodes[node.parent], frame)
         tree.add(tree_nodes[index], *((node.self_ns,) if is_sampled else (node.calls, node.self_ns)))
     labels = ((LABEL_NAME, meaning.metric_name), (LABEL_STACKS, ESTIMATED))
-    return [ConvertedProfile(labels, tree.pprof(time_ns=hints.moment_ns()), notes=_notes(functions, nodes, hints))]
+    return [ConvertedProfile(labels, tree.pprof(time_ns=hints.timestamp_ns()), notes=_notes(functions, nodes, hints))]
 
 
 def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints: ImportHints) -> tuple[str, ...]:

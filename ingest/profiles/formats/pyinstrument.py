@@ -39,7 +39,7 @@ def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> lis
         for identifier in stack:
             node = tree.child(node, _frame(tree, identifier))
         tree.add(node, _ns(seconds) * meaning.factor)
-    time_ns = hints.moment_ns(_ns(session.start_time))
+    time_ns = hints.timestamp_ns(_ns(session.start_time))
     pprof = tree.pprof(meaning.period_type, meaning.period, time_ns, _ns(session.duration))
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 

@@ -216,5 +216,5 @@ def _meaning(mode: str, interval_us: int, hints: ImportHints) -> Meaning:
 def _converted(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> ConvertedProfile:
     condition = {"gil": "held the GIL", "exception": "handled an exception"}.get(mode)
     notes = (f"Recorded with --mode {mode}: only time in which a thread {condition} is included.",) if condition else ()
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
     return ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, notes=notes)

@@ -113,7 +113,7 @@ def convert_speedscope_file(
         return hints.timed("wall") if _known(unit) in _UNIT_NS else hints.counted()
 
     file = _read(data)
-    return _convert(file, meaning, hints.moment_ns(), limits, tracks, is_type_given=bool(hints.kind))
+    return _convert(file, meaning, hints.timestamp_ns(), limits, tracks, is_type_given=bool(hints.kind))
 
 
 def _read(data: bytes) -> _File:

@@ -52,13 +52,13 @@ def is_text(data: bytes) -> bool:
 def utf8_file(data: bytes) -> bytes:
     """Return a text file as UTF-8 without a mark, any other file as it is; refuses text in an unknown encoding."""
     encoding, text = _encoding_of(data)
-    return _utf8(text, encoding, refuse_others=True) if encoding or is_text(text) else text
+    return _utf8(text, encoding, reject_others=True) if encoding or is_text(text) else text
 
 
 def utf8_body(data: bytes) -> bytes:
     """Return text that an agent sent as UTF-8 without a mark, whatever its encoding."""
     encoding, text = _encoding_of(data)
-    return _utf8(text, encoding, refuse_others=False)
+    return _utf8(text, encoding, reject_others=False)
 
 
 def settings_text(data: bytes) -> str | Rejection:
@@ -95,11 +95,11 @@ def _encoding_of(data: bytes) -> tuple[str, bytes]:
     return next((encoding for begin, encoding in _UNMARKED if begin.match(data)), ""), data
 
 
-def _utf8(text: bytes, encoding: str, *, refuse_others: bool) -> bytes:
+def _utf8(text: bytes, encoding: str, *, reject_others: bool) -> bytes:
     if encoding:
         text = _decoded(text, encoding)
     elif not _is_utf8(text):
-        text = _mended(text, refuse_others=refuse_others)
+        text = _mended(text, reject_others=reject_others)
     return text if b"\n" in text else text.replace(b"\r", b"\n")
 
 
@@ -124,10 +124,10 @@ def _is_utf8(text: bytes) -> bool:
     return True
 
 
-def _mended(text: bytes, *, refuse_others: bool) -> bytes:
+def _mended(text: bytes, *, reject_others: bool) -> bytes:
     decoded = text.decode("utf-8", "surrogateescape")
     broken = [found.start() for found in _BROKEN_CHARACTER.finditer(decoded)]
-    if refuse_others and len(broken) * _WHOLE_PER_BROKEN > sum(1 for _ in _WHOLE.finditer(decoded)):
+    if reject_others and len(broken) * _WHOLE_PER_BROKEN > sum(1 for _ in _WHOLE.finditer(decoded)):
         line, byte = decoded.count("\n", 0, broken[0]) + 1, ord(decoded[broken[0]]) - _ESCAPED
         raise malformed(f"the text {_not_utf8(line, byte)}")
     return _BROKEN.sub(_as_byte, decoded).encode()

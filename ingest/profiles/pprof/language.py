@@ -79,12 +79,12 @@ LANGUAGES = tuple(Language)
 MARKS = (*_table(_SUFFIXES), *_table(_PREFIXES))
 
 
-def told_language(series_labels: Labels) -> Language | None:
+def declared_language(series_labels: Labels) -> Language | None:
     """Return the language that the agent says, None when it says none that is known."""
     return _OF_SPY.get(label_value(series_labels, LABEL_SPY))
 
 
 def language_of(decoded: DecodedProfile, series_labels: Labels) -> Language:
     """Return the language of a checked profile."""
-    told = told_language(series_labels)
+    told = declared_language(series_labels)
     return LANGUAGES[likely_language(decoded.raw, decoded.strings, *MARKS)] if told is None else told

@@ -173,11 +173,11 @@ def merge_rows(normalized: NormalizedProfile, group_of_set: list[int], group_cou
 
 
 def sample_types_of(decoded: DecodedProfile) -> tuple[SampleType, ...] | Rejection:
-    """Return the sample types of a profile as :func:`mended_types` does."""
-    return mended_types([(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()])
+    """Return the sample types of a profile as :func:`repaired_types` does."""
+    return repaired_types([(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()])
 
 
-def mended_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] | Rejection:
+def repaired_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] | Rejection:
     """Return sample types with their names mended, or the refusal of two that are the same."""
     types = tuple([SampleType(_plain(name).replace("-", "_"), _plain(unit) or _NO_UNIT) for name, unit in named])
     if not all(kind.name for kind in types):

@@ -62,7 +62,7 @@ def valid_utf8(raw: U8, position: int, end: int) -> bool:
 
 
 @checked_kernel
-def mend_texts(raw: U8, strings: I64, mended: U8, report: I64) -> Any:
+def repair_texts(raw: U8, strings: I64, mended: U8, report: I64) -> Any:
     """Write each string that is not UTF-8 to ``mended`` with U+FFFD for every mistake; return the bytes written.
 
     raw: uint8[n]. strings: int64[S, 2] of offset and length; a mended one gets its place behind ``raw``. With no room
@@ -96,4 +96,4 @@ def warm_up() -> None:
     raw, strings = np.frombuffer(b"a\xe4", np.uint8), np.array([[0, 2]])
     valid_utf8(raw, 0, 2)
     character(raw, 0, 2)
-    mend_texts(raw, strings, np.zeros(4, np.uint8), np.zeros(2, np.int64))
+    repair_texts(raw, strings, np.zeros(4, np.uint8), np.zeros(2, np.int64))

@@ -16,7 +16,7 @@ from ingest.storage.files.fs import escape_component
 
 META_FILE: Final = "meta.json"
 #: Its name in a block that an operator has set aside.
-ASIDE_FILE: Final = "meta.json.aside"
+QUARANTINE_FILE: Final = "meta.json.aside"
 #: Version 2 adds ``out_of_order``. A block in order is still written as version 1, which older readers know.
 META_VERSION: Final = 1
 OUT_OF_ORDER_VERSION: Final = 2

@@ -19,7 +19,7 @@ from ingest.profiles.stacks.columns import I32, I64
 from ingest.storage.metrics.order import Place, SeriesRange, place_of
 
 #: What a file keeps of its series at most; of others they are read for each question.
-MAX_KEPT_BYTES: Final = 32 << 20
+MAX_CACHED_BYTES: Final = 32 << 20
 #: About what a text takes in a dictionary, beside itself.
 _ENTRY_BYTES: Final = 100
 
@@ -109,7 +109,7 @@ class MetricBlockSeries:
             if group not in self._lasts:
                 self._lasts[group] = known.identities[-1]
                 self.memory_bytes += _ENTRY_BYTES + len(known.identities[-1])
-            if keeps and self._keeps and self.memory_bytes + known.memory_bytes <= MAX_KEPT_BYTES:
+            if keeps and self._keeps and self.memory_bytes + known.memory_bytes <= MAX_CACHED_BYTES:
                 self._groups[group] = known
                 self.memory_bytes += known.memory_bytes
         return known

@@ -117,7 +117,10 @@ class Command(BaseCommand):
                     "Choose another with --grpc-port."
                 )
                 options = replace(options, grpc_port=0)
-            if not settings.REDIS_IS_EMBEDDED and (why := probes.why_redis_is_away(settings.REDIS_URL)) is not None:
+            if (
+                not settings.REDIS_IS_EMBEDDED
+                and (why := probes.why_redis_is_unavailable(settings.REDIS_URL)) is not None
+            ):
                 self.stdout.write(
                     f"Note: Redis (PHLARE_REDIS_URL) is not available: {why}. Pushes and queries are answered with 503 "
                     "until it is; every process tries again by itself."
@@ -314,7 +317,7 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
             Probe.RUNS: lambda: True,
             Probe.FORKS: lambda: forks is not None and forks.is_loaded(),
             Probe.KERNELS: _has_first_kernels,
-            Probe.REDIS: lambda: probes.redis_answers(redis_socket(options.data_dir)),
+            Probe.REDIS: lambda: probes.redis_responds(redis_socket(options.data_dir)),
             Probe.WEB: probes.Background(lambda: probes.web_has_started(options.url, options.web_workers)),
         },
         lambda: _ready_text(options.url),

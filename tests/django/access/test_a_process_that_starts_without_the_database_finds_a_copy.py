@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from ingest.access.tokens import KnownToken
 from ingest.access.types import Scope
 from ingest.adapters.keys import copy_key
-from ingest.adapters.redis_copy import CLOCK_STEP_MS, KEEP_SECONDS, RecordsSnapshot, RedisCopy
+from ingest.adapters.redis_copy import CLOCK_STEP_MS, TTL_SECONDS, RecordsSnapshot, RedisCopy
 from ingest.adapters.tenant_records import TenantRecords
 from ingest.adapters.tenant_settings import TenantSettings
 from ingest.adapters.token_records import TokenRevision
@@ -73,7 +73,7 @@ def test_it_knows_the_tokens_that_another_has_read(database: Database, client: r
     assert not started_without_database(client).is_known
     first = started(database, client)
     assert started_without_database(client).find(ONE.text) == first.find(ONE.text) is not None
-    assert 0 < client.ttl(copy_key("tokens")) <= KEEP_SECONDS
+    assert 0 < client.ttl(copy_key("tokens")) <= TTL_SECONDS
 
 
 def test_the_database_replaces_the_copy_when_it_is_back(database: Database, client: redis.Redis) -> None:

@@ -23,7 +23,7 @@ from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.reading.messages import ReadOp, ReadRequest, distinct_labels
-from ingest.reading.samples import answer_samples
+from ingest.reading.samples import execute_sample_read
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.reader import Block
@@ -178,8 +178,8 @@ def test_a_deletion_that_names_metrics_holds_at_once_and_leaves_the_bucket(scene
     assert len(deleted) == 2, "one without a name is for profiles alone"
     blocks = [SampleBlock(block) for block in scene.blocks()]
     request = partial(ReadRequest, tenant="team-a", matchers="[]", start_ns=START_NS, end_ns=START_NS + HOUR_NS)
-    assert answer_samples(request(ReadOp.SAMPLES, deleted=list(deleted)), blocks, []).rows == 60
-    series = answer_samples(request(ReadOp.SAMPLE_SERIES, deleted=list(deleted)), blocks, [])
+    assert execute_sample_read(request(ReadOp.SAMPLES, deleted=list(deleted)), blocks, []).rows == 60
+    series = execute_sample_read(request(ReadOp.SAMPLE_SERIES, deleted=list(deleted)), blocks, [])
     assert distinct_labels([series]) == [(("__name__", "go_gc"),)]
 
     assert scene.compact() == ["done"]

@@ -35,7 +35,7 @@ class NoRecords:
     def note(self, *_noted: object) -> None:
         raise UnavailableError
 
-    note_refusal = note
+    record_rejection = note
 
 
 @contextmanager

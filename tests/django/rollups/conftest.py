@@ -33,7 +33,7 @@ from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.rolled_up import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
-from ingest.reading.blocks import answer_from_blocks
+from ingest.reading.blocks import execute_on_blocks
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import BlockMeta
@@ -154,7 +154,7 @@ class Scene:
         if BUCKET in requests:
             request = requests[BUCKET]
             self.asked.append((request.op, len(request.blocks)))
-            replies[BUCKET] = answer_from_blocks(request, cache.each(request.blocks, []), [])
+            replies[BUCKET] = execute_on_blocks(request, cache.each(request.blocks, []), [])
         return replies
 
     def missing(self) -> list[tuple[int, int]]:

@@ -15,7 +15,7 @@ from django.core.management.base import CommandError
 
 from ingest.adapters.orm_catalogue import OrmCatalogue
 from ingest.adapters.orm_verification import OrmVerification, described
-from ingest.adapters.unreadable_blocks import put_back, set_aside
+from ingest.adapters.unreadable_blocks import put_back, quarantine
 from ingest.management.commands import verify
 from ingest.models import BlockRecord
 from ingest.retention.plan import BlockState, StateDelays
@@ -220,7 +220,7 @@ def test_a_block_that_is_set_aside_is_found_no_more_and_can_be_put_back(
 ) -> None:
     bucket, block = LocalBucket(tmp_path / "bucket"), blocks[2]
     before = files_of(block)
-    assert set_aside(bucket, block.name)
+    assert quarantine(bucket, block.name)
     assert run()[0] == 0
     assert not BlockRecord.objects.filter(ulid=block.name).exists()
     assert put_back(bucket, block.name)
@@ -229,6 +229,6 @@ def test_a_block_that_is_set_aside_is_found_no_more_and_can_be_put_back(
     assert BlockRecord.objects.filter(ulid=block.name).exists()
     harm(block)
     assert run()[0] == 1
-    assert set_aside(bucket, block.name)
+    assert quarantine(bucket, block.name)
     assert run()[0] == 0
-    assert not set_aside(bucket, block.name)
+    assert not quarantine(bucket, block.name)

@@ -139,8 +139,8 @@ def orphan(client: redis.Redis, instance: str, service: str, numbers: range) -> 
     identities = set()
     for number in numbers:
         labels = (("__name__", "process_cpu"), ("service_name", service))
-        moment_ns = time.time_ns() + number
-        group = Group(samples(main__work=(1,)), number, moment_ns, labels, sample_types=CPU[:1])
+        timestamp_ns = time.time_ns() + number
+        group = Group(samples(main__work=(1,)), number, timestamp_ns, labels, sample_types=CPU[:1])
         made = push(group, tenant="anonymous")
         name = f"{uuid.uuid4().hex}.0"
         client.set(payload_key(name), encode_record(made.tenant, time.time_ns(), made.symbols, made.groups), ex=600)

@@ -30,10 +30,10 @@ def labels_of(pod: int) -> tuple[tuple[str, str], ...]:
 class Process:
     """A web process: what it notes and what carries it to Redis."""
 
-    def __init__(self, client: redis.Redis, max_rows: int = 10, max_tenants: int = 10, keep_seconds: int = 60) -> None:
+    def __init__(self, client: redis.Redis, max_rows: int = 10, max_tenants: int = 10, ttl_seconds: int = 60) -> None:
         self.now_ms = 1_000
         self.buffer = InboxBuffer(lambda: self.now_ms)
-        self.inbox = RedisInbox(client, max_rows, max_tenants, keep_seconds)
+        self.inbox = RedisInbox(client, max_rows, max_tenants, ttl_seconds)
         self.writer = InboxWriter(self.buffer, self.inbox)
 
     def push(self, pod: int, tenant: str = "team-a", outcome: Outcome = Outcome.STORED, raw_bytes: int = 0) -> None:
@@ -116,7 +116,7 @@ def test_the_tenants_that_pushed_longest_ago_lose_their_inbox(client: redis.Redi
 
 
 def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
-    process = Process(client, keep_seconds=60)
+    process = Process(client, ttl_seconds=60)
     process.push(1)
     process.push(1, outcome=Outcome.REJECTED)
     assert process.writer.write()

@@ -15,7 +15,7 @@ import redis
 from ingest.adapters.keys import read_queue
 from ingest.adapters.redis_line import PinnedConnection
 from ingest.adapters.redis_sources import RedisSources, send_reply
-from ingest.adapters.unuploaded import KEEP_SECONDS, PendingUploads, publish_oldest
+from ingest.adapters.unuploaded import TTL_SECONDS, PendingUploads, publish_oldest
 from ingest.querier.asking import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import UnavailableError
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
@@ -66,7 +66,7 @@ def ask(client: redis.Redis, hedge_seconds: float = 30.0, timeout_seconds: float
     asking = QuorumReadTracker(
         [QuorumGroup(source, (source,)) for source in SOURCES], needed=2, hedge_seconds=hedge_seconds
     )
-    replies = RedisSources(client).ask_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, asking)
+    replies = RedisSources(client).query_quorum(dict.fromkeys(SOURCES, REQUEST), timeout_seconds, asking)
     return {source: reply if isinstance(reply, str) else reply.rows for source, reply in replies.items()}
 
 
@@ -103,7 +103,7 @@ def test_without_redis_nobody_can_be_asked(server: Server, client: redis.Redis) 
 
 
 def test_the_oldest_data_that_waits_for_the_bucket_is_that_of_any_ingester_of_the_ring(client: redis.Redis) -> None:
-    clock = itertools.count(step=KEEP_SECONDS)
+    clock = itertools.count(step=TTL_SECONDS)
     unuploaded = PendingUploads(client, lambda: next(clock))
     assert unuploaded.oldest_ms(SOURCES) is None
     for instance, oldest_ms in (("a", 300), ("b", 200), ("gone", 100)):

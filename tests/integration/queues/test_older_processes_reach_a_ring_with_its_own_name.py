@@ -27,7 +27,7 @@ pytestmark = pytest.mark.integration
 
 EARLIER = "ingester.a"
 OURS = "prod/ingester.a"
-KEEP_SECONDS = 600
+TTL_SECONDS = 600
 
 
 def message(reply_to: str, number: int = 0) -> bytes:
@@ -36,7 +36,7 @@ def message(reply_to: str, number: int = 0) -> bytes:
 
 @pytest.fixture
 def earlier(client: redis.Redis) -> LegacyQueues:
-    return LegacyQueues(client, "prod/", KEEP_SECONDS, [OURS])
+    return LegacyQueues(client, "prod/", TTL_SECONDS, [OURS])
 
 
 def test_all_that_waits_is_taken_in_its_order(client: redis.Redis, earlier: LegacyQueues) -> None:
@@ -66,7 +66,7 @@ def test_nothing_is_taken_from_a_cluster_with_the_default_name_until_its_pushes_
     earlier.take_marks(["a"])
     assert earlier.take([OURS]) == 0
     assert client.zscore(UNUPLOADED_KEY, "a") == 5
-    assert LegacyQueues(client, "prod/", keep_seconds=0).take([OURS]) == 1
+    assert LegacyQueues(client, "prod/", ttl_seconds=0).take([OURS]) == 1
 
 
 def test_it_is_known_since_when_an_ingester_that_is_down_holds_data(client: redis.Redis, earlier: LegacyQueues) -> None:
@@ -97,7 +97,7 @@ def test_what_is_left_for_an_ingester_that_is_gone_is_taken_to_be_rerouted(
     ring.refresh()
     client.lpush("ingester.gone", message(acks_key("0a1b")))
     rerouter: Any = None  # nobody has been gone for long enough
-    Orphans(ring, RedisQueues(client, KEEP_SECONDS), rerouter, AbsenceWatch(60), earlier).round(5)
+    Orphans(ring, RedisQueues(client, TTL_SECONDS), rerouter, AbsenceWatch(60), earlier).round(5)
     assert (client.llen("ingester.gone"), client.llen("prod/ingester.gone")) == (0, 1)
 
 

@@ -18,7 +18,7 @@ def line(server: Server) -> PinnedConnection:
 
 
 def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: PinnedConnection) -> None:
-    stored, refused, found = line.ask_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
+    stored, refused, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
     assert isinstance(refused, redis.ResponseError)
     with pytest.raises(redis.ResponseError):

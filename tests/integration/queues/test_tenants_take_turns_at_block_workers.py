@@ -137,13 +137,13 @@ def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, wo
 def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sent, ask_each = [], PinnedConnection.ask_each
+    sent, execute_each = [], PinnedConnection.execute_each
 
     def noting(line, *commands, **options):
         sent.append([command[0] for command in commands])
-        return ask_each(line, *commands, **options)
+        return execute_each(line, *commands, **options)
 
-    monkeypatch.setattr(PinnedConnection, "ask_each", noting)
+    monkeypatch.setattr(PinnedConnection, "execute_each", noting)
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     RedisSources(client).ask({BUCKET: request}, 0.3, lambda silent: False)
     assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]

@@ -7,7 +7,7 @@ import redis
 
 from ingest.adapters.keys import totals_key
 from ingest.adapters.redis_totals import RedisTotals
-from ingest.distributor.deltas import KEEP_SECONDS, TotalsUnavailableError
+from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
 
 pytestmark = pytest.mark.integration
 
@@ -19,7 +19,7 @@ def test_a_total_is_replaced_only_by_who_read_it_last(client: redis.Redis) -> No
     assert other.swap("team-a", [("0", b"", b"late"), ("1", b"\0\xff1", b"next")]) == [False, True]
     assert one.read("team-a", names) == [b"\0\xff0", b"next", *(b"\0\xff" + name.encode() for name in names[2:])]
     assert one.read("team-b", ["0"]) == [b""]
-    assert 0 < client.ttl(totals_key("team-a", "0")) <= KEEP_SECONDS
+    assert 0 < client.ttl(totals_key("team-a", "0")) <= TTL_SECONDS
 
 
 def test_a_total_from_another_run_of_redis_is_lost(client: redis.Redis) -> None:

@@ -15,7 +15,7 @@ from prometheus_client.multiprocess import MultiProcessCollector
 
 from ingest.adapters.keys import TICK_KEY
 from ingest.adapters.service_checks import look_at_rounds
-from ingest.wiring.queues import TICK_KEEP_SECONDS
+from ingest.wiring.queues import TICK_TTL_SECONDS
 from tests.integration.ring.conftest import Server, eventually
 from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.cluster.prepared import prepare
@@ -90,5 +90,5 @@ def test_every_round_is_run_and_the_difference_is_told(log: Path, environment: d
     first_round = retained_seconds(folder)
     eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
     assert f"{AHEAD_SECONDS} s ahead of that of Redis" in log.read_text()
-    told = look_at_rounds(client, TICK_KEEP_SECONDS, patience_seconds=60)
+    told = look_at_rounds(client, TICK_TTL_SECONDS, patience_seconds=60)
     assert f"the worker's clock is {AHEAD_SECONDS} s ahead of that of Redis" in told

@@ -31,7 +31,7 @@ import boto3
 import redis
 
 from ingest.adapters.keys import ingester_status_key, read_queue, write_queue
-from ingest.adapters.ring_view import STATUS_KEEP_SECONDS
+from ingest.adapters.ring_view import STATUS_TTL_SECONDS
 from ingest.adapters.status_publisher import PERIOD_SECONDS
 from ingest.profiles.units import parse_duration
 from phlareweb.up.redis_server import find_server
@@ -190,7 +190,7 @@ class Fleet:
                 view = RedisRingStore(client, "ingesters").load().view
                 waiting = client.llen(write_queue(ingester)) + client.llen(read_queue(ingester))
                 status = json.loads(client.get(ingester_status_key(ingester)) or "{}")
-                silent_ms = STATUS_KEEP_SECONDS * 1000 - client.pttl(ingester_status_key(ingester))
+                silent_ms = STATUS_TTL_SECONDS * 1000 - client.pttl(ingester_status_key(ingester))
         except (OSError, redis.RedisError):
             return False
         entry = view.ring.get(ingester)

@@ -36,8 +36,8 @@ from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.reading.answer import answer_ahead
-from ingest.reading.blocks import answer_from_blocks
+from ingest.reading.answer import execute_read_ahead
+from ingest.reading.blocks import execute_on_blocks
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, decode_request, encode_reply, encode_request
 from ingest.reading.slices import joined, sliced
 from ingest.storage.block.shipper import ship_block
@@ -86,7 +86,7 @@ class _Network:
     ) -> Mapping[str, ReadReply | str]:
         return {source: self._reply(source, request) for source, request in requests.items()}
 
-    def ask_quorum(
+    def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         replies: dict[str, ReadReply | str] = {}
@@ -103,11 +103,11 @@ class _Network:
         if source == BUCKET:
             return joined([self._read_blocks(decode_request(encode_request(one))) for one in sliced(request)])
         request = decode_request(encode_request(request))
-        return decode_reply(encode_reply(answer_ahead(request, self.stores[source].parts(request.tenant))))
+        return decode_reply(encode_reply(execute_read_ahead(request, self.stores[source].parts(request.tenant))))
 
     def _read_blocks(self, request: ReadRequest) -> ReadReply:
         damaged: list[str] = []
-        reply = answer_from_blocks(request, self._blocks.each(request.blocks, damaged), damaged)
+        reply = execute_on_blocks(request, self._blocks.each(request.blocks, damaged), damaged)
         return decode_reply(encode_reply(reply))
 
 

@@ -33,7 +33,7 @@ from ingest.querier.gather import QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.reading.answer import answer
-from ingest.reading.blocks import answer_from_blocks
+from ingest.reading.blocks import execute_on_blocks
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.slices import joined, sliced
 from ingest.retention.service import Retention
@@ -158,7 +158,7 @@ class Installation:
 
     def _answer_slice(self, request: ReadRequest) -> ReadReply:
         damaged: list[str] = []
-        return answer_from_blocks(request, self.cache.each(request.blocks, damaged), damaged)
+        return execute_on_blocks(request, self.cache.each(request.blocks, damaged), damaged)
 
     def _watched(self, port: object) -> Any:
         return Watched(port, lambda name: self.called(name))

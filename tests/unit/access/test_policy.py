@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.access.policy import refusal_for, resolve_tenants
+from ingest.access.policy import rejection_for, resolve_tenants
 from ingest.access.types import SCOPES_OF_ROLE, Principal, Role, Scope
 from ingest.profiles.reasons import Reason, Rejection
 
@@ -23,7 +23,7 @@ OUTSIDE = Principal("out", {"a": ALL}, chosen_tenant="b")
 def allowed_tenants(principal: Principal, named: tuple[str, ...], scope: Scope) -> tuple[str, ...] | Rejection:
     """Return the tenants where a request may do what it wants, or why it may not."""
     tenants = resolve_tenants(principal, named)
-    return tenants if isinstance(tenants, Rejection) else refusal_for(principal, tenants, scope) or tenants
+    return tenants if isinstance(tenants, Rejection) else rejection_for(principal, tenants, scope) or tenants
 
 
 @pytest.mark.parametrize(

@@ -7,13 +7,13 @@ import pytest
 from ingest.adapters.ingester_words import PeriodicWork, StatusSnapshot, parsed, word_of
 from ingest.administration.facts import IngesterReport, Service
 
-KEEP_SECONDS, PATIENCE_SECONDS = 3600, 60
+TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
 NOW_MS = 10_000_000
 
 
 def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
     """Return what is heard when the last round was so long ago; None: there is no word of one."""
-    return StatusSnapshot({}, None if age_seconds is None else round(1000 * (KEEP_SECONDS - age_seconds)), waiting)
+    return StatusSnapshot({}, None if age_seconds is None else round(1000 * (TTL_SECONDS - age_seconds)), waiting)
 
 
 @pytest.mark.parametrize(
@@ -26,12 +26,12 @@ def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
     ],
 )
 def test_what_waits_tells_whose_part_is_missing(found: StatusSnapshot, away: dict[Service, int]) -> None:
-    work = PeriodicWork(KEEP_SECONDS, PATIENCE_SECONDS, listens_anew=False)
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS, listens_anew=False)
     assert work.away(found, NOW_MS) == away
 
 
 def test_patience_begins_with_the_process_and_again_after_redis_was_away() -> None:
-    work = PeriodicWork(KEEP_SECONDS, PATIENCE_SECONDS)
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
     for second in range(0, 64, 2):
         away = work.away(heard(None), NOW_MS + 1000 * second)
         assert bool(away) == (second > PATIENCE_SECONDS)

@@ -37,9 +37,9 @@ class Line:
         self.answered: list[str] = []  #: whose answers arrived
 
     def ask(self, *commands: Command) -> list[Any]:
-        return self.ask_each(*commands)
+        return self.execute_each(*commands)
 
-    def ask_each(self, *commands: Command) -> list[Any]:
+    def execute_each(self, *commands: Command) -> list[Any]:
         self.asked.append([str(command[0]) for command in commands])
         return [self._answer(*command) for command in commands]
 

@@ -55,7 +55,7 @@ class WordDatabase:
     def check_copy(self, source: Path) -> None:
         assert source.is_file()
 
-    def set_aside(self, folder: Path) -> None:
+    def quarantine(self, folder: Path) -> None:
         folder.write_text(self.word)
 
     def restore(self, source: Path) -> None:

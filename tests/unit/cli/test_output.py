@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ingest.cli.output import amount, printable, say_json, share, table
+from ingest.cli.output import amount, print_json, printable, share, table
 from ingest.cli.server import ServerResponse
 
 
@@ -46,7 +46,7 @@ HOSTILE = "\x1b[31m\x9b2J\r\u202eevil"
 
 
 def test_json_for_programs_is_harmless_on_a_terminal_and_keeps_its_values(capsys: pytest.CaptureFixture[str]):
-    say_json({"name": HOSTILE, "city": "Köln"})
+    print_json({"name": HOSTILE, "city": "Köln"})
     out = capsys.readouterr().out
     assert all(line.isprintable() for line in out.split("\n"))
     assert "Köln" in out

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.distributor.rates import AWAY_SECONDS, LEASE_SECONDS, MAX_ACCOUNTS, PAUSE_SECONDS, RateLimiter
+from ingest.distributor.rates import LEASE_SECONDS, MAX_ACCOUNTS, PAUSE_SECONDS, UNAVAILABLE_SECONDS, RateLimiter
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
 from tests.support.writing.buckets import Clock, MemoryLender
@@ -124,11 +124,11 @@ def test_while_the_lender_is_away_all_pass_and_it_is_asked_once_a_second(
     lender.away = True
     assert taken(limiter, BURST, pushes=100) == 100
     assert lender.asked == 1
-    clock.seconds += AWAY_SECONDS
+    clock.seconds += UNAVAILABLE_SECONDS
     assert taken(limiter, BURST, pushes=100) == 100
     assert lender.asked == 2
     lender.away = False
-    clock.seconds += AWAY_SECONDS
+    clock.seconds += UNAVAILABLE_SECONDS
     assert taken(limiter, BURST) == 1
 
 

@@ -12,7 +12,7 @@ from ingest.distributor.known_metrics import IdentifiedSeries, MetricSeriesCache
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.replicas import Replica
 from ingest.distributor.samples import MOST_EXEMPLARS_A_MINUTE
-from ingest.distributor.series import AWAY_SECONDS, WINDOW_SECONDS, SeriesLimiter
+from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
 from ingest.distributor.types import Outcome, PushResult
 from ingest.profiles.formats.remote_write import read_version_2
 from ingest.profiles.limits import DEFAULT_LIMITS
@@ -153,7 +153,7 @@ def test_a_series_is_asked_about_once_a_window_and_while_the_registry_is_away_ea
     registry.away = True
     assert refused("a", "b", "c") == 0
     registry.away = False
-    clock.seconds += AWAY_SECONDS
+    clock.seconds += UNAVAILABLE_SECONDS
     assert [refused("a"), refused("a", "b", "c"), refused("b", "a"), refused("c")] == [0, 1, 0, 1]
     assert registry.asked == [1, 2, 1], "only what is new or was refused"
     clock.seconds += WINDOW_SECONDS

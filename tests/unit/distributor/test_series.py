@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from ingest.distributor import series as module
-from ingest.distributor.series import AWAY_SECONDS, WINDOW_SECONDS, SeriesLimiter
+from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
 from ingest.distributor.types import ItemResult, Outcome, RawSeries
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
@@ -141,7 +141,7 @@ def test_while_the_registry_is_away_all_pass_and_are_asked_about_later(tenant: T
     tenant.registry.away = False
     assert tenant.outcome(0) is Outcome.STORED
     assert tenant.registry.asked == []
-    tenant.clock.seconds += AWAY_SECONDS
+    tenant.clock.seconds += UNAVAILABLE_SECONDS
     assert [tenant.outcome(number) for number in range(4)] == [Outcome.STORED] * 3 + [Outcome.REJECTED]
 
 
@@ -164,7 +164,7 @@ def test_an_answer_of_a_window_that_has_ended_is_not_remembered(tenant: Tenant) 
 
 
 def test_what_is_remembered_is_bounded(tenant: Tenant, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "MAX_REMEMBERED", 10)
+    monkeypatch.setattr(module, "MAX_CACHED", 10)
     tenant.limits = replace(tenant.limits, max_global_series_per_tenant=1000)
     for number in range(25):
         assert tenant.outcome(number) is Outcome.STORED

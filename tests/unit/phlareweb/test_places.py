@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from phlareweb.postgresql.places import KEEP_SECONDS, ConnectionPool, PoolTimeoutError
+from phlareweb.postgresql.places import TTL_SECONDS, ConnectionPool, PoolTimeoutError
 
 
 class Connection:
@@ -114,6 +114,6 @@ def test_what_nobody_needs_is_closed() -> None:
     places = ConnectionPool(2, 0.0, clock)
     first, second = (places.take(Connection, lambda one: True) for _ in range(2))
     places.give(first, is_reusable=True)
-    clock.seconds += KEEP_SECONDS + 1
+    clock.seconds += TTL_SECONDS + 1
     places.give(second, is_reusable=True)
     assert (first.is_closed, second.is_closed) == (True, False)

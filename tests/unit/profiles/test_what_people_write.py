@@ -31,9 +31,9 @@ NOW_NS = WRITTEN["now_ms"] * 1_000_000
 
 @pytest.mark.parametrize(("text", "moment_ms"), WRITTEN["times"])
 def test_a_time_is_read_as_the_pages_read_it(text: str, moment_ms: int):
-    moment_ns = parse_time_ns(text, NOW_NS)
-    assert moment_ns is not None
-    assert moment_ns // 1_000_000 == moment_ms
+    timestamp_ns = parse_time_ns(text, NOW_NS)
+    assert timestamp_ns is not None
+    assert timestamp_ns // 1_000_000 == moment_ms
 
 
 @pytest.mark.parametrize("text", WRITTEN["no_times"])
@@ -54,7 +54,7 @@ def test_numbers_are_read_as_the_pages_read_them(text: str, ways: list[str]):
 
 
 @pytest.mark.parametrize(
-    ("text", "moment_ns"),
+    ("text", "timestamp_ns"),
     [
         ("1769846400.123456789", 1769846400123456789),
         ("1769846400123456789", 1769846400123456789),
@@ -63,15 +63,15 @@ def test_numbers_are_read_as_the_pages_read_them(text: str, ways: list[str]):
         ("now+9999999y", (1 << 63) - 1),
     ],
 )
-def test_times_keep_their_nanoseconds(text: str, moment_ns: int):
-    assert parse_time_ns(text, NOW_NS) == moment_ns
+def test_times_keep_their_nanoseconds(text: str, timestamp_ns: int):
+    assert parse_time_ns(text, NOW_NS) == timestamp_ns
 
 
 @given(st.text(), st.text("now-+0123456789smhdwMyagoTZ:.,_ "))
 def test_any_text_is_a_moment_of_the_clock_or_none(any_text: str, likely: str):
     for text in (any_text, likely):
-        moment_ns = parse_time_ns(text, NOW_NS)
-        assert moment_ns is None or 0 <= moment_ns < 1 << 63
+        timestamp_ns = parse_time_ns(text, NOW_NS)
+        assert timestamp_ns is None or 0 <= timestamp_ns < 1 << 63
         seconds = parse_duration(text)
         assert seconds is None or seconds >= 0
 

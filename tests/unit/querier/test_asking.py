@@ -195,7 +195,7 @@ class Cluster:
             for source, request in requests.items()
         }
 
-    def ask_quorum(
+    def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         run = Run(asking, dict.fromkeys(self.silent, NEVER), self.damaged).go()

@@ -73,10 +73,10 @@ class Sources:
         request = decode_request(encode_request(request))
         of_head = msgspec.structs.replace(request, page=Page()) if self.is_head_old else request
         of_bucket = [
-            reading.answer_samples(one, [self.blocks[ref.part_id] for ref in one.blocks], [])
+            reading.execute_sample_read(one, [self.blocks[ref.part_id] for ref in one.blocks], [])
             for one in slices.sliced(request)
         ]
-        replies = reading.answer_samples(of_head, [self.head], []), slices.joined(of_bucket)
+        replies = reading.execute_sample_read(of_head, [self.head], []), slices.joined(of_bucket)
         self.sent.append(sum(reply.rows for reply in replies))
         return QueryResult(replies, SourceReport((), (), True), 0)
 

@@ -16,7 +16,7 @@ from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.gather import FanoutResult, QueryFanout
 from ingest.querier.ports import MinimizedReads, ReadSet
 from ingest.reading import answer as read
-from ingest.reading.answer import answer_ahead
+from ingest.reading.answer import execute_read_ahead
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, i64_column
 from tests.support.reading.memory_sources import TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
@@ -35,7 +35,7 @@ class Copies(MemorySources):
     def read_set(self, tenant: str) -> ReadSet:
         return ReadSet(tuple(sorted(self.heads)), (), {name: ZONES[name] for name in self.heads}, 3)
 
-    def ask_quorum(
+    def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         self.asked += 1
@@ -45,7 +45,7 @@ class Copies(MemorySources):
             request = requests[source]
             if not self.knows_ahead:
                 request = msgspec.structs.replace(request, ahead=None)
-            found[source] = answer_ahead(request, [self.heads[source].snapshot()])
+            found[source] = execute_read_ahead(request, [self.heads[source].snapshot()])
             asking.answered(source, True, 0.0)
         return found
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import msgspec
 import pytest
 
-from ingest.rules.alerts import Alert, AlertState, with_told
+from ingest.rules.alerts import Alert, AlertState, with_notification
 from ingest.rules.evaluation import RuleState
 from ingest.rules.groups import parse_group
 from ingest.rules.repeating import repeat
@@ -23,7 +23,7 @@ GROUP = parse_group("{name: g, rules: [{alert: Busy, expr: vector(1)}]}")
 def firing(told_ms: int) -> StoredRuleGroup:
     """A group with an alert that a receiver heard of at that time, and that nobody has evaluated since."""
     alert = Alert((("alertname", "Busy"),), (), 1.0, active_ms=1, state=AlertState.FIRING, fired_ms=1)
-    states = {"Busy": RuleState(1, alerts=(with_told(alert, "manager", told_ms),))}
+    states = {"Busy": RuleState(1, alerts=(with_notification(alert, "manager", told_ms),))}
     return StoredRuleGroup(7, 1, "shop", "x", GROUP, False, msgspec.msgpack.encode(states), NOW_MS)
 
 

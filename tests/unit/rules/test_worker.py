@@ -51,17 +51,17 @@ class Records:
 
     def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         if self.is_latest(kept):
-            self.keep_told(kept, state)
+            self.save_notifications(kept, state)
             self.due_ms[kept.group.name] = due_ms
         return self.is_latest(kept)
 
     def is_latest(self, kept: StoredRuleGroup) -> bool:
         return kept.group.name != self.lost
 
-    def keep_told(self, kept: StoredRuleGroup, state: bytes) -> None:
+    def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
         self.kept[kept.group.name] = replace(kept, state=state)
 
-    def hasten(self, kept: StoredRuleGroup, due_ms: int) -> None:
+    def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
         self.due_ms[kept.group.name] = due_ms
 
     def forget(self, kept: StoredRuleGroup) -> None:

@@ -114,10 +114,10 @@ def _file_name(name: str) -> str:
 
 
 def _moment(text: str, now_ns: int) -> int:
-    moment_ns = parse_time_ns(text, now_ns) if text else now_ns
-    if moment_ns is None:
+    timestamp_ns = parse_time_ns(text, now_ns) if text else now_ns
+    if timestamp_ns is None:
         raise ConversionError(Rejection(Reason.BAD_REQUEST, f"start or end: {no_time(text)}"))
-    return moment_ns
+    return timestamp_ns
 
 
 def _pairs(tags: Iterable[str]) -> dict[str, str]:

@@ -51,7 +51,7 @@ def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[Co
     Raises ConversionError.
     """
     recording = read_recording(data, limits.max_profile_size_bytes, _period_ns(hints.sample_rate) or None)
-    times = Times(hints.moment_ns(recording.start_ns), recording.duration_ns)
+    times = Times(hints.timestamp_ns(recording.start_ns), recording.duration_ns)
     return _profiles(recording, LabelsSnapshot(), times, limits)
 
 

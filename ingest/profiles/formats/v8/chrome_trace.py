@@ -104,7 +104,7 @@ def convert_chrome_trace(
         dropped = Counter()
         if any(_OF_CHROME in event.cat for event in trace.trace_events) or not _add_calls(trace, tree, tracks, dropped):
             raise malformed("the recording of Chrome has no CPU profile; record one with JavaScript samples enabled")
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns())
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof, dict(dropped), _notes(trace, dropped))]
 
 

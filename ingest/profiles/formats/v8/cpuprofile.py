@@ -65,7 +65,7 @@ def convert_cpuprofile(
         add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
     else:
         _add_hits(tree, nodes, duration_us)
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.moment_ns(), round(duration_us * MICROSECOND_NS))
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), round(duration_us * MICROSECOND_NS))
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 

@@ -42,4 +42,4 @@ def convert_heapprofile(data: bytes, hints: ImportHints, limits: Limits) -> list
         place = tree.child(parent, frame_of(node.call_frame, tree))
         tree.add(place, round(node.self_size))
         waiting += [(child, place) for child in node.children]
-    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.moment_ns()))]
+    return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.timestamp_ns()))]

@@ -58,13 +58,13 @@ def add_samples(
         raise malformed("a time between samples is out of range: it makes more than 64 bits of nanoseconds")
     places = places_of(nodes, tree, root)
     seen = [place_of(places, ident) for ident in samples]
-    moments_ns = [round(one * MICROSECOND_NS) for one in accumulate(deltas_us)]
+    timestamps_ns = [round(one * MICROSECOND_NS) for one in accumulate(deltas_us)]
     # Clocks of several cores differ by microseconds, and V8 writes samples as they come.
-    in_order = sorted(range(len(seen)), key=moments_ns.__getitem__)
+    in_order = sorted(range(len(seen)), key=timestamps_ns.__getitem__)
     for one, following in pairwise(in_order):
-        tree.add(seen[one], moments_ns[following] - moments_ns[one])
+        tree.add(seen[one], timestamps_ns[following] - timestamps_ns[one])
         if track is not None:
-            track.add(seen[one], start_ns + moments_ns[one], start_ns + moments_ns[following])
+            track.add(seen[one], start_ns + timestamps_ns[one], start_ns + timestamps_ns[following])
 
 
 def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:

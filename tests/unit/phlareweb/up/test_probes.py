@@ -39,12 +39,12 @@ def test_redis_is_ready_when_it_says_pong(listening, answer, expected):
 
     thread = threading.Thread(target=serve)
     thread.start()
-    assert probes.redis_answers(path) is expected
+    assert probes.redis_responds(path) is expected
     thread.join()
 
 
 def test_nobody_on_the_socket_is_not_ready(tmp_path):
-    assert probes.redis_answers(tmp_path / "absent") is False
+    assert probes.redis_responds(tmp_path / "absent") is False
 
 
 def test_nobody_on_the_port_has_not_started():

@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.sample_choice import SampleFilter
 from ingest.reading.answer import answer
-from ingest.reading.blocks import answer_from_blocks
+from ingest.reading.blocks import execute_on_blocks
 from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.reading.samples import OF_SAMPLES
 from ingest.storage.block.kept_answers import BlockResultCache
@@ -63,12 +63,12 @@ def take_files_away(blocks: list[Block]) -> None:
 @pytest.mark.parametrize("op", [ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES])
 def test_a_repeated_question_reads_no_file_whatever_its_range(blocks: list[Block], op: ReadOp) -> None:
     request = question(blocks, op)
-    first = answer_from_blocks(request, blocks, [])
+    first = execute_on_blocks(request, blocks, [])
     for block in blocks:
         block.forget_symbols()
     take_files_away(blocks)
     later = msgspec.structs.replace(request, start_ns=-50, end_ns=111)
-    assert answer_from_blocks(later, blocks, []) == first
+    assert execute_on_blocks(later, blocks, []) == first
 
 
 @pytest.mark.parametrize("op", sorted(set(ReadOp) - set(OF_SAMPLES)))
@@ -76,7 +76,7 @@ def test_questions_that_differ_in_anything_have_their_own_answers(blocks: list[B
     for more in ({}, *DIFFERENCES, {}):
         for block, unread in zip(blocks, fresh(blocks), strict=True):
             request = question([block], op, **more)
-            assert answer_from_blocks(request, [block], []) == answer(request, [unread]), more
+            assert execute_on_blocks(request, [block], []) == answer(request, [unread]), more
 
 
 def test_what_cannot_be_read_is_named_and_asked_again(blocks: list[Block]) -> None:
@@ -84,32 +84,32 @@ def test_what_cannot_be_read_is_named_and_asked_again(blocks: list[Block]) -> No
     broken = blocks[1].directory / "profiles.parquet"
     content = broken.read_bytes()
     broken.write_bytes(b"?" * len(content))
-    found = answer_from_blocks(request, [blocks[0], Block.open(blocks[1].directory)], ["x cannot be opened"])
+    found = execute_on_blocks(request, [blocks[0], Block.open(blocks[1].directory)], ["x cannot be opened"])
     assert [one.split()[0] for one in found.damaged] == ["x", ULIDS[1]]
     assert (found.gone, found.rows) == ([ULIDS[2]], 8)
     broken.write_bytes(content)
-    assert answer_from_blocks(request, blocks, []).rows == 24
+    assert execute_on_blocks(request, blocks, []).rows == 24
 
 
 def test_without_blocks_everything_asked_for_is_gone(blocks: list[Block]) -> None:
-    assert answer_from_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
+    assert execute_on_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
 
 
 def test_answers_count_as_memory_of_their_block_and_go_with_it(blocks: list[Block]) -> None:
-    answer_from_blocks(question(blocks, ReadOp.LABEL_NAMES), blocks, [])
+    execute_on_blocks(question(blocks, ReadOp.LABEL_NAMES), blocks, [])
     before = blocks[0].memory_bytes
     assert blocks[0].answers.memory_bytes > 0
-    assert answer_from_blocks(question(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
+    assert execute_on_blocks(question(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
     assert blocks[0].memory_bytes > before
     blocks[0].forget()
     assert blocks[0].memory_bytes == blocks[0].answers.memory_bytes == 0
 
 
 def test_what_moves_with_the_clock_leaves_no_answer_each_time(blocks: list[Block]) -> None:
-    answer_from_blocks(question(blocks, ReadOp.DIGESTS), blocks, [])
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS), blocks, [])
     before = blocks[0].answers.memory_bytes
-    answer_from_blocks(question(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
-    answer_from_blocks(question(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
     assert blocks[0].answers.memory_bytes == before > 0
 
 

@@ -14,7 +14,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.reading import samples as reading
 from ingest.reading.messages import ReadOp, ReadRequest, decode_reply, encode_reply
-from ingest.reading.samples import CallerTooOldError, answer_samples, decoded
+from ingest.reading.samples import CallerTooOldError, decoded, execute_sample_read
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
@@ -95,13 +95,16 @@ def test_an_asker_that_knows_none_gets_floats_or_an_error_and_buckets_count_as_s
     head = head_of(named(FLOATS), named_histograms(NATIVE))
     old = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json([Matcher("__name__", "!=", "")]), 0, 10**9)
     new = msgspec.structs.replace(old, takes_histograms=True, takes_packed=True)
-    assert spelled_kinds(map(decoded, decode_reply(encode_reply(answer_samples(new, [head, head], []))).samples)) == ALL
+    assert (
+        spelled_kinds(map(decoded, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples))
+        == ALL
+    )
     with pytest.raises(CallerTooOldError):
-        answer_samples(old, [head], [])
+        execute_sample_read(old, [head], [])
     of_floats = msgspec.structs.replace(old, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
-    assert spelled_kinds(map(decoded, answer_samples(of_floats, [head], []).samples)) == {"up": FLOATS["up"]}
+    assert spelled_kinds(map(decoded, execute_sample_read(of_floats, [head], []).samples)) == {"up": FLOATS["up"]}
     monkeypatch.setattr(reading, "MAX_SAMPLES", 10)
-    reply = answer_samples(new, [head], [])
+    reply = execute_sample_read(new, [head], [])
     assert (reply.rows, reply.samples) == (6, [])
 
 

@@ -14,7 +14,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record_columns import RecordError
 from ingest.reading.messages import ReadOp, ReadRequest
-from ingest.reading.samples import answer_samples, decoded
+from ingest.reading.samples import decoded, execute_sample_read
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks
@@ -63,7 +63,7 @@ def test_whatever_comes_a_head_and_its_block_hold_each_sample_once(
             expected[name] = sorted({*expected.get(name, []), *points})
     head = filled(*pushes)
     part = written(head, tmp_path)
-    monkeypatch.setattr(block_series, "MAX_KEPT_BYTES", 12_000)  # room for some of the row groups
+    monkeypatch.setattr(block_series, "MAX_CACHED_BYTES", 12_000)  # room for some of the row groups
     remembering = SampleBlock(part.block, keeps_series=True)
     for one in (head, part, remembering):
         assert read(one) == expected
@@ -132,8 +132,8 @@ def test_of_two_values_for_one_moment_the_same_stays_whoever_comes_first() -> No
 def test_times_are_packed_only_for_those_who_read_that() -> None:
     samples: Spelled = {"a": [(1, 1.0), (5, 2.0)], "b": [(1, 3.0)]}
     request = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json(()), 0, 10**9)
-    [plain] = answer_samples(request, [filled(samples)], []).samples
-    [packed] = answer_samples(msgspec.structs.replace(request, takes_packed=True), [filled(samples)], []).samples
+    [plain] = execute_sample_read(request, [filled(samples)], []).samples
+    [packed] = execute_sample_read(msgspec.structs.replace(request, takes_packed=True), [filled(samples)], []).samples
     assert np.frombuffer(plain.time_ms, "<i8").tolist() == [1, 5, 1]
     assert packed.time_ms != plain.time_ms
     assert spelled(decoded(plain)) == spelled(decoded(packed)) == samples
