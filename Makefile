@@ -78,7 +78,7 @@ integration: kernels  ## Run the tests that start real servers and workers
 
 chaos: $(VENV)/dev.stamp  ## Harm a cluster under load in every way for longer than the tests do, and count
 	PHLARE_CHAOS_ROUNDS=20 PHLARE_CHAOS_LONG=1 $(PYTEST) -s tests/integration/chaos \
-		tests/integration/archive/test_mishaps.py tests/integration/cluster/test_kill_nine_loses_and_doubles_nothing_acknowledged.py $(ARGS)
+		tests/integration/archive/test_mishaps.py tests/integration/cluster/test_kill_nine.py $(ARGS)
 
 chaos-hosts: $(VENV)/dev.stamp  ## Cut, delay and unplug hosts for minutes; needs root, ip, PostgreSQL and cc
 	PHLARE_CHAOS_HOSTS=long $(PYTEST) -s tests/integration/hosts $(ARGS)
@@ -89,7 +89,7 @@ browser: kernels  ## Run the tests that drive a real browser
 	$(if $(ARGS),,$(PYTEST) -m alone $(call ALONE,tests/browser))
 
 pictures: $(VENV)/dev.stamp  ## Take pictures of all pages, light and dark, phone and desk, into build/pictures, the README's into docs/images
-	PICTURES=1 $(PYTEST) tests/browser/test_every_page_looks_right_for_everybody.py tests/browser/test_pictures_of_the_readme.py $(ARGS)
+	PICTURES=1 $(PYTEST) tests/browser/test_page_layout.py tests/browser/test_readme_pictures.py $(ARGS)
 	for name in explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
 
 collector: kernels  ## Build the OpenTelemetry Collector with Go and run it against real servers

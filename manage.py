@@ -6,7 +6,7 @@ import sys
 from importlib import import_module
 from importlib.util import find_spec
 
-from phlareweb.up import loading
+from phlareweb.up import preload
 
 
 def main() -> None:
@@ -15,7 +15,7 @@ def main() -> None:
         sys.exit(
             "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
         )
-    loading.prepare(sys.argv[1:])
+    preload.prepare(sys.argv[1:])
     import_module("phlareweb.manage").run(sys.argv)
 
 

@@ -6,11 +6,11 @@ from django.contrib import admin
 from django.contrib.auth.models import Group, User
 
 from ingest.admin_pages.deletions import ProfileDeletionAdmin
-from ingest.admin_pages.people import MembershipAdmin, OperatorGroupAdmin, OperatorUserAdmin
 from ingest.admin_pages.records import AuditEntryAdmin, BlockRecordAdmin, TenantChangeAdmin
 from ingest.admin_pages.rules import RuleGroupAdmin
 from ingest.admin_pages.tenants import TenantAdmin
 from ingest.admin_pages.tokens import ApiTokenAdmin
+from ingest.admin_pages.users import MembershipAdmin, OperatorGroupAdmin, OperatorUserAdmin
 from ingest.models import (
     ApiToken,
     AuditEntry,

@@ -17,14 +17,14 @@ from celery import bootsteps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from ingest.adapters.earlier_queues import LegacyQueues
-from ingest.adapters.ingester_process import IngesterProcess
-from ingest.adapters.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
-from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.storages_bucket import warn_of_blocks
-from ingest.adapters.task_queue import TaskQueue
-from ingest.profiles.warm_up import warm_up_core_once
-from ingest.wiring import administration, processes, queues, rounds, rules
+from ingest.adapters.catalogue.storages_bucket import warn_of_blocks
+from ingest.adapters.cluster.ingester_process import IngesterProcess
+from ingest.adapters.read_path.task_queue import TaskQueue
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
+from ingest.adapters.write_path.legacy_queues import LegacyQueues
+from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.jit.warm_up import warm_up_core_once
+from ingest.wiring import administration, periodic, processes, queues, rules
 
 log = structlog.get_logger(__name__)
 
@@ -149,7 +149,7 @@ class StorageStep(bootsteps.StartStopStep):
     def start(self, parent: Any) -> None:
         """Start the first check, if this worker does periodic work."""
         if _does_periodic_work(parent):
-            rounds.check_storage()
+            periodic.check_storage()
 
 
 class RulesStep(bootsteps.StartStopStep):

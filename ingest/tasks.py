@@ -1,17 +1,17 @@
 """The Celery tasks. Each hands over to a use case; an ingester's tasks return before the work is done.
 
 Askers are answered through Redis lists of their own, so nothing here needs a result backend. Pushes are messages of a
-task too, which ingesters read by themselves (:mod:`ingest.adapters.push_queue`).
+task too, which ingesters read by themselves (:mod:`ingest.adapters.write_path.push_queue`).
 """
 
 from __future__ import annotations
 
 from celery import shared_task
 
-from ingest.adapters.receiver_records import TEST_TASK
-from ingest.adapters.redis_orders import CONTROL_TASK
-from ingest.adapters.redis_sources import READ_BLOCKS_TASK, READ_TASK
-from ingest.wiring import administration, compaction, debuginfo, processes, receivers, rounds
+from ingest.adapters.alerting.receiver_records import TEST_TASK
+from ingest.adapters.cluster.redis_commands import CONTROL_TASK
+from ingest.adapters.read_path.redis_sources import READ_BLOCKS_TASK, READ_TASK
+from ingest.wiring import administration, compaction, debuginfo, periodic, processes, receivers
 
 MAINTAIN_TASK = "ingest.maintain"
 TICK_TASK = "ingest.tick"
@@ -31,7 +31,7 @@ def read(source: str, request_name: str, reply_to: str) -> None:
 @shared_task(name=MAINTAIN_TASK, ignore_result=True)
 def maintain(flush: bool) -> None:
     """Have this ingester seal what is due and upload; with ``flush`` everything is due."""
-    rounds.watch_clock()
+    periodic.watch_clock()
     processes.get_write_times().note({})  # what Redis did not take with the last commit
     processes.ingester_worker().maintain(flush)
 
@@ -51,38 +51,38 @@ def read_blocks(source: str, request_name: str, reply_to: str) -> None:
 @shared_task(name=TICK_TASK, ignore_result=True)
 def tick() -> None:
     """Have every ingester of the ring do its periodic work, and see to the queues of those that left it."""
-    rounds.tick()
+    periodic.tick()
 
 
 @shared_task(name=RETAIN_TASK, ignore_result=True)
 def retain() -> None:
     """Add blocks that the catalogue lacks; mark and delete those that are older than their tenants keep them."""
-    rounds.mend()
-    rounds.retain()
+    periodic.mend()
+    periodic.retain()
 
 
 @shared_task(name=COMPACT_TASK, ignore_result=True)
 def compact() -> None:
     """Plan which blocks are merged, and send jobs to workers."""
-    rounds.compact()
+    periodic.compact()
 
 
 @shared_task(name=WATCH_TASK, ignore_result=True)
 def watch_releases() -> None:
     """Send messages about new releases to the operator's webhook."""
-    rounds.watch_releases()
+    periodic.watch_releases()
 
 
 @shared_task(name=RULES_TASK, ignore_result=True)
 def evaluate_rules() -> None:
     """Evaluate the rules that are due, and tell of alerts."""
-    rounds.evaluate_rules()
+    periodic.evaluate_rules()
 
 
 @shared_task(name=ATTENTION_TASK, ignore_result=True)
 def judge_attention() -> None:
     """Look for what needs attention in the profiles of tenants."""
-    rounds.judge_attention()
+    periodic.judge_attention()
 
 
 @shared_task(name=TEST_TASK, ignore_result=True)

@@ -2,7 +2,7 @@
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from phlareweb.archive.opening import open_archive as open
+    from phlareweb.archive.reader import open_archive as open
 
     __all__ = ["open"]
 
@@ -13,4 +13,4 @@ def __getattr__(name: str) -> object:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from importlib import import_module
 
-    return import_module("phlareweb.archive.opening").open_archive
+    return import_module("phlareweb.archive.reader").open_archive

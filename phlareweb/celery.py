@@ -16,7 +16,7 @@ from celery.signals import setup_logging
 from django.conf import settings
 from django.utils.module_loading import import_string
 
-from ingest.adapters.redis_connections import reject_old_server
+from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.checks import reject_bad_environment
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")

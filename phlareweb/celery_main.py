@@ -12,7 +12,7 @@ from celery.bin.beat import beat
 from celery.bin.worker import worker
 
 from phlareweb.celery import app
-from phlareweb.up.loading import rarely_collect
+from phlareweb.up.preload import rarely_collect
 
 
 def main() -> None:

@@ -31,7 +31,7 @@ def phlareweb() -> None:
     """Run a command of ``manage.py``."""
     _prepare("phlareweb")
     os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # the shell may have that of another project
-    import_module("phlareweb.up.loading").prepare(sys.argv[1:])
+    import_module("phlareweb.up.preload").prepare(sys.argv[1:])
     import_module("phlareweb.manage").run(["phlareweb", *sys.argv[1:]])
 
 
@@ -41,7 +41,7 @@ def phlare() -> None:
         # PYTHONPATH is the program's, whose modules may have the names of standard ones.
         theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
         sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
-        import_module("ingest.cli.running").run(sys.argv[2:])
+        import_module("ingest.cli.run").run(sys.argv[2:])
     _prepare("phlare")
     import_module("ingest.cli.main").cli(prog_name="phlare")
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.profiles.units import (
+from ingest.text.token_text import clean_token, header_problem
+from ingest.text.units import (
     format_bytes,
     format_duration,
     no_count,
@@ -16,7 +17,6 @@ from ingest.profiles.units import (
     parse_duration,
     parse_price,
 )
-from ingest.token_text import clean_token, header_problem
 from phlareweb.variables import DeclaredVariable, EffectiveVariable, Problem, ProblemId, Variables
 
 __all__ = ["DeclaredVariable", "EffectiveVariable", "Environment", "Problem", "ProblemId"]

@@ -14,7 +14,7 @@ from typing import Any
 
 import structlog
 
-from ingest.token_text import without_tokens
+from ingest.text.token_text import without_tokens
 
 LEVELS = ("debug", "info", "warning", "error")
 FORMATS = ("console", "json")

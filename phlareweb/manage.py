@@ -50,7 +50,7 @@ def run(argv: Sequence[str]) -> None:
         _load_recorded_settings()
     # Before Django loads: a web process that starts at the same time has to find that it is not the one to compile.
     is_compiler = argv[1:2] == ["compile_kernels"]
-    with import_module("ingest.profiles.compiling").announced() if is_compiler else nullcontext():
+    with import_module("ingest.jit.compilation").announced() if is_compiler else nullcontext():
         # By name, because loading it takes a fifth of a second.
         import_module("django.core.management").execute_from_command_line(list(argv))
 
@@ -60,7 +60,7 @@ def share_kernels(checkout: Path, cache: Path) -> None:
 
     A link, because tests and scripts find the kernels without passing through here.
     """
-    place = checkout / "ingest" / "profiles" / "__pycache__" / "kernels"
+    place = checkout / "ingest" / "jit" / "__pycache__" / "kernels"
     if not os.path.lexists(place):
         with suppress(OSError):  # then they are kept wherever that is possible
             cache.mkdir(parents=True, exist_ok=True)

@@ -16,7 +16,7 @@ from django.http import HttpRequest, HttpResponse
 from django.middleware.security import SecurityMiddleware
 from django.urls import resolve
 
-from ingest.adapters.database import give_back
+from ingest.adapters.db.database import give_back
 from ingest.api.access.middleware import AccessMiddleware
 from phlareweb.base_path import Application
 from phlareweb.request_ids import RequestIdMiddleware

@@ -11,8 +11,8 @@ from celery import bootsteps, signals
 from django.conf import settings
 from django.utils.module_loading import import_string
 
-from ingest.adapters.ingester_words import why_not_ready
-from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.cluster.ingester_status import why_not_ready
+from ingest.adapters.redis.redis_connections import redis_client
 from phlareweb.role_server import Checks, Pulse, RoleServer
 
 log = structlog.get_logger(__name__)

@@ -15,7 +15,7 @@ from http.server import BaseHTTPRequestHandler
 from prometheus_client import REGISTRY
 from prometheus_client.exposition import choose_encoder
 
-from ingest.adapters.gauges import SetGaugesCollector
+from ingest.adapters.write_path.gauges import SetGaugesCollector
 
 #: After so long a client that sends nothing gives its thread back.
 _SILENCE_SECONDS = 10

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from ingest.addresses import ESCAPES, InvalidUrlError, parse_address
+from ingest.text.urls import ESCAPES, InvalidUrlError, parse_address
 from phlareweb.env import Environment, Problem, ProblemId
 
 #: How long a connection waits for a lock of the SQLite file. Writers hold it for milliseconds.

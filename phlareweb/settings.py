@@ -14,7 +14,7 @@ from typing import Any
 
 from ingest.config import IngestConfig
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
-from phlareweb import admin_look, service_urls
+from phlareweb import admin_theme, service_urls
 from phlareweb.agent.config import agent_config
 from phlareweb.data_dir import DataDirUnusable, admin_token, default_data_dir, redis_socket, secret_key
 from phlareweb.env import Environment, Problem, ProblemId
@@ -228,7 +228,7 @@ STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
     "staticfiles": {"BACKEND": "phlareweb.static_files.StaticFilesStorage"},
     "blocks": (
-        {"BACKEND": "ingest.adapters.s3_blocks.S3Blocks", "OPTIONS": _s3_options}
+        {"BACKEND": "ingest.adapters.catalogue.s3_blocks.S3Blocks", "OPTIONS": _s3_options}
         if S3_BUCKET
         else {
             "BACKEND": "django.core.files.storage.FileSystemStorage",
@@ -240,7 +240,7 @@ STORAGES: dict[str, dict[str, Any]] = {
 # ------------------------------------------------------------------------------------------------------------ Celery
 
 CELERY_BROKER_URL = REDIS_URL
-CELERY_BROKER_TRANSPORT = "ingest.adapters.redis_broker:Transport"
+CELERY_BROKER_TRANSPORT = "ingest.adapters.redis.redis_broker:Transport"
 CELERY_BROKER_CONNECTION_RETRY_ON_STARTUP = True
 #: For ever: a worker that gives up while Redis restarts would only be started again.
 CELERY_BROKER_CONNECTION_MAX_RETRIES = None
@@ -270,7 +270,7 @@ CELERY_TIMEZONE = "UTC"
 #: In memory: every period starts anew with the process, and there is no file to go stale.
 CELERY_BEAT_SCHEDULER = "celery.beat:Scheduler"
 #: Only names: beat must not import the tasks. Messages have no time at which they expire, for a worker would judge it
-#: by another clock: it leaves out rounds that waited, see ingest.administration.rounds.
+#: by another clock: it leaves out rounds that waited, see ingest.administration.periodic.
 CELERY_BEAT_SCHEDULE = {
     "tick": {
         "task": "ingest.tick",
@@ -378,7 +378,7 @@ MIDDLEWARE = [
     "django.contrib.messages.middleware.MessageMiddleware",  # after sessions; the admin needs it
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]
-UNFOLD = admin_look.UNFOLD
+UNFOLD = admin_theme.UNFOLD
 ROOT_URLCONF = "phlareweb.urls"
 WSGI_APPLICATION = "phlareweb.wsgi.application"
 TEMPLATES = [

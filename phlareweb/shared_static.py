@@ -16,9 +16,9 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.keys import static_file_key, static_version_key
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.signatures import SIGNATURE_BYTES, is_signed, signature_of
+from ingest.adapters.redis.keys import static_file_key, static_version_key
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.signatures import SIGNATURE_BYTES, is_signed, signature_of
 
 log = structlog.get_logger(__name__)
 

@@ -15,9 +15,9 @@ from django.core.handlers.wsgi import WSGIRequest
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from ingest.api.http.refusals import refusal
+from ingest.api.http.rejections import refusal
+from ingest.jit.compilation import CompilationProgress
 from ingest.profiles.budget import allow_body
-from ingest.profiles.compiling import CompilationProgress
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.ui.page_headers import PageHeadersMiddleware
 from phlareweb.base_path import Application

@@ -9,12 +9,12 @@ from django.core.wsgi import get_wsgi_application
 from django.urls import is_valid_path
 from django.utils.module_loading import import_string
 
-from ingest.adapters.redis_connections import reject_old_server
-from ingest.profiles import compiling
+from ingest.adapters.redis.redis_connections import reject_old_server
+from ingest.jit import compilation
 from phlareweb.base_path import BasePath
 from phlareweb.checks import reject_bad_environment, warn_of_open_ports
 from phlareweb.up.launch import die_with_parent
-from phlareweb.up.loading import rarely_collect
+from phlareweb.up.preload import rarely_collect
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 
@@ -30,15 +30,15 @@ _site = get_wsgi_application()
 _site = import_string("phlareweb.query_application.QueryApplication")(_site)
 application = import_string("ingest.api.push_application.PushApplication")(_site)
 _why_closed = None
-if settings.ROLE == "web" and compiling.progress() is not None:
-    _has_started = import_string("ingest.wiring.verdict.has_started")
-    application = import_string("phlareweb.starting_site.StartingSite")(application, _has_started, compiling.progress)
+if settings.ROLE == "web" and compilation.progress() is not None:
+    _has_started = import_string("ingest.wiring.health_status.has_started")
+    application = import_string("phlareweb.starting_site.StartingSite")(application, _has_started, compilation.progress)
     _why_closed = application.why_closed
 if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
     warn_of_open_ports()
-    import_string("ingest.wiring.verdict.get_health_watch")()  # looks from now on, whoever asks
+    import_string("ingest.wiring.health_status.get_health_watch")()  # looks from now on, whoever asks
     if settings.GRPC_PORT:
         # Only then, because the library alone takes 19 MB.
         import_string("ingest.api.grpc_process.serve")(_why_closed)

@@ -18,8 +18,8 @@ from prometheus_client import Counter
 
 from ingest.access.attempts import AttemptLimiter, LogThrottle, source_of
 from ingest.access.types import UNKNOWN, AccessAction
-from ingest.adapters.database import give_back, renew
-from ingest.adapters.orm_audit import record_access
+from ingest.adapters.db.database import give_back, renew
+from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.types import Actor
 
 log = structlog.get_logger(__name__)

@@ -12,9 +12,9 @@ from django.http import HttpRequest
 
 from ingest.access.sso import UserRights
 from ingest.access.types import AccessAction
+from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.login_backend import source_address
-from ingest.adapters.membership_records import delete_membership, save_membership
-from ingest.adapters.orm_audit import record_access
+from ingest.adapters.tenants.membership_records import delete_membership, save_membership
 from ingest.administration.types import Actor
 from ingest.models import Membership
 

@@ -16,7 +16,7 @@ from ingest.admin_pages.time_fields import TimestampField
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.units import shown_ns
+from ingest.text.units import shown_ns
 from ingest.wiring.deletions import new_deletion, save_deletion
 
 _MS_NS = 1_000_000

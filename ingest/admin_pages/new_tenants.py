@@ -9,7 +9,7 @@ from django.http import HttpRequest, HttpResponse
 from unfold.admin import ModelAdmin
 
 from ingest.access.new_tenants import NewTenant, find_new
-from ingest.adapters.tenant_names import known_tenants
+from ingest.adapters.tenants.tenant_names import known_tenants
 from ingest.admin_pages.base import ask, is_confirmed
 
 

@@ -15,10 +15,10 @@ from django.http import HttpRequest
 from ingest.admin_pages.navigation import list_url
 from ingest.api.metrics import discarded_profiles
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
-from ingest.profiles.units import format_duration, format_timestamp, quantity, shown_ns
 from ingest.retention.plan import BlockState
+from ingest.text.units import format_duration, format_timestamp, quantity, shown_ns
+from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.processes import get_ring_view
-from ingest.wiring.verdict import get_health_watch
 
 #: Rows of each table; each has a link to all of them.
 MAX_ROWS = 10

@@ -8,7 +8,7 @@ from django.utils.html import format_html
 from unfold.contrib.filters.admin import RangeDateTimeFilter
 from unfold.decorators import display
 
-from ingest.adapters.orm_audit import BEGUN, REFUSED
+from ingest.adapters.db.orm_audit import BEGUN, REFUSED
 from ingest.admin_pages.base import ReadOnlyAdmin
 from ingest.admin_pages.filters import (
     ActorFilter,
@@ -19,12 +19,12 @@ from ingest.admin_pages.filters import (
     SettingFilter,
     TenantNameFilter,
 )
-from ingest.admin_pages.limits_shown import change_value
+from ingest.admin_pages.limit_rows import change_value
 from ingest.administration.types import GOOD, ActionOutcome
 from ingest.models import AuditEntry, BlockRecord, Tenant, TenantChange
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.profiles.units import quantity, shown_ns
 from ingest.retention.plan import BlockState
+from ingest.text.units import quantity, shown_ns
 
 #: Colour of each result.
 _OUTCOME_LABELS = {

@@ -8,7 +8,7 @@ from typing import Any
 from django import forms
 from django.conf import settings
 
-from ingest.adapters.retention_preview import limits_in_force, previews
+from ingest.adapters.catalogue.retention_preview import limits_in_force, previews
 from ingest.admin_pages.limit_fields import LimitField
 from ingest.models import limit_value
 from ingest.profiles.limits import Limits

@@ -10,7 +10,7 @@ from django.db.models import QuerySet
 from django.http import HttpRequest
 from unfold.widgets import UnfoldAdminTextareaWidget
 
-from ingest.adapters.rule_records import decoded, delete_groups, save_groups
+from ingest.adapters.alerting.rule_records import decoded, delete_groups, save_groups
 from ingest.admin_pages.base import EditableAdmin, actor_of
 from ingest.admin_pages.filters import TenantNameFilter
 from ingest.models import RuleGroup

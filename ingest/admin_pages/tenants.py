@@ -18,20 +18,20 @@ from django.utils.html import format_html
 from django.utils.module_loading import import_string
 from unfold.decorators import action, display
 
-from ingest.adapters.retention_preview import limits_in_force
-from ingest.adapters.tenant_records import delete_tenant, save_tenant
+from ingest.adapters.catalogue.retention_preview import limits_in_force
+from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.admin_pages.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.admin_pages.filters import OverrideFilter
 from ingest.admin_pages.limit_fields import LimitField
-from ingest.admin_pages.limits_shown import MAX_CHANGES, shown_changes, shown_limits, used_share
+from ingest.admin_pages.limit_rows import MAX_CHANGES, shown_changes, shown_limits, used_share
 from ingest.admin_pages.navigation import list_url
 from ingest.admin_pages.retention_preview import RetentionPreviewForm, default_retention_note, preview_limits
 from ingest.admin_pages.rule_tester import RuleTestForm, run_rules
 from ingest.models import ApiToken, BlockRecord, Tenant
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
-from ingest.profiles.units import counted, quantity, shown_ns
 from ingest.retention.plan import BlockState
 from ingest.retention.preview import PERIOD, RULES
+from ingest.text.units import counted, quantity, shown_ns
 from ingest.wiring.tenants import get_limits
 
 SERIES = "max_global_series_per_tenant"

@@ -10,7 +10,7 @@ from django import forms
 from django.core.exceptions import ValidationError
 from unfold.widgets import UnfoldAdminTextInputWidget
 
-from ingest.profiles.units import no_time, parse_time_ns
+from ingest.text.units import no_time, parse_time_ns
 
 
 class TimestampField(forms.CharField):

@@ -11,12 +11,12 @@ from django.http import HttpRequest, HttpResponse
 from django.template.response import TemplateResponse
 from unfold.decorators import display
 
-from ingest.adapters.token_records import scopes_of
+from ingest.adapters.tenants.token_records import scopes_of
 from ingest.admin_pages.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.admin_pages.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
 from ingest.admin_pages.new_tenants import NewTenantConfirmationAdmin
 from ingest.models import ApiToken
-from ingest.profiles.units import counted
+from ingest.text.units import counted
 from ingest.wiring.access import change_token, create_token, revoke_token
 
 

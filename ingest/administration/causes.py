@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ingest.administration.facts import Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
-from ingest.profiles.units import counted
+from ingest.text.units import counted
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
 from ring.core.replication import min_success

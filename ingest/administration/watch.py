@@ -10,7 +10,7 @@ from dataclasses import replace
 import structlog
 
 from ingest.administration.facts import HealthFacts
-from ingest.administration.verdict import HealthState, judge
+from ingest.administration.health_status import HealthState, judge
 
 log = structlog.get_logger(__name__)
 

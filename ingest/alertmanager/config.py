@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import yaml
 
-from ingest.profiles.bounded_yaml import BoundedComposer, YamlLimitError
+from ingest.text.bounded_yaml import BoundedComposer, YamlLimitError
 
 MAX_BYTES: Final = 1 << 20
 MAX_TEMPLATES: Final = 100

@@ -13,7 +13,7 @@ from drf_spectacular.generators import SchemaGenerator
 from drf_spectacular.settings import patched_settings
 
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
+from ingest.api.http.json_responses import json_response
 from ingest.api.rest.schema import SECURITY_SCHEMES
 from ingest.inbox.types import PushStatus
 from ring.core.availability import Coverage

@@ -9,9 +9,9 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
+from ingest.api.http.json_responses import json_response
 from ingest.api.metrics import exposition
-from ingest.wiring.verdict import get_health_watch
+from ingest.wiring.health_status import get_health_watch
 
 _TEXT = "text/plain; charset=utf-8"
 

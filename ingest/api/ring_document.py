@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ingest.wiring import processes
-from ingest.wiring.verdict import get_health_watch
+from ingest.wiring.health_status import get_health_watch
 
 
 def ring_document(with_tokens: bool) -> dict[str, Any]:

@@ -11,9 +11,9 @@ from typing import Any
 from django.conf import settings
 
 from ingest.administration.health import Component, Health, worst
-from ingest.administration.verdict import HealthState
+from ingest.administration.health_status import HealthState
 from ingest.wiring.health import all_components
-from ingest.wiring.verdict import get_health_watch, uptime_seconds
+from ingest.wiring.health_status import get_health_watch, uptime_seconds
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
 #: What the verdict is among parts, which know no word for one that does less than it should.

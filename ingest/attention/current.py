@@ -7,14 +7,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlencode
 
-from ingest.administration.verdict import HealthState, HealthStatus
+from ingest.administration.health_status import HealthState, HealthStatus
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline
 from ingest.attention.thresholds import MENDED_MINUTES, REFUSED_MINUTES, REFUSED_PART
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.profiles.labels.labels import SERIES_IS
 from ingest.rules.alerts import Alert, AlertState
-from ingest.rules.notices import explore_path
+from ingest.rules.payloads import explore_path
 
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS

@@ -12,7 +12,7 @@ from ingest.attention.findings import Finding, FindingKind, Sparkline, differenc
 from ingest.attention.hours import HourlyProfiles, Hours, drawn
 from ingest.attention.releases import slower
 from ingest.attention.thresholds import CLEAR_HOURS, LEAST_CORES, LEAST_POINTS, LEAST_WEEKS, MORE_THAN_USUAL, WEEKS
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher

@@ -24,10 +24,10 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
-from ingest.profiles.units import quantity
 from ingest.querier.history import HOUR_MS
-from ingest.querier.observing import INSTANCE_LABELS
+from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.types import whole
+from ingest.text.units import quantity
 
 #: Part of the memory that is taken for noise, however smooth the line is.
 _LEAST_ERROR: Final = 1e-4

@@ -11,7 +11,7 @@ import msgspec
 from ingest.attention.findings import Finding, FindingKind, Link, Sparkline, difference, explore
 from ingest.attention.thresholds import LAST_RELEASE_MINUTES, LEAST_POINTS, RELEASE_MINUTES
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text

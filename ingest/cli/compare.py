@@ -15,8 +15,8 @@ import click
 from ingest.cli.comparison_formats import FORMATS, Limit
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json
-from ingest.cli.reading import QueryOptions, range_options
-from ingest.profiles.units import no_time, parse_percentage, parse_time_ns
+from ingest.cli.query import QueryOptions, range_options
+from ingest.text.units import no_time, parse_percentage, parse_time_ns
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
 #: What the server takes, in percentage points.

@@ -10,8 +10,8 @@ from typing import Any
 import click
 
 from ingest.cli.server import Server
-from ingest.cli.starting import wait_while_it_starts
-from ingest.token_text import clean_token, header_problem
+from ingest.cli.startup_wait import wait_while_it_starts
+from ingest.text.token_text import clean_token, header_problem
 from phlareweb.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
 
 WHICH_SERVER = f"Address of the server. Default: the one that runs on this machine, or else {DEFAULT_URL}."

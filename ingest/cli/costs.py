@@ -9,7 +9,7 @@ import click
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable, table
 from ingest.profiles.notices import APPROXIMATE_NOTICE
-from ingest.profiles.units import counted, shown_ns
+from ingest.text.units import counted, shown_ns
 
 #: The columns of each list that say what a row is.
 _NAMES: Final = {

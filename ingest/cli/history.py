@@ -10,7 +10,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, print_json, printable, share, table
-from ingest.profiles.units import format_duration
+from ingest.text.units import format_duration
 
 _HOUR_MS = 3_600_000
 

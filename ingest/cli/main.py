@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import click
 
-from ingest.cli import reading, running, watching
+from ingest.cli import inbox, query, run
 from ingest.cli.attach.command import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
 from ingest.cli.debuginfo import debuginfo
 from ingest.cli.doctor import doctor
 from ingest.cli.history import history, where
-from ingest.cli.pushing import push
+from ingest.cli.push import push
 from ingest.cli.report import report
 from ingest.cli.sql import sql
 from ingest.cli.tokens import tokens
@@ -31,28 +31,28 @@ class RunCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Run the program; does not return."""
-        running.run(args)
+        run.run(args)
 
 
 for command in (
-    RunCommand("run", help=running.SUMMARY),
+    RunCommand("run", help=run.SUMMARY),
     push,
     attach,
-    reading.types,
-    reading.query,
-    reading.top,
-    reading.diff,
+    query.types,
+    query.query,
+    query.top,
+    query.diff,
     compare,
     report,
     history,
     where,
     costs,
-    reading.export,
+    query.export,
     sql,
     debuginfo,
-    watching.tail,
+    inbox.tail,
     doctor,
-    watching.limits,
+    inbox.limits,
     tokens,
 ):
     cli.add_command(command)

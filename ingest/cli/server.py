@@ -12,8 +12,8 @@ from urllib.parse import urlencode
 import click
 import urllib3
 
-from ingest.addresses import InvalidUrlError, parse_address
 from ingest.cli.output import printable
+from ingest.text.urls import InvalidUrlError, parse_address
 
 #: Longest wait for an answer: a query may take half a minute.
 TIMEOUT_SECONDS = 60.0

@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from ingest.cli.output import json_text, printable, table
-from ingest.profiles.units import no_time, parse_time_ns
+from ingest.text.units import no_time, parse_time_ns
 
 _FORMATS = ("table", "csv", "json", "parquet")
 _ROWS_AT_ONCE = 1000
@@ -50,10 +50,10 @@ def sql(query: str, address: str | None, format_name: str, output: Path | None, 
     if (format_name == "parquet") != (output is not None):
         raise click.UsageError("--format parquet and --output FILE go together.")
     # By name: they are not part of the client, and nothing else of it needs DuckDB.
-    opening = import_module("phlareweb.archive.opening")
+    opening = import_module("phlareweb.archive.reader")
     errors = import_module("phlareweb.archive.errors")
     try:
-        place = import_module("phlareweb.archive.places").find_place(address or _usual_address(environ), environ)
+        place = import_module("phlareweb.archive.location").find_place(address or _usual_address(environ), environ)
         with opening.Archive(place, opening.Wanted(**wanted)) as archive:
             for sentence in archive.left_out:
                 click.echo(printable(sentence), err=True)

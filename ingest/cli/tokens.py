@@ -10,7 +10,7 @@ from ingest.access.new_tenants import NewTenant
 from ingest.cli.context import Context, server_options
 from ingest.cli.new_tenants import rejection_of
 from ingest.cli.output import print_json, printable, table
-from ingest.token_text import token_name
+from ingest.text.token_text import token_name
 
 
 @click.group()

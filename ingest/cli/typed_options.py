@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from ingest.profiles.units import no_count, no_percentage, parse_count, parse_percentage
+from ingest.text.units import no_count, no_percentage, parse_count, parse_percentage
 
 
 class _Count(click.ParamType):

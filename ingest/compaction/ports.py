@@ -9,10 +9,10 @@ from typing import Protocol
 
 from ingest.compaction.plan import CompactionCandidate, JobState, PlannedJob
 from ingest.compaction.rebuild import RolledUpBlock
-from ingest.profiles.units import counted, quantity, shown_ns
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
+from ingest.text.units import counted, quantity, shown_ns
 
 
 @dataclass(frozen=True, slots=True)

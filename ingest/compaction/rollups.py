@@ -20,7 +20,7 @@ from ingest.storage.rollups.costs import write_costs
 from ingest.storage.rollups.flamegraphs import write_flamegraphs
 from ingest.storage.rollups.functions import write_functions
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H
-from ingest.storage.rollups.writing import has_gauges
+from ingest.storage.rollups.write_options import has_gauges
 
 _WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegraphs, COSTS: write_costs}
 

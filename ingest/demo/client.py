@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from ingest.addresses import InvalidUrlError, parse_address
 from ingest.demo.schedule import Push
 from ingest.profiles.suspects import DEMO_CLIENT
+from ingest.text.urls import InvalidUrlError, parse_address
 
 #: Tries of one push in all, the first included.
 MAX_ATTEMPTS = 8

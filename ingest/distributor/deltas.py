@@ -16,8 +16,8 @@ import msgspec
 import numpy as np
 import xxhash
 
-from ingest.distributor.known_metrics import NumberedSamples
-from ingest.profiles.histograms import Histograms
+from ingest.distributor.metric_series_cache import NumberedSamples
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.stacks.columns import I64
 from ingest.promql.histogram_math import pairwise_sums
 from ingest.storage.metrics.union import F64

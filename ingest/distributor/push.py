@@ -1,6 +1,6 @@
 """The distributor of profiles: validates a push and waits until a quorum of ingesters has stored it.
 
-Each profile is decoded, validated, normalised and split by sample labels (:mod:`ingest.profiles.direct`, or
+Each profile is decoded, validated, normalised and split by sample labels (:mod:`ingest.profiles.fast_path`, or
 :mod:`ingest.profiles.prepare` as the slow path). The resulting series are placed on the ring and encoded as one record
 per replica set. An invalid profile does not affect the others.
 
@@ -23,14 +23,14 @@ from typing import Any
 
 from ingest.distributor.batcher import MAX_LINGER_SECONDS, Batcher, PushWait, Write
 from ingest.distributor.deltas import DeltaTotals
+from ingest.distributor.ha_tracker import HATracker
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.distributor.rates import RateLimiter
-from ingest.distributor.replicas import HATracker
 from ingest.distributor.samples import SampleDistributor
 from ingest.distributor.series import GroupSeries, SeriesLimiter, series_of
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.budget import CURRENT_BUDGET, MAX_ITEMS, RequestBudget, too_many_items
-from ingest.profiles.direct import FastPathDecoder, FastPathGroup, FastPathProfile
+from ingest.profiles.fast_path import FastPathDecoder, FastPathGroup, FastPathProfile
 from ingest.profiles.labels.labels import (
     about_series,
     byte_length,

@@ -14,7 +14,7 @@ from typing import Protocol
 import numpy as np
 
 from ingest.distributor.batcher import Batcher, PushWait, Write
-from ingest.distributor.metric_places import metric_token, place
+from ingest.distributor.metric_placement import metric_token, place
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.profiles.labels.labels import placement_string
 from ingest.profiles.record.record import SAMPLES_MAGIC, decode_record, encode_record, iter_records

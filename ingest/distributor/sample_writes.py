@@ -8,8 +8,8 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.distributor.batcher import Batcher, PushWait, Write
-from ingest.distributor.known_metrics import NumberedSamples, TenantMetricCache
-from ingest.distributor.metric_places import place
+from ingest.distributor.metric_placement import place
+from ingest.distributor.metric_series_cache import NumberedSamples, TenantMetricCache
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.storage.metrics.record import encode_samples

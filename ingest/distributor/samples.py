@@ -15,18 +15,23 @@ import numpy as np
 
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.deltas import AccumulatedDeltas, DeltaTotals, TotalsUnavailableError, summed
-from ingest.distributor.known_metrics import IdentifiedSeries, MetricSeriesCache, NumberedSamples, TenantMetricCache
+from ingest.distributor.ha_tracker import HATracker, without_replica
+from ingest.distributor.metric_series_cache import (
+    IdentifiedSeries,
+    MetricSeriesCache,
+    NumberedSamples,
+    TenantMetricCache,
+)
 from ingest.distributor.ports import Placement
 from ingest.distributor.rates import RateLimiter
-from ingest.distributor.replicas import HATracker, without_replica
 from ingest.distributor.sample_writes import SampleWriter
 from ingest.distributor.series import SeriesLimiter, series_of_metric
 from ingest.distributor.types import ItemResult, Outcome, PushResult
+from ingest.metrics.histograms import SUM, Histograms
+from ingest.metrics.remote_write import read_version_1
+from ingest.metrics.sent_samples import STALE, Metadata, SentHistograms, SentSamples
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.formats.message_fields import MalformedMessageError
-from ingest.profiles.formats.remote_write import read_version_1
-from ingest.profiles.formats.sent_samples import STALE, Metadata, SentHistograms, SentSamples
-from ingest.profiles.histograms import SUM, Histograms
 from ingest.profiles.labels.labels import LABEL_NAME, validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection

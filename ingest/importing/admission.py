@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from ingest.profiles.histograms import Histograms
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.labels.labels import validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason

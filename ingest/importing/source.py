@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from ingest.profiles.histograms import Histograms
+from ingest.metrics.histograms import Histograms
 from ingest.promql.series import Labels, Series
 
 

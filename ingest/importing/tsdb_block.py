@@ -11,7 +11,7 @@ import numpy as np
 
 from ingest.importing.source import SampleBatch, UnreadableSourceError
 from ingest.importing.tsdb_files import Chunks, Entries, Index, read_tombstones
-from ingest.profiles.formats.sent_histograms import checked
+from ingest.metrics.sent_histograms import checked
 from ingest.promql.series import I64, Flags, Labels, Series
 from ingest.storage.metrics.samples import left_of
 

@@ -19,9 +19,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.importing.source import UnreadableSourceError
-from ingest.profiles import histograms
-from ingest.profiles.formats import tsdb_kernels as kernels
-from ingest.profiles.formats.sent_histograms import BucketSide, UncheckedHistograms
+from ingest.metrics import histograms
+from ingest.metrics import tsdb_kernels as kernels
+from ingest.metrics.sent_histograms import BucketSide, UncheckedHistograms
 from ingest.promql.series import F64, I64, Flags, Labels
 
 Bytes = NDArray[np.uint8]

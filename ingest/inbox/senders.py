@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from ingest.inbox.agents import BY_HAND, IN_EACH_FORK, LABEL_LINES, SEES_NO_FORKS, faults_of
 from ingest.inbox.types import PushStatus, Row
-from ingest.profiles.units import counted
+from ingest.text.units import counted
 
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
 #: A sender that pushed this often has a rhythm, which it has lost after so many missing pushes and so much time.

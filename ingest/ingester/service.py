@@ -19,12 +19,12 @@ from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
 from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
-from ingest.reading.answer import execute_read_ahead
+from ingest.reading.executor import execute_read_ahead
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.samples import OF_SAMPLES, execute_sample_read
 from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
-from ingest.storage.parts.interruption import QueryCancelledError, check_wanted, reading_while
+from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted, reading_while
 
 log = structlog.get_logger(__name__)
 

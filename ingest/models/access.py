@@ -11,7 +11,7 @@ from django.db import models
 from ingest.access.types import Role
 from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
-from ingest.profiles.units import format_timestamp
+from ingest.text.units import format_timestamp
 
 #: Most active tokens of one tenant, and most revoked ones whose rows are kept.
 MAX_TOKENS = 1000
@@ -20,7 +20,8 @@ MAX_TOKENS = 1000
 class ApiToken(models.Model):
     """Access of a program to the data of one tenant. Revoked tokens keep their row, so that logs can name them.
 
-    Change rows through :mod:`ingest.adapters.token_records`, which counts what changed: every process follows that.
+    Change rows through :mod:`ingest.adapters.tenants.token_records`, which counts what changed: every process follows
+    that.
     """
 
     name = models.CharField(max_length=150, help_text="Purpose of the token, such as the agent or user that uses it.")
@@ -72,7 +73,7 @@ class ApiToken(models.Model):
 
 
 class Membership(models.Model):
-    """The role of a user in a tenant. Change rows through :mod:`ingest.adapters.membership_records`."""
+    """The role of a user in a tenant. Change rows through :mod:`ingest.adapters.tenants.membership_records`."""
 
     user = models.ForeignKey(settings.AUTH_USER_MODEL, on_delete=models.CASCADE, related_name="memberships")
     tenant = models.CharField(

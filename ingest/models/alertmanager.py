@@ -8,7 +8,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class AlertmanagerRecord(models.Model):
-    """The Alertmanager of one tenant. Change rows through :mod:`ingest.adapters.alertmanager_records`."""
+    """The Alertmanager of one tenant. Change rows through :mod:`ingest.adapters.alerting.alertmanager_records`."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
     config = models.TextField(help_text="Configuration and templates as JSON, with the passwords of receivers.")

@@ -150,7 +150,7 @@ class CompactionJob(models.Model):
 
 
 class ProfileDeletion(models.Model):
-    """Profiles that count as deleted. Add rows through :mod:`ingest.adapters.deletion_records`."""
+    """Profiles that count as deleted. Add rows through :mod:`ingest.adapters.catalogue.deletion_records`."""
 
     tenant = models.CharField(
         max_length=MAX_TENANT_BYTES,

@@ -9,7 +9,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class RuleGroup(models.Model):
-    """One group of alerting and recording rules. Change rows through :mod:`ingest.adapters.rule_records`."""
+    """One group of alerting and recording rules. Change rows through :mod:`ingest.adapters.alerting.rule_records`."""
 
     tenant = models.CharField(
         max_length=MAX_TENANT_BYTES,

@@ -40,7 +40,7 @@ class Tenant(models.Model):
 
     Beside the name there is a column for each row of
     :data:`ingest.profiles.tenant_limits.limit_table.LIMIT_TABLE`, added below; null means the default. Change rows
-    through :mod:`ingest.adapters.tenant_records`, which writes the history that every process follows.
+    through :mod:`ingest.adapters.tenants.tenant_records`, which writes the history that every process follows.
     """
 
     name = models.CharField(

@@ -15,7 +15,7 @@ from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector, select_labels, selector_text
 from ingest.profiles.limits import DAY_NS, SECOND_NS, Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import kept_duration, no_duration, parse_duration
+from ingest.text.units import kept_duration, no_duration, parse_duration
 
 #: Profiles are kept for longer than anything else lasts.
 MAX_RETENTION_NS = 3660 * DAY_NS

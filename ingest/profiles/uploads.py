@@ -12,10 +12,10 @@ import numpy as np
 
 from ingest.profiles.formats.convert import read_text
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.flamebearer import is_flamebearer, read_flamebearer
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.text import utf8_file
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType

@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.histograms import COUNT, SUM, Histograms
+from ingest.metrics.histograms import COUNT, SUM, Histograms
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql import histogram_math
 from ingest.promql import window_kernels as kernels

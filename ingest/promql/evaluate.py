@@ -11,7 +11,7 @@ from typing import Any, Final
 import numpy as np
 import promql_parser as ast
 
-from ingest.profiles.histograms import HINT, NO_HINT, RESET, Histograms
+from ingest.metrics.histograms import HINT, NO_HINT, RESET, Histograms
 from ingest.promql import (
     binary,
     classic_histograms,

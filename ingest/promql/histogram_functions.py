@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.histograms import COUNT, SUM, Buckets, Histograms
+from ingest.metrics.histograms import COUNT, SUM, Buckets, Histograms
 from ingest.promql import classic_histograms
 from ingest.promql.histogram_kernels import find_ranks
 from ingest.promql.notes import Notes

@@ -1,4 +1,4 @@
-"""Compiled loops over the buckets of native histograms, in the columns of :mod:`ingest.profiles.histograms`."""
+"""Compiled loops over the buckets of native histograms, in the columns of :mod:`ingest.metrics.histograms`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.histograms import (
+from ingest.jit.decorators import inlined_kernel, kernel
+from ingest.metrics.histograms import (
     COUNT,
     CUSTOM,
     F64,
@@ -22,7 +23,6 @@ from ingest.profiles.histograms import (
     THRESHOLD,
     ZERO,
 )
-from ingest.profiles.jit import inlined_kernel, kernel
 from ingest.profiles.stacks.columns import I64
 from ingest.promql.window_kernels import added
 

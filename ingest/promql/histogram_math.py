@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.histograms import (
+from ingest.metrics.histograms import (
     COUNT,
     GAUGE,
     HEAD_NUMBERS,

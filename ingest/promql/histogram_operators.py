@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.profiles.histograms import GAUGE, Histograms
+from ingest.metrics.histograms import GAUGE, Histograms
 from ingest.promql import histogram_math as math
 from ingest.promql.notes import RECONCILED, Notes
 from ingest.promql.series import F64, Flags, IndexedHistograms, Vector

@@ -8,8 +8,8 @@ from typing import Final
 
 import numpy as np
 
+from ingest.metrics.histograms import COUNT, GAUGE, HINT, offsets_of
 from ingest.profiles.formats.message_fields import ranges
-from ingest.profiles.histograms import COUNT, GAUGE, HINT, offsets_of
 from ingest.promql import histogram_math as math
 from ingest.promql.notes import IGNORED_IN_RANGE, MIXED_SCHEMAS, MIXED_TYPES, NOT_COUNTER, NOT_GAUGE, RECONCILED, Notes
 from ingest.promql.range_functions import OF_ONE_RANGE, Windows

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 import numpy.typing as npt
 
-from ingest.profiles.histograms import HEAD_WEIGHT, Histograms
+from ingest.metrics.histograms import HEAD_WEIGHT, Histograms
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 
 Labels = tuple[tuple[str, str], ...]  #: sorted by name, without empty values

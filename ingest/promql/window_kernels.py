@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.jit import inlined_kernel, kernel
+from ingest.jit.decorators import inlined_kernel, kernel
 from ingest.profiles.stacks.columns import I64
 
 F64 = NDArray[np.float64]

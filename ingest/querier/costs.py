@@ -9,7 +9,7 @@ from typing import Any, Final, Literal
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.cost_choice import CostFilter, CostView
+from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher

@@ -23,8 +23,8 @@ from ingest.reading.progress import current
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
+from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.parts.interruption import QueryCancelledError, check_wanted
 from ingest.storage.rollups.reader import HourSums, RollupQuery, read_function
 from ingest.storage.rollups.schema import HOUR_NS
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from ingest.querier.asking import QuorumGroup, QuorumReadTracker
+from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
 from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.promql.series import Labels, QueryError
 from ingest.querier.history import HistoryLine, HistoryPoint, HistoryQuery, Span

@@ -6,15 +6,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace
 from typing import Any, Final, Protocol
 
-from ingest.profiles.chat_text import Escape
 from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.text.chat_text import Escape
 
 _MINUTE_MS: Final = 60_000
 #: How far back releases are looked for. One that has too few profiles by then is never told of.

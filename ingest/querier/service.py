@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from ingest.profiles.comparison.comparison import Comparison, Side, compare
-from ingest.profiles.cost_choice import CostFilter
+from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -20,15 +20,13 @@ from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.limits import Limits, strictest
 from ingest.profiles.pprof.encode import encode_pprof
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind
+from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_profile
-from ingest.profiles.stacks.frame_choice import EVERY_FRAME, chosen_frames
+from ingest.profiles.stacks.frame_options import EVERY_FRAME, chosen_frames
 from ingest.profiles.stacks.truncation import truncate_nodes
-from ingest.profiles.stacks.weighed import scaled
-from ingest.querier.gather import FanoutResult, QueryFanout
-from ingest.querier.holdings import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
-from ingest.querier.naming import Symbolizer, SymbolLookup
-from ingest.querier.observing import observing, sums_of
+from ingest.profiles.stacks.weighted_sum import scaled
+from ingest.querier.fanout import FanoutResult, QueryFanout
+from ingest.querier.observations import observing, sums_of
 from ingest.querier.over_time import MAX_MS, check_step, over_time
 from ingest.querier.points import (
     gauge_averages,
@@ -39,7 +37,9 @@ from ingest.querier.points import (
     merge_points,
 )
 from ingest.querier.ports import Catalogue, DeletionsOf
-from ingest.querier.rolled_up import ROLLUPS
+from ingest.querier.rollups import ROLLUPS
+from ingest.querier.stats import added, extent_of, held_by_bucket, held_by_ingesters, owners_of
+from ingest.querier.symbolizer import Symbolizer, SymbolLookup
 from ingest.querier.tenants import read_each, together
 from ingest.querier.time_weights import covered_ns, time_weighted
 from ingest.querier.types import (

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from ingest.querier.gather import FanoutResult
+from ingest.querier.fanout import FanoutResult
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.reading.messages import ReadRequest
 

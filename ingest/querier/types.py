@@ -16,9 +16,9 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels
-from ingest.profiles.stacks.frame_choice import EVERY_FRAME, FrameOptions
+from ingest.profiles.stacks.frame_options import EVERY_FRAME, FrameOptions
 
 T = TypeVar("T")
 

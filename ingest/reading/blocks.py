@@ -13,20 +13,20 @@ from typing import Final
 import msgspec
 
 from ingest.profiles.gauges import MAX_GAP_NS, is_settled
-from ingest.reading.answer import answer
+from ingest.reading.executor import answer
 from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.reading.samples import OF_SAMPLES, execute_sample_read
 from ingest.reading.slices import joined
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
-from ingest.storage.parts.interruption import check_wanted
+from ingest.storage.parts.cancellation import check_wanted
 
 #: Questions whose answers are small beside the work they save. What functions had by step is none: steps move.
 _KEPT: Final = frozenset({ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES})
 
 
 def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
-    """Answer one request over ``blocks``, as :func:`~ingest.reading.answer.answer` does."""
+    """Answer one request over ``blocks``, as :func:`~ingest.reading.executor.answer` does."""
     if request.op in OF_SAMPLES:
         return execute_sample_read(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE

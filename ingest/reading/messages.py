@@ -17,8 +17,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.cost_choice import CostFilter
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleFilter
+from ingest.profiles.cost_filter import CostFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.parts.deletions import Deletion

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.histograms import Histograms
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.labels.selector import Matcher, matchers_from_json
 from ingest.profiles.stacks.columns import Labels
 from ingest.reading.messages import (
@@ -28,7 +28,7 @@ from ingest.reading.messages import (
 from ingest.storage.files.errors import StorageError
 from ingest.storage.metrics.order import SeriesRange, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
-from ingest.storage.parts.interruption import check_wanted
+from ingest.storage.parts.cancellation import check_wanted
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
 #: Floats that a source answers with at most, or their weight in histograms: some 50 MiB. Of more it only says how many

@@ -17,7 +17,7 @@ from ingest.profiles.gauges import DEFAULT_HOLD_NS
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.profiles.stacks.weighed import merge_weighed
+from ingest.profiles.stacks.weighted_sum import merge_weighed
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 
 T = TypeVar("T")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ingest.profiles.sample_choice import ExemplarKind
+from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.reading.messages import HEATMAP_BUCKETS, ExemplarsReply, PointsReply, ReadRequest, i64_bytes, u64_bytes
 from ingest.storage.parts.part import Part, Rows

@@ -7,14 +7,14 @@ from typing import Final
 
 from ingest.attention.findings import difference, explore
 from ingest.profiles.comparison.comparison import ChangeKind, FunctionChange
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.selector import selector_text
-from ingest.profiles.units import quantity
 from ingest.querier.release_watch import escaped
 from ingest.reports.document import Column, Content, Document, Section, Table, Text, table
 from ingest.reports.explanation import SMALLEST_CHANGE, Explanation, Line
 from ingest.reports.pictures import FlameGraphPicture, flames
 from ingest.reports.wording import Style, moment, number, span
+from ingest.text.units import quantity
 
 SHARES: Final = (
     "Shares are percentages of the whole profile and include callees, so they do not depend on the total load."

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import quote
 
-from ingest.profiles.chat_text import escape_for
 from ingest.reports.document import Cell, Document, Section, Table, Text
+from ingest.text.chat_text import escape_for
 
 #: Makes a name text in Markdown: code, unless it is plain words.
 escape: Final = escape_for("")

@@ -10,8 +10,8 @@ import numpy as np
 
 from ingest.profiles.exports.frames import colour, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-from ingest.profiles.units import share
 from ingest.reports.usage import Steps
+from ingest.text.units import share
 
 ROW_PIXELS: Final = 18
 #: Frames narrower than this part of the whole are left out, and those narrower than the next have no name.

@@ -14,7 +14,6 @@ from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.units import counted, quantity, share
 from ingest.querier.history import HOUR_MS
 from ingest.querier.types import Selection
 from ingest.reports.comparison_document import SHARES, comparison_section, place, said
@@ -23,6 +22,7 @@ from ingest.reports.pictures import Chart, Tick, flames, tick
 from ingest.reports.report import Event, Report
 from ingest.reports.usage import WEEK_MS, Period, Steps, Usage, added, average
 from ingest.reports.wording import DAY_MS, Style, change, length, moment, number, span
+from ingest.text.units import counted, quantity, share
 
 _MOST_SERVICES: Final = 50
 _MOST_FUNCTIONS: Final = 10

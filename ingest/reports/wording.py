@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import urlencode
 
-from ingest.profiles.chat_text import Escape
-from ingest.profiles.units import counted
 from ingest.querier.history import HOUR_MS
+from ingest.text.chat_text import Escape
+from ingest.text.units import counted
 
 DAY_MS: Final = 24 * HOUR_MS
 #: From which length on a time is told in a unit.

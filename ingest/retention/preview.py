@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.profiles.units import counted, quantity, shown_ns
+from ingest.text.units import counted, quantity, shown_ns
 
 #: The limit that says how long the profiles of a tenant are kept.
 PERIOD = BY_COLUMN["compactor_blocks_retention_period"]

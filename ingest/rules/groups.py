@@ -11,13 +11,13 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from ingest.profiles.bounded_yaml import MAX_NODES
-from ingest.profiles.plain_yaml import InvalidYamlError, compose
-from ingest.profiles.units import no_count, no_duration, parse_count, parse_duration
 from ingest.promql.series import QueryError, QuerySyntaxError
 from ingest.promql.syntax import parse, reads_profiles
 from ingest.rules.template_syntax import TemplateSyntaxError
 from ingest.rules.templates import compiled
+from ingest.text.bounded_yaml import MAX_NODES
+from ingest.text.plain_yaml import InvalidYamlError, compose
+from ingest.text.units import no_count, no_duration, parse_count, parse_duration
 
 #: Names with their texts, sorted.
 Texts = tuple[tuple[str, str], ...]

@@ -15,8 +15,8 @@ from urllib.parse import quote_plus
 import msgspec
 import re2
 
-from ingest.profiles.units import parse_duration
 from ingest.rules.template_times import duration_text, time_text
+from ingest.text.units import parse_duration
 
 #: Of any text that a template makes: a short one could fill the memory.
 MAX_CHARS: Final = 1 << 16

@@ -19,7 +19,7 @@ from ingest.promql.series import Series
 from ingest.rules.alerts import AlertState
 from ingest.rules.evaluation import RetryLaterError, RuleState, States, evaluate, lag_ms, last_evaluation_ms
 from ingest.rules.groups import METRICS_OFFSET_MS, Group
-from ingest.rules.telling import AlertOrigin, Notifier, PendingNotifications, is_known
+from ingest.rules.notifier import AlertOrigin, Notifier, PendingNotifications, is_known
 
 log = structlog.get_logger(__name__)
 

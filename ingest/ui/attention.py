@@ -14,11 +14,11 @@ from django.views.decorators.http import require_POST, require_safe
 
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.refusals import handle, refusal
+from ingest.api.http.rejections import handle, refusal
 from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.units import counted, quantity
 from ingest.querier.types import UnavailableError
+from ingest.text.units import counted, quantity
 from ingest.ui import sparklines
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin

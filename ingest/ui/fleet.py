@@ -16,14 +16,14 @@ from rest_framework.serializers import Serializer
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.compression import compress
-from ingest.api.http.refusals import RequestRejectedError, sentences
+from ingest.api.http.rejections import RequestRejectedError, sentences
 from ingest.api.sources import check_complete
 from ingest.profiles.limits import strictest
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import parse_time_ns
-from ingest.querier.rolled_up import ROLLUPS
+from ingest.querier.rollups import ROLLUPS
 from ingest.querier.types import QueryRejectedError, QueryResult, UnavailableError
+from ingest.text.units import parse_time_ns
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring import processes
 

@@ -11,7 +11,7 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.api.rest.costs import UNKNOWN_LIBRARY, CostsQuery, cost_query
-from ingest.profiles.cost_choice import CostView
+from ingest.profiles.cost_filter import CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name

@@ -15,7 +15,7 @@ from django.views.decorators.http import require_safe
 from rest_framework.serializers import Serializer, ValidationError
 
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.refusals import RequestRejectedError, handle
+from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.rest.reports import FORMATS, ComparisonFileQuery, ReportQuery, as_file, sides_of
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError

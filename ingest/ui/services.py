@@ -11,8 +11,8 @@ from django.views.decorators.http import require_safe
 from ingest.api.rest.serializers import RangeQuery
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.profiles.units import quantity
 from ingest.querier.overview import Amount, ServiceUsage, overview
+from ingest.text.units import quantity
 from ingest.ui import sparklines
 from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
 from ingest.wiring import processes

@@ -13,8 +13,8 @@ from django.views.decorators.http import require_http_methods, require_safe
 from ingest.administration.types import QueueAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import refusal
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import refusal
 from ingest.api.rest.ring import rejection_of
 from ingest.api.ring_document import ring_document, with_shards
 from ingest.api.status_document import status_document, status_text

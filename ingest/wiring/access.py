@@ -14,10 +14,11 @@ from django.db import transaction
 from ingest.access.new_tenants import NewTenant, find_new
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
-from ingest.adapters import login_backend, membership_records, sso_backend, token_records
-from ingest.adapters.redis_copy import RedisCopy
-from ingest.adapters.tenant_names import known_tenants
-from ingest.adapters.token_table import Tokens, TokenTable
+from ingest.adapters import login_backend, sso_backend
+from ingest.adapters.redis.redis_copy import RedisCopy
+from ingest.adapters.tenants import membership_records, token_records
+from ingest.adapters.tenants.tenant_names import known_tenants
+from ingest.adapters.tenants.token_table import Tokens, TokenTable
 from ingest.administration.types import Actor
 from ingest.models import ApiToken
 from ingest.wiring.once import once

@@ -10,16 +10,16 @@ from dataclasses import dataclass
 
 from django.conf import settings
 
-from ingest.adapters.ingester_process import IngesterProcess
-from ingest.adapters.keys import read_queue, write_queue
-from ingest.adapters.orm_audit import OrmAuditLog
-from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.redis_line import PinnedConnection
-from ingest.adapters.redis_orders import RedisIngesters, send_result, take_order
-from ingest.adapters.ring_entries import SettledQueues, StoredEntries
-from ingest.adapters.status_publisher import StatusPublisher
-from ingest.adapters.task_queue import TaskQueue
-from ingest.adapters.write_times import NOTES_WRITES
+from ingest.adapters.cluster.ingester_process import IngesterProcess
+from ingest.adapters.cluster.redis_commands import RedisIngesters, send_result, take_order
+from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
+from ingest.adapters.cluster.status_publisher import StatusPublisher
+from ingest.adapters.db.orm_audit import OrmAuditLog
+from ingest.adapters.read_path.task_queue import TaskQueue
+from ingest.adapters.read_path.write_times import NOTES_WRITES
+from ingest.adapters.redis.keys import read_queue, write_queue
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.adapters.write_path.push_queue import PushQueue
 from ingest.administration.actions import RingActions
 from ingest.administration.types import ActionResult, Actor, Timeouts
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan

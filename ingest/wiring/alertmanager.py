@@ -7,8 +7,8 @@ from typing import Final
 
 from django.conf import settings
 
-from ingest.adapters import alertmanager_program, alertmanager_records
-from ingest.adapters.alertmanager_program import AlertmanagerResponse
+from ingest.adapters.alerting import alertmanager_client, alertmanager_records
+from ingest.adapters.alerting.alertmanager_client import AlertmanagerResponse
 from ingest.administration.types import Actor
 from ingest.alertmanager.config import AlertmanagerConfig
 from ingest.querier.types import UnavailableError
@@ -27,7 +27,7 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
     """Check and store a configuration, and wait until it is in force. Raises InvalidConfigError and
     UnavailableError.
     """
-    alertmanager_program.check(settings.INGEST.alertmanager_program, config)
+    alertmanager_client.check(settings.INGEST.alertmanager_program, config)
     alertmanager_records.save_config(tenant, config, actor)
     until = time.monotonic() + _TAKEN_SECONDS
     while (state := alertmanager_records.state_of(tenant)) is not None and state.running != state.digest:
@@ -47,4 +47,4 @@ def address_of(tenant: str) -> str | None:
 def ask(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
     """Return the answer of a tenant's Alertmanager; None without a configuration. Raises UnavailableError."""
     address = address_of(tenant)
-    return None if address is None else alertmanager_program.request(address, method, path, body or None)
+    return None if address is None else alertmanager_client.request(address, method, path, body or None)

@@ -12,7 +12,7 @@ import msgspec
 import structlog
 from django.conf import settings
 
-from ingest.adapters import attention_records
+from ingest.adapters.alerting import attention_records
 from ingest.attention.current import alert_subject, of_alerts, of_inbox, of_server
 from ingest.attention.findings import Dismissal, Finding, Sparkline, Values, worst_first
 from ingest.attention.watch import AttentionState, AttentionWatch
@@ -23,9 +23,9 @@ from ingest.querier.types import QueryRejectedError, UnavailableError, whole
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RetryLaterError
 from ingest.wiring import processes
+from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.rules import evaluated, groups_of, shown_tenant
-from ingest.wiring.verdict import get_health_watch
 
 log = structlog.get_logger(__name__)
 

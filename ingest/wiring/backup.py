@@ -13,10 +13,10 @@ import redis
 from django.conf import settings
 from django.db import DatabaseError, connection
 
-from ingest.adapters import identity_records
-from ingest.adapters.database_copy import DatabaseCopy
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue import identity_records
+from ingest.adapters.catalogue.database_copy import DatabaseCopy
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.redis.redis_connections import redis_client
 from ingest.administration.identity import RESTORE_MARK, DatabaseIdentity, IncidentError
 from ingest.administration.types import Actor
 from ingest.backup.errors import BackupError

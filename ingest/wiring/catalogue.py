@@ -9,14 +9,14 @@ import redis
 import structlog
 from django.db import DatabaseError
 
-from ingest.adapters.bucket_metadata import recover_deletions
-from ingest.adapters.catalogue_rebuild import add_unlisted
-from ingest.adapters.damage_monitor import DamageMonitor
-from ingest.adapters.database import give_back, renew
-from ingest.adapters.identity_records import advance_sequence, read_pairing, update_database_identity
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.rollup_rebuild import rebuild_rollups
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.bucket_metadata import recover_deletions
+from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
+from ingest.adapters.catalogue.damage_monitor import DamageMonitor
+from ingest.adapters.catalogue.identity_records import advance_sequence, read_pairing, update_database_identity
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.database import give_back, renew
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import StorageError
 from ingest.wiring import installation, processes

@@ -10,24 +10,24 @@ import structlog
 from django.conf import settings
 from ulid import ULID
 
-from ingest.adapters.celery_messages import task_message
-from ingest.adapters.keys import GENERAL_QUEUE
-from ingest.adapters.metrics import count_compaction, show_compaction
-from ingest.adapters.orm_compaction import LEASE_SECONDS, OrmCompaction, OrmMetricCompaction
-from ingest.adapters.orm_metrics import OrmMetricRetention
-from ingest.adapters.orm_retention import OrmRetention
-from ingest.adapters.orm_rollups import OrmRollups
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, OrmCompaction, OrmMetricCompaction
+from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_rollups import OrmRollups
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.redis.celery_messages import task_message
+from ingest.adapters.redis.keys import GENERAL_QUEUE
+from ingest.adapters.write_path.metrics import count_compaction, show_compaction
 from ingest.compaction.merger import BlockMerger
 from ingest.compaction.plan import PlanLimits
-from ingest.compaction.planning import Planner
+from ingest.compaction.planner import Planner
 from ingest.compaction.ports import CompactionDatabaseError, Merger
 from ingest.compaction.rollups import RollupBuilder
 from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.storage.merge.bounds import bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
-from ingest.storage.metrics.listed import listed_metrics
+from ingest.storage.metrics.series_list import listed_metrics
 from ingest.wiring import processes
 from ingest.wiring.once import once
 

@@ -11,19 +11,19 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.celery_messages import task_message
-from ingest.adapters.debuginfod import download
-from ingest.adapters.keys import GENERAL_QUEUE
-from ingest.adapters.orm_debuginfo import OrmDebugFiles
-from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.adapters.symbol_reader import make_symbols
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.files.debuginfod import download
+from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
+from ingest.adapters.files.symbol_reader import make_symbols
+from ingest.adapters.redis.celery_messages import task_message
+from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.debuginfo.uploads import DebugUploads
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError
 from ingest.wiring import processes
-from ingest.wiring.native_names import get_symbol_readers
 from ingest.wiring.once import once
+from ingest.wiring.symbolization import get_symbol_readers
 
 log = structlog.get_logger(__name__)
 

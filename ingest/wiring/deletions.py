@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.adapters import deletion_records
+from ingest.adapters.catalogue import deletion_records
 
 # What is used as it is, for the API, which knows no adapters.
 new_deletion = deletion_records.new_deletion

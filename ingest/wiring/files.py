@@ -9,9 +9,9 @@ from typing import Any, TypeVar
 
 from django.conf import settings
 
-from ingest.adapters.body_room import InflightUploadLimiter
-from ingest.adapters.reader_processes import ReaderLimits, ReaderProcesses
-from ingest.adapters.upload_times import RedisUploadTimes
+from ingest.adapters.files.reader_processes import ReaderLimits, ReaderProcesses
+from ingest.adapters.files.upload_limiter import InflightUploadLimiter
+from ingest.adapters.write_path.upload_times import RedisUploadTimes
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.once import once
@@ -44,7 +44,7 @@ def get_upload_times() -> RedisUploadTimes:
 
 
 def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
-    """Return ``function(data, *arguments)``, for those that :mod:`ingest.adapters.file_reader` answers."""
+    """Return ``function(data, *arguments)``, for those that :mod:`ingest.adapters.files.file_reader` answers."""
     if len(data) * (_GZIP_RATIO if data.startswith(_COMPRESSED_MAGIC) else 1) < LARGE_BYTES:
         return function(data, *arguments)
     return get_readers().call(function, data, *arguments)

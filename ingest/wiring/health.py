@@ -8,18 +8,18 @@ from functools import partial
 
 import redis
 
-from ingest.adapters import service_checks
-from ingest.adapters.database import give_back
-from ingest.adapters.ingester_words import word_of
-from ingest.adapters.ring_view import InstanceCard
-from ingest.adapters.storages_bucket import look_at_blocks
+from ingest.adapters.catalogue.storages_bucket import look_at_blocks
+from ingest.adapters.cluster import service_checks
+from ingest.adapters.cluster.ingester_status import word_of
+from ingest.adapters.cluster.ring_view import InstanceCard
+from ingest.adapters.db.database import give_back
 from ingest.administration.health import Component, ComponentCheck, HealthChecks
 from ingest.administration.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
 from ingest.wiring import processes
+from ingest.wiring.health_status import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds
 from ingest.wiring.once import once
 from ingest.wiring.queues import TICK_TTL_SECONDS
-from ingest.wiring.verdict import START_SECONDS, get_health_watch, patience_seconds, uptime_seconds
 from ring.core.desc import MAIN_REDIS
 
 

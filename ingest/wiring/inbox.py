@@ -7,7 +7,7 @@ from functools import partial
 
 from django.conf import settings
 
-from ingest.adapters.redis_inbox import InboxWriter, RedisInbox
+from ingest.adapters.write_path.redis_inbox import InboxWriter, RedisInbox
 from ingest.inbox.buffer import MAX_WAITING, InboxBuffer
 from ingest.wiring import processes
 from ingest.wiring.once import once

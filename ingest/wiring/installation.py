@@ -12,13 +12,17 @@ import structlog
 from django.conf import settings
 
 from ingest.access.types import AccessAction
-from ingest.adapters import bucket_metadata
-from ingest.adapters.catalogue_rebuild import RebuildResult, discard_interrupted_compactions, rebuild_catalogue
-from ingest.adapters.identity_records import advance_sequence, new_id, read_pairing, update_database_identity
-from ingest.adapters.orm_audit import record_access
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.rollup_rebuild import rebuild_rollups
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue import bucket_metadata
+from ingest.adapters.catalogue.catalogue_rebuild import (
+    RebuildResult,
+    discard_interrupted_compactions,
+    rebuild_catalogue,
+)
+from ingest.adapters.catalogue.identity_records import advance_sequence, new_id, read_pairing, update_database_identity
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.identity import Incident, IncidentError, Pairing
 from ingest.administration.types import Actor
 from ingest.storage.files.bucket import Bucket

@@ -5,14 +5,14 @@ from __future__ import annotations
 import time
 import uuid
 
-from ingest.adapters.orm_metrics import OrmMetrics
-from ingest.adapters.write_times import NOTES_WRITES
+from ingest.adapters.catalogue.orm_metrics import OrmMetrics
+from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.distributor.types import PushResult
-from ingest.profiles.formats.sent_samples import SentHistograms, SentSamples
+from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
 from ingest.promql.series import Series
-from ingest.querier.kept_steps import DataVersion, ResultsCache, Stored
 from ingest.querier.profile_metrics import ProfileMetrics
+from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
 from ingest.querier.samples import AllMetrics, StoredSamples
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from uuid import UUID
 
-from ingest.adapters.given_up import CancelledQueries
-from ingest.adapters.query_progress import QueryProgress
+from ingest.adapters.read_path.cancellation import CancelledQueries
+from ingest.adapters.read_path.query_progress import QueryProgress
 from ingest.reading.progress import telling
 from ingest.wiring import processes
 from ingest.wiring.once import once

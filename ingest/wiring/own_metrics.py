@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY, CollectorRegistry
 from prometheus_client.metrics_core import Metric
 from prometheus_client.multiprocess import MultiProcessCollector
 
-from ingest.adapters.gauges import SetGaugesCollector
+from ingest.adapters.write_path.gauges import SetGaugesCollector
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.series import Series

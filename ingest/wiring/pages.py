@@ -6,8 +6,8 @@ import time
 
 from ulid import ULID
 
-from ingest.adapters.orm_adhoc import OrmAdHocProfiles
-from ingest.adapters.orm_page_settings import OrmPageSettings
+from ingest.adapters.tenants.orm_adhoc import OrmAdHocProfiles
+from ingest.adapters.tenants.orm_page_settings import OrmPageSettings
 from ingest.wiring.once import once
 
 

@@ -21,29 +21,29 @@ from django.conf import settings
 from django.core.files.storage import FileSystemStorage, storages
 from ulid import ULID
 
-from ingest.adapters.block_cache import BlockCache, claim_folder
-from ingest.adapters.celery_messages import task_message
-from ingest.adapters.identity_records import upload_bucket
-from ingest.adapters.keys import acks_key, new_name, read_queue_beside, write_queue
-from ingest.adapters.metrics import count_commit, count_read, count_shipped
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.orm_rollups import OrmRollups
-from ingest.adapters.queue_redises import RedisShardMonitor
-from ingest.adapters.redis_acks import AckReader
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_limits import RedisLimits
-from ingest.adapters.redis_line import POLL_SECONDS
-from ingest.adapters.redis_memory import RedisMemory
-from ingest.adapters.redis_publisher import RedisPublisher
-from ingest.adapters.redis_sources import RedisSources
-from ingest.adapters.redis_totals import RedisTotals
-from ingest.adapters.ring_membership import RingPlacement, RingReaders
-from ingest.adapters.ring_view import RingView
-from ingest.adapters.spread_publisher import RedisShard, ShardedPublisher
-from ingest.adapters.storages_bucket import BLOCKS_ALIAS, blocks_bucket
-from ingest.adapters.unuploaded import PendingUploads
-from ingest.adapters.workers import BlockWorker, IngesterWorker
-from ingest.adapters.write_times import WriteTimes
+from ingest.adapters.catalogue.identity_records import upload_bucket
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.orm_rollups import OrmRollups
+from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
+from ingest.adapters.cluster.pending_uploads import PendingUploads
+from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders
+from ingest.adapters.cluster.ring_view import RingView
+from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
+from ingest.adapters.read_path.redis_sources import RedisSources
+from ingest.adapters.read_path.workers import BlockWorker, IngesterWorker
+from ingest.adapters.read_path.write_times import WriteTimes
+from ingest.adapters.redis.celery_messages import task_message
+from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, write_queue
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
+from ingest.adapters.write_path.metrics import count_commit, count_read, count_shipped
+from ingest.adapters.write_path.redis_acks import AckReader
+from ingest.adapters.write_path.redis_limits import RedisLimits
+from ingest.adapters.write_path.redis_memory import RedisMemory
+from ingest.adapters.write_path.redis_publisher import RedisPublisher
+from ingest.adapters.write_path.redis_shards import RedisShardMonitor
+from ingest.adapters.write_path.redis_totals import RedisTotals
+from ingest.adapters.write_path.sharded_publisher import RedisShard, ShardedPublisher
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Publisher
 from ingest.distributor.push import Distributor
@@ -53,21 +53,21 @@ from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.jit.warm_up import warm_up_core_once
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import Ack
-from ingest.profiles.warm_up import warm_up_core_once
-from ingest.querier.gather import QueryFanout
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.releases import Releases
-from ingest.querier.rolled_up import RollupQuerier
+from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.storage.files.fs import escape_component
-from ingest.storage.parts.interruption import reading_while as _reading_while
+from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
-from ingest.wiring.native_names import get_native_names
 from ingest.wiring.once import once as _once
 from ingest.wiring.once import override as _override
+from ingest.wiring.symbolization import get_native_names
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 

@@ -7,10 +7,10 @@ from functools import reduce
 
 from django.conf import settings
 
-from ingest.adapters.earlier_queues import LegacyQueues
-from ingest.adapters.keys import TICK_KEY
-from ingest.adapters.orphans import Orphans
-from ingest.adapters.redis_queues import RedisQueues
+from ingest.adapters.redis.keys import TICK_KEY
+from ingest.adapters.write_path.legacy_queues import LegacyQueues
+from ingest.adapters.write_path.orphans import Orphans
+from ingest.adapters.write_path.redis_queues import RedisQueues
 from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, Rerouter, together
 from ingest.wiring.once import once
 from ingest.wiring.processes import get_batcher, get_placement, get_queue_redises, get_redis, get_ring, queue_clients

@@ -11,19 +11,19 @@ import msgspec
 import structlog
 from django.conf import settings
 
-from ingest.adapters.receiver_records import (
+from ingest.adapters.alerting.receiver_records import (
     ReceiverInfo,
     ReceiverKind,
     ReceiverRecords,
     ReceiverState,
     ReceiverTestRequest,
 )
-from ingest.adapters.receivers import NotificationSender, ReceiverEndpoint
-from ingest.adapters.redis_orders import send_reply
-from ingest.adapters.webhook import DeliveryResult
-from ingest.addresses import ServerUrl, parse_address
+from ingest.adapters.alerting.receivers import NotificationSender, ReceiverEndpoint
+from ingest.adapters.alerting.webhook import DeliveryResult
+from ingest.adapters.cluster.redis_commands import send_reply
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
+from ingest.text.urls import ServerUrl, parse_address
 from ingest.wiring import alertmanager
 from ingest.wiring.once import once
 from ingest.wiring.processes import get_redis

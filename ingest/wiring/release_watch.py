@@ -8,10 +8,10 @@ import structlog
 from django.conf import settings
 from django.db import DatabaseError
 
-from ingest.adapters.receiver_records import NotificationSubject, ReceiverKind
-from ingest.adapters.receivers import ReceiverEndpoint
-from ingest.adapters.retention_preview import tenants_with_blocks
-from ingest.adapters.webhook import RedisNotifiedReleases
+from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.alerting.webhook import RedisNotifiedReleases
+from ingest.adapters.catalogue.retention_preview import tenants_with_blocks
 from ingest.querier.release_watch import Message, ReleaseWatch
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring import processes, receivers

@@ -8,11 +8,10 @@ from typing import Final
 import structlog
 from django.conf import settings
 
-from ingest.adapters.attention_records import stored_since
-from ingest.adapters.receiver_records import NotificationSubject, ReceiverKind
-from ingest.adapters.receivers import ReceiverEndpoint
-from ingest.adapters.report_records import OrmLedger
-from ingest.profiles.chat_text import Escape
+from ingest.adapters.alerting.attention_records import stored_since
+from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.alerting.report_records import OrmLedger
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
@@ -21,6 +20,7 @@ from ingest.reports.report import Report, Reporter
 from ingest.reports.usage import WEEK_MS, Period
 from ingest.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
 from ingest.reports.wording import Style
+from ingest.text.chat_text import Escape
 from ingest.wiring import processes, receivers
 
 log = structlog.get_logger(__name__)

@@ -10,12 +10,12 @@ import redis
 import structlog
 from django.conf import settings
 
-from ingest.adapters.keys import RETENTION_KEY
-from ingest.adapters.metrics import count_retention
-from ingest.adapters.orm_metrics import OrmMetricRetention
-from ingest.adapters.orm_retention import OrmRetention
-from ingest.adapters.orm_rollups import OrmRollupRetention
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.redis.keys import RETENTION_KEY
+from ingest.adapters.write_path.metrics import count_retention
 from ingest.compaction.rollups import rollups_folder
 from ingest.retention.service import (
     ClockSkewError,

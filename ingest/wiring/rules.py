@@ -11,23 +11,23 @@ from functools import lru_cache
 import promql_parser as ast
 from django.conf import settings
 
-from ingest.adapters import rule_records
-from ingest.adapters.metrics import show_rule_delay
-from ingest.adapters.receiver_records import NotificationSubject, ReceiverKind
-from ingest.adapters.receivers import ReceiverEndpoint
-from ingest.adapters.webhook import DeliveryResult
+from ingest.adapters.alerting import rule_records
+from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
+from ingest.adapters.alerting.receivers import ReceiverEndpoint
+from ingest.adapters.alerting.webhook import DeliveryResult
+from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import QueryError, Series, SeriesSource
 from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.rules import notices
+from ingest.rules import payloads
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import RetryLaterError
-from ingest.rules.repeating import LOOK_SECONDS, START_PAUSES, repeat
+from ingest.rules.notifier import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError
+from ingest.rules.resend import LOOK_SECONDS, START_PAUSES, repeat
 from ingest.rules.shared_reads import Families, SharedReads
-from ingest.rules.telling import AlertOrigin, Notifier, Receiver, ReceiverUnavailableError
 from ingest.rules.worker import LANES, Claims, RuleWorker
 from ingest.wiring import processes, receivers
 from ingest.wiring.metrics import get_metrics, store_samples
@@ -144,7 +144,7 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
             raise ReceiverUnavailableError
         return not answer.problem
 
-    again_ms = notices.AGAIN_MS if endpoint.named.kind is ReceiverKind.ALERTMANAGER else None
+    again_ms = payloads.AGAIN_MS if endpoint.named.kind is ReceiverKind.ALERTMANAGER else None
     return Receiver(endpoint.named.name, again_ms, send)
 
 

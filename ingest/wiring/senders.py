@@ -10,7 +10,7 @@ from ingest.inbox.senders import RECENT_MS, Sender, Work, notes_on, senders_of, 
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.observing import INSTANCE_LABELS
+from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.shared_series import shared_series
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.wiring import processes

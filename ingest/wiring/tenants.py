@@ -9,10 +9,10 @@ from functools import partial
 import redis
 from django.conf import settings
 
-from ingest.adapters import tenant_records
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_copy import RedisCopy
-from ingest.adapters.tenant_settings import TenantSettings
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_copy import RedisCopy
+from ingest.adapters.tenants import tenant_records
+from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.profiles.limits import Limits
 from ingest.wiring.once import once
 

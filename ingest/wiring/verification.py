@@ -8,9 +8,9 @@ from contextlib import suppress
 import redis
 from django.conf import settings
 
-from ingest.adapters.orm_verification import OrmVerification, described
-from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.adapters.unreadable_blocks import note_unreadable
+from ingest.adapters.catalogue.orm_verification import OrmVerification, described
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
 from ingest.retention.plan import StateDelays
 from ingest.verification.service import Verifier
 from ingest.wiring import installation, processes

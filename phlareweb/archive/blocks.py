@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Any, Final
 
 from phlareweb.archive.errors import ArchiveError, library
-from phlareweb.archive.places import BucketLocation
+from phlareweb.archive.location import BucketLocation
 
 META: Final = "meta.json"
 #: Versions of the meta that this program reads.

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from phlareweb.archive.blocks import StoredBlock
 from phlareweb.archive.errors import library
-from phlareweb.archive.places import BucketLocation
+from phlareweb.archive.location import BucketLocation
 
 #: Files whose footers are read at once.
 _AT_ONCE: Final = 16

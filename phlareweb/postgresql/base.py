@@ -15,7 +15,7 @@ from django.db.backends.postgresql import base
 from psycopg import Error, OperationalError
 from psycopg.pq import TransactionStatus
 
-from phlareweb.postgresql.places import ConnectionPool, PoolTimeoutError
+from phlareweb.postgresql.pool import ConnectionPool, PoolTimeoutError
 
 #: How long a thread waits for one of the others to give its connection back; they need milliseconds.
 WAIT_SECONDS = 10.0

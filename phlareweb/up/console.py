@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from phlareweb.up.repeats import LogDeduplicator
+from phlareweb.up.log_dedup import LogDeduplicator
 
 #: A line that is longer is cut in pieces: bounds what a process without line ends can make us hold.
 MAX_LINE_BYTES = 64 * 1024

@@ -23,12 +23,12 @@ from importlib import import_module
 
 from setproctitle import setproctitle
 
-from ingest.profiles import kernel_cache
-from ingest.profiles.warm_up import warm_up_compiled, warm_up_core_once
-from phlareweb.up.ending import run_and_end
+from ingest.jit import kernel_cache
+from ingest.jit.warm_up import warm_up_compiled, warm_up_core_once
+from phlareweb.up.fork_exit import run_and_end
 from phlareweb.up.forks import LOADED, MAX_REQUEST_BYTES, ForkRequest
 from phlareweb.up.launch import die_with_parent
-from phlareweb.up.loading import rarely_collect
+from phlareweb.up.preload import rarely_collect
 
 #: What the roles import and what reads no settings meanwhile: the libraries, and the services behind the wiring. What
 #: describes the API loads ``django.test``.
@@ -43,19 +43,19 @@ PRELOADED = (
     "drf_spectacular.types", "drf_spectacular.utils", "google.protobuf.json_format", "granian.server", "grpc",
     "prometheus_client.multiprocess", "pyarrow.compute", "structlog", "unfold.dataclasses", "unfold.sections",
     "urllib3",
-    "ingest.access.policy", "ingest.access.tokens", "ingest.adapters.block_cache", "ingest.administration.actions",
-    "ingest.administration.health", "ingest.administration.rounds", "ingest.api.connect.answers",
-    "ingest.api.http.form", "ingest.api.otlp.json_request", "ingest.api.rest.access_shapes",
-    "ingest.api.rest.export_shapes", "ingest.api.rest.inbox_shapes", "ingest.api.rest.ring_shapes",
-    "ingest.compaction.merger", "ingest.compaction.planning", "ingest.compaction.rollups",
-    "ingest.compaction.worker", "ingest.config", "ingest.debuginfo.names", "ingest.debuginfo.uploads",
+    "ingest.access.policy", "ingest.access.tokens", "ingest.adapters.read_path.block_cache", "ingest.administration.actions",
+    "ingest.administration.health", "ingest.administration.periodic", "ingest.api.connect.responses",
+    "ingest.api.http.form", "ingest.api.otlp.json_request", "ingest.api.rest.access_serializers",
+    "ingest.api.rest.export_serializers", "ingest.api.rest.inbox_serializers", "ingest.api.rest.ring_serializers",
+    "ingest.compaction.merger", "ingest.compaction.planner", "ingest.compaction.rollups",
+    "ingest.compaction.worker", "ingest.config", "ingest.debuginfo.symbol_cache", "ingest.debuginfo.uploads",
     "ingest.distributor.push", "ingest.distributor.reroute", "ingest.inbox.documents", "ingest.ingester.service",
     "ingest.ingester.store", "ingest.profiles.exports.formats", "ingest.profiles.formats.import_file",
-    "ingest.profiles.formats.otlp.metrics", "ingest.profiles.tenant_limits.limit_report", "ingest.promql.evaluate",
+    "ingest.metrics.otlp.metrics", "ingest.profiles.tenant_limits.limit_report", "ingest.promql.evaluate",
     "ingest.querier.costs", "ingest.querier.history", "ingest.querier.occurrences", "ingest.querier.overview",
     "ingest.querier.profile_metrics", "ingest.querier.release_watch", "ingest.querier.releases",
     "ingest.querier.service", "ingest.retention.preview", "ingest.retention.service", "ingest.rules.evaluation",
-    "ingest.rules.notices", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.checks", "phlareweb.logs",
+    "ingest.rules.payloads", "ingest.saved_items", "phlareweb.agent.config", "phlareweb.checks", "phlareweb.logs",
     "phlareweb.static_files", "ring.client", "ring.core.shard_report", "ring.lifecycler", "ring.status",
 )  # fmt: skip
 

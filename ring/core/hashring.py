@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from ring.core.byte_bounded import SizeBoundedCache
+from ring.core.cache import SizeBoundedCache
 from ring.core.desc import Change, Instance, RingDesc
 from ring.core.replication import EMPTY_RING, ReplicaSet, RingRejection, RingRules, quorum_set
 from ring.core.shuffle import is_shared, shard_indexes

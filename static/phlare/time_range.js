@@ -1,4 +1,4 @@
-// Parses and formats times. The grammar is the same as in ingest/profiles/units.py; tests/page/written_times.json checks
+// Parses and formats times. The grammar is the same as in ingest/text/units.py; tests/page/written_times.json checks
 // both.
 import { readings, trimmed } from './written_numbers.js';
 

@@ -1,5 +1,5 @@
 // Numbers as people write them: what has one meaning is read, what has two is not. The same rules as in
-// ingest/profiles/written_numbers.py; tests/page/written_times.json checks both.
+// ingest/text/number_parser.py; tests/page/written_times.json checks both.
 
 const GROUP_MARKS = " _'’\u00a0\u2009\u202f"; // between groups of three digits, and no decimal mark
 const NUMBER = new RegExp(`\\d(?:[\\d.,${GROUP_MARKS}]*\\d)?`, 'g');

@@ -18,9 +18,9 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
-from ingest.adapters.block_cache import BlockCache
+from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.profiles.stacks.columns import ProfileGroup
-from ingest.reading.answer import answer
+from ingest.reading.executor import answer
 from ingest.reading.messages import (
     BlockRef,
     PartSelection,

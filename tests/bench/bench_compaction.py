@@ -15,7 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ingest.profiles.jit import warm_up_core
+from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType
 from ingest.storage.block.reader import Block

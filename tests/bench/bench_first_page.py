@@ -19,7 +19,7 @@ import numpy as np
 from playwright.sync_api import Browser, expect, sync_playwright
 
 from ingest.compaction.plan import DAY_NS, HOUR_NS
-from ingest.profiles.jit import warm_up_core
+from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.head.head import Head

@@ -15,9 +15,9 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.formats.remote_write import read_version_1
-from ingest.profiles.formats.sent_samples import SentSamples
-from ingest.profiles.histograms import KEY_BASE
+from ingest.metrics.histograms import KEY_BASE
+from ingest.metrics.remote_write import read_version_1
+from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.labels.selector import Matcher
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.series import Series

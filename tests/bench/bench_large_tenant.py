@@ -19,7 +19,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.jit import warm_up_core
+from ingest.jit.decorators import warm_up_core
 from ingest.profiles.labels.labels import fingerprint
 from ingest.profiles.stacks.columns import I64, U64, Labels, Symbols
 from ingest.storage.block.reader import Block

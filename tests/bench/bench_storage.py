@@ -24,7 +24,7 @@ import numpy as np
 
 from ingest.compaction.plan import DAY_NS, HOUR_NS, HOURS_STAY_NS
 from ingest.compaction.rollups import RollupBuilder
-from ingest.profiles.jit import warm_up_core
+from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.block.meta import META_FILE, BlockMeta

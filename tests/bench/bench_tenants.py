@@ -30,7 +30,7 @@ from ingest.ingester.directory_lock import DirectoryLock
 from ingest.ingester.maintenance import MaintenanceConfig
 from ingest.ingester.service import Ingester
 from ingest.ingester.store import IngesterStore, StoreConfig
-from ingest.profiles.jit import warm_up_core
+from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import PushRecord, encode_record
 from ingest.storage.block.shipper import Meta

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from ingest.metrics.otlp.metrics import read_metrics
+from ingest.metrics.remote_write import read_version_1, read_version_2, unpack_snappy
+from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.formats.message_fields import MalformedMessageError
-from ingest.profiles.formats.otlp.metrics import read_metrics
-from ingest.profiles.formats.remote_write import read_version_1, read_version_2, unpack_snappy
-from ingest.profiles.formats.sent_samples import SentSamples
 from ingest.profiles.reasons import Rejection
 from tests.fuzz.target import Run, Target
 from tests.support.writing.remote_write import Request2

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ingest.profiles.jit import warm_up_module
-from ingest.profiles.kernel_cache import kernel_modules
+from ingest.jit.decorators import warm_up_module
+from ingest.jit.kernel_cache import kernel_modules
 
 
 def warm_up_all() -> None:

@@ -19,7 +19,7 @@ from django.shortcuts import render
 from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
-from ingest.api.http.refusals import refusal
+from ingest.api.http.rejections import refusal
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
 #: Where views of pages are from; those of the admin stand in front of Django's.

@@ -21,7 +21,7 @@ from ingest.access.sso import MAX_USERNAME_CHARS, SsoConfig, parse_groups, parse
 from ingest.access.types import UNKNOWN
 from ingest.administration.types import Actor
 from ingest.api.access.credentials import audit_denial
-from ingest.api.http.refusals import refusal
+from ingest.api.http.rejections import refusal
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.access import note_denial, sync_rights
 

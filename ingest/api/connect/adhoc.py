@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from ingest.api.access.tenancy import Scope
-from ingest.api.connect.selecting import max_nodes
+from ingest.api.connect.selection import max_nodes
 from ingest.api.proto import adhocprofiles_pb2 as messages
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid, refused

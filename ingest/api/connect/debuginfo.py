@@ -16,7 +16,7 @@ from django.http import HttpRequest, HttpResponse
 
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import copy_body
-from ingest.api.http.refusals import refusal
+from ingest.api.http.rejections import refusal
 from ingest.api.metrics import observe_request
 from ingest.api.proto import debuginfo_pb2 as messages
 from ingest.api.rpc.codec import MessageBody

@@ -9,7 +9,7 @@ from google.protobuf.message import DecodeError
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.proto import push_pb2, types_pb2
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rpc.codec import Codec, decode
 from ingest.api.rpc.errors import ConnectError, invalid, refused
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse

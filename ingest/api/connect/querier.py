@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from ingest.api.connect.answers import NamesBody, SeriesBody
-from ingest.api.connect.selecting import all_of
+from ingest.api.connect.responses import NamesBody, SeriesBody
+from ingest.api.connect.selection import all_of
 from ingest.api.connect.stacktraces import (
     diff,
     select_merge_profile,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ingest.api.connect.answers import FlameGraphBody, FlameGraphDiffBody, PprofBody, PprofFieldBody
-from ingest.api.connect.selecting import max_nodes, selected
+from ingest.api.connect.responses import FlameGraphBody, FlameGraphDiffBody, PprofBody, PprofFieldBody
+from ingest.api.connect.selection import max_nodes, selected
 from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid

@@ -6,13 +6,13 @@ import math
 import uuid
 from typing import Any
 
-from ingest.api.connect.selecting import selected
+from ingest.api.connect.selection import selected
 from ingest.api.connect.stacktraces import profiles_header
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
 from ingest.api.rpc.method import RpcCall, RpcResponse
-from ingest.profiles.sample_choice import ExemplarKind
+from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import ProfileExemplar
 from ingest.wiring import processes

@@ -17,10 +17,10 @@ from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.http.form import read_parts
-from ingest.api.http.json_answers import json_response
-from ingest.api.ingest import answers
+from ingest.api.http.json_responses import json_response
+from ingest.api.ingest import responses
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.distributor.types import RawSeries
 from ingest.profiles.budget import MAX_BATCH_BYTES
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -77,7 +77,7 @@ def _answer(request: HttpRequest) -> HttpResponse:
         return _push(request)
     except Exception:
         logger.exception("push of a Datadog profiler failed")
-        return answers.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
 
 
 def _push(request: HttpRequest) -> HttpResponse:
@@ -87,20 +87,20 @@ def _push(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return answers.refused(tenant, answers.status_before_the_body(tenant))
+        return responses.refused(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.DATADOG, _client(request), content_length(environ))
     limits = processes.get_limits(tenant)
     with room_for(origin.body_bytes) as refusal:
         if refusal is not None:
-            return _unread(origin, refusal, answers.status_before_the_body(refusal))
+            return _unread(origin, refusal, responses.status_before_the_body(refusal))
         body = read_body(environ, _max_body_bytes(limits))
         if isinstance(body, Rejection):
-            return _unread(origin, body, answers.status_of_body(body))
+            return _unread(origin, body, responses.status_of_body(body))
         converted = _converted(body, environ.get("CONTENT_TYPE", ""), limits)
         if isinstance(converted, Rejection):
-            return _unread(origin, converted, answers.status_of_conversion(converted, BodyFormat.FORM))
+            return _unread(origin, converted, responses.status_of_conversion(converted, BodyFormat.FORM))
         result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
-    return answers.ingest_response(result, BodyFormat.FORM)
+    return responses.ingest_response(result, BodyFormat.FORM)
 
 
 def _max_body_bytes(limits: Limits) -> int:
@@ -123,4 +123,4 @@ def _client(request: HttpRequest) -> str:
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return answers.refused(rejection, status)
+    return responses.refused(rejection, status)

@@ -14,9 +14,9 @@ from django.http import HttpRequest, HttpResponse
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.http.form import is_form, read_form
-from ingest.api.ingest import answers
+from ingest.api.ingest import responses
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import convert_body, convert_text
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, format_of, parse_parameters
@@ -55,7 +55,7 @@ def _answer(request: HttpRequest) -> HttpResponse:
     except Exception:
         # An HTML page would hide the cause from the agent's log.
         logger.exception("ingest failed")
-        return answers.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
 
 
 def _ingest(request: HttpRequest) -> HttpResponse:
@@ -63,23 +63,23 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return answers.refused(tenant, answers.status_before_the_body(tenant))
+        return responses.refused(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.INGEST, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     query = _query(environ.get("QUERY_STRING", ""))
     if isinstance(query, Rejection):
-        return _unread(origin, query, answers.status_before_the_body(query))
+        return _unread(origin, query, responses.status_before_the_body(query))
     parameters = parse_parameters(query, time.time_ns())
     if isinstance(parameters, Rejection):
-        return _unread(origin, parameters, answers.status_before_the_body(parameters))
+        return _unread(origin, parameters, responses.status_before_the_body(parameters))
     content_type = environ.get("CONTENT_TYPE", "")
     with room_for(origin.body_bytes) as refusal:
         if refusal is not None:
-            return _unread(origin, refusal, answers.status_before_the_body(refusal))
+            return _unread(origin, refusal, responses.status_before_the_body(refusal))
         body = read_body(environ, processes.get_limits(tenant).ingestion_body_limit_bytes)
         if isinstance(body, Rejection):
-            return _unread(origin, body, answers.status_of_body(body))
+            return _unread(origin, body, responses.status_of_body(body))
         if parameters.app.labels.get(_LABEL_PROFILE_ID):
-            return answers.stored("")
+            return responses.stored("")
         body_format = format_of(query.get("format", ""), content_type)
         return _convert_and_store(origin, body_format, content_type, body, parameters)
 
@@ -96,16 +96,16 @@ def _convert_and_store(
     else:
         converted = read_file(convert_text, body, body_format, parameters, limits)
     if isinstance(converted, Rejection):
-        return _unread(origin, converted, answers.status_of_conversion(converted, body_format))
+        return _unread(origin, converted, responses.status_of_conversion(converted, body_format))
     if not converted:
-        return answers.stored("")
+        return responses.stored("")
     result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
-    return answers.ingest_response(result, body_format)
+    return responses.ingest_response(result, body_format)
 
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return answers.refused(rejection, status)
+    return responses.refused(rejection, status)
 
 
 def _query(query_string: str) -> dict[str, str] | Rejection:

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from ingest.api.mcp.questions import (
+from ingest.api.mcp.arguments import (
     Caller,
     ProfileArguments,
     about,
@@ -20,7 +20,7 @@ from ingest.api.mcp.questions import (
 )
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.comparison.comparison import FunctionChange
-from ingest.profiles.comparison.sentence import sentence
+from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection

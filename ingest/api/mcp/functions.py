@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from ingest.api.mcp.questions import (
+from ingest.api.mcp.arguments import (
     Caller,
     FunctionArguments,
     ProfileArguments,
@@ -20,11 +20,11 @@ from ingest.api.mcp.questions import (
 )
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions as table_of
+from ingest.profiles.stacks.callers import passage_of
 from ingest.profiles.stacks.function_lines import lines_of_function
-from ingest.profiles.stacks.passages import passage_of
 from ingest.profiles.stacks.projection import function_names
-from ingest.profiles.units import counted
 from ingest.querier.types import Selection
+from ingest.text.units import counted
 from ingest.wiring import processes
 
 #: Lines of a function that are looked at: an answer has room for fewer.

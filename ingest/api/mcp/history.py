@@ -9,8 +9,7 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta
 
-from ingest.api.mcp.functions import part
-from ingest.api.mcp.questions import (
+from ingest.api.mcp.arguments import (
     Caller,
     FunctionArguments,
     ToolError,
@@ -23,6 +22,7 @@ from ingest.api.mcp.questions import (
     typed,
     untyped,
 )
+from ingest.api.mcp.functions import part
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.profile_type import parse_profile_type

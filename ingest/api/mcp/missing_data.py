@@ -8,7 +8,7 @@ from django.conf import settings
 from msgspec import Meta
 
 from ingest.api.access.tenancy import only_one
-from ingest.api.mcp.questions import (
+from ingest.api.mcp.arguments import (
     Caller,
     RangeArguments,
     ToolError,
@@ -26,8 +26,8 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant_limits.limit_report import limit_rows
-from ingest.profiles.units import counted
 from ingest.querier.types import Selection, UnavailableError
+from ingest.text.units import counted
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 

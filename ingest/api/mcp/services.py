@@ -10,14 +10,14 @@ from typing import Annotated, Final
 from django.conf import settings
 from msgspec import Meta
 
-from ingest.api.mcp.questions import Caller, RangeArguments, complete, moment, range_ms, short_type, span
+from ingest.api.mcp.arguments import Caller, RangeArguments, complete, moment, range_ms, short_type, span
 from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import make_matcher
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.units import counted
 from ingest.querier.types import Selection
+from ingest.text.units import counted
 from ingest.wiring import processes
 
 #: Values of a label that are listed.

@@ -10,15 +10,15 @@ from typing import Any, Final, get_args
 import msgspec
 import structlog
 
+from ingest.api.mcp.arguments import Caller, FunctionArguments, ToolArguments, ToolError
 from ingest.api.mcp.comparison import Compare, compare
 from ingest.api.mcp.functions import TopFunctions, function_lines, function_neighbors, top_functions
 from ingest.api.mcp.history import FunctionHistory, function_history
 from ingest.api.mcp.missing_data import WhyNoData, why_no_data
-from ingest.api.mcp.questions import Caller, FunctionArguments, ToolArguments, ToolError
 from ingest.api.mcp.services import ListServices, list_services
 from ingest.api.mcp.text import DEFAULT_BYTES, LEAST_BYTES, MOST_BYTES, TextBuilder
-from ingest.profiles.units import no_count, parse_count
 from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.text.units import no_count, parse_count
 
 log = structlog.get_logger(__name__)
 

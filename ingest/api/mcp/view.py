@@ -12,10 +12,10 @@ from django.views.decorators.csrf import csrf_exempt
 
 from ingest.api.access.tenancy import Scope, tenants_of
 from ingest.api.http.body import read_body
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import refusal
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import refusal
+from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.messages import reply_to
-from ingest.api.mcp.questions import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.api.metrics import observe_request
 from ingest.profiles.reasons import Reason, Rejection

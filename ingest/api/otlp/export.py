@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
-from ingest.api.pushing import PushOrigin, reject_unread, store, store_samples
+from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, refused
 from ingest.distributor.types import Outcome, PushResult, RawSeries
+from ingest.metrics.otlp.metrics import read_metrics
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
 from ingest.profiles.formats.otlp.decode import MAX_REQUEST_BYTES
-from ingest.profiles.formats.otlp.metrics import read_metrics
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes

@@ -9,7 +9,7 @@ from google.protobuf.message import Message
 from ingest.api.access.tenancy import Scope
 from ingest.api.otlp.export import export, export_metrics, max_body_bytes
 from ingest.api.otlp.json_request import metrics_of, proto_of
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread
 from ingest.api.rpc.codec import Codec, MessageBody
 from ingest.api.rpc.errors import refused
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse

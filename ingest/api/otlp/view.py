@@ -23,7 +23,7 @@ from ingest.api.metrics import observe_request
 from ingest.api.otlp.export import export, export_metrics, max_body_bytes
 from ingest.api.otlp.json_request import metrics_of, proto_of
 from ingest.api.proto import rpc_status_pb2
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread
 from ingest.api.rpc.codec import Codec, MessageBody, encode
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, refused
 from ingest.api.rpc.method import as_connect_error

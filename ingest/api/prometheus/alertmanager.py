@@ -18,9 +18,9 @@ from ingest.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, par
 from ingest.api.access.credentials import principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.prometheus import answers
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.prometheus import responses
 from ingest.api.prometheus.rules import actor_in, yaml_response
 from ingest.api.prometheus.view import PrometheusView
 from ingest.profiles.formats.text import settings_text
@@ -58,9 +58,11 @@ class _AlertmanagerView(PrometheusView):
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
         if isinstance(exc, _DisabledError):  # no 404: of that mimirtool does not show the text
-            return answers.failure(412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM.")
+            return responses.failure(
+                412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM."
+            )
         if isinstance(exc, InvalidConfigError):
-            return answers.failure(400, "bad_data", str(exc))
+            return responses.failure(400, "bad_data", str(exc))
         return super().handle_exception(exc)
 
     def body(self, request: Request) -> bytes:
@@ -78,7 +80,7 @@ class _AlertmanagerView(PrometheusView):
         if reply is not None:
             return HttpResponse(reply.body, status=reply.status, content_type=reply.content_type)
         if blank is None:
-            return answers.failure(412, "bad_data", "the Alertmanager is not configured: load a configuration first")
+            return responses.failure(412, "bad_data", "the Alertmanager is not configured: load a configuration first")
         return json_response(blank)
 
 

@@ -10,8 +10,8 @@ from django.http import HttpResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import json_response
-from ingest.api.prometheus import answers, shapes
+from ingest.api.http.json_responses import json_response
+from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.names import unescaped
 from ingest.api.prometheus.view import LIMIT, BadParameterError, PrometheusView, both, selected
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
@@ -41,7 +41,9 @@ class _CountView(PrometheusView):
 class TsdbStatusView(_CountView):
     """Sizes of what is stored."""
 
-    @extend_schema(operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: shapes.PrometheusResponse})
+    @extend_schema(
+        operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: serializers.PrometheusResponse}
+    )
     def get(self, request: Request) -> HttpResponse:
         """Count the active series, by metric, label and value, the largest first."""
         found, top = self.active(request, "{}"), self.limit(request) or _TOP_OF_STATUS
@@ -59,7 +61,7 @@ class TsdbStatusView(_CountView):
         }
         head = {"numSeries": len(found), "numLabelPairs": len(pairs), "minTime": start_ms, "maxTime": end_ms}
         told = {name: _entries(counts, top, "name", "value") for name, counts in lists.items()}
-        return answers.success({"headStats": head, **told})
+        return responses.success({"headStats": head, **told})
 
 
 class LabelNamesCountView(_CountView):
@@ -68,7 +70,7 @@ class LabelNamesCountView(_CountView):
     @extend_schema(
         operation_id="cardinalityLabelNames",
         parameters=[OpenApiParameter("selector"), LIMIT],
-        responses={200: shapes.CardinalityResponse},
+        responses={200: serializers.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the values of each label of the active series, the largest first."""
@@ -88,7 +90,7 @@ class LabelValuesCountView(_CountView):
     @extend_schema(
         operation_id="cardinalityLabelValues",
         parameters=[OpenApiParameter("label_names[]", many=True, required=True), OpenApiParameter("selector"), LIMIT],
-        responses={200: shapes.CardinalityResponse},
+        responses={200: serializers.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the active series of each value of the named labels, the largest first."""
@@ -120,7 +122,7 @@ class ActiveSeriesView(_CountView):
     @extend_schema(
         operation_id="cardinalityActiveSeries",
         parameters=[OpenApiParameter("selector", required=True)],
-        responses={200: shapes.CardinalityResponse},
+        responses={200: serializers.CardinalityResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the active series that a selector matches."""

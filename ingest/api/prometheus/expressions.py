@@ -13,14 +13,14 @@ from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.fields import BooleanField
 from rest_framework.request import Request
 
-from ingest.api.prometheus import answers, shapes
+from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.view import DAY_MS, LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
-from ingest.profiles.units import no_duration, parse_duration
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
+from ingest.text.units import no_duration, parse_duration
 from ingest.wiring.metrics import get_results_cache
 
 _NS_PER_MS = 1_000_000
@@ -56,9 +56,9 @@ class _ExpressionView(PrometheusView):
         gaps = dict.fromkeys(map(gap_sentence, self._gaps))
         if found["resultType"] in ("vector", "matrix"):
             limit = self.limit(request)
-            cut += answers.truncation(found["result"], limit)
+            cut += responses.truncation(found["result"], limit)
             found = {**found, "result": found["result"][: limit or None]}
-        return answers.success(found, warnings=[*gaps, *notes.warnings, *cut], infos=notes.infos)
+        return responses.success(found, warnings=[*gaps, *notes.warnings, *cut], infos=notes.infos)
 
 
 class InstantQueryView(_ExpressionView):
@@ -67,7 +67,7 @@ class InstantQueryView(_ExpressionView):
     @extend_schema(
         operation_id="prometheusQuery",
         parameters=[_QUERY, OpenApiParameter("time", description=TIME), LIMIT, _PARTIAL],
-        responses={200: shapes.ExpressionResponse},
+        responses={200: serializers.ExpressionResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at one moment, by default now."""
@@ -75,10 +75,10 @@ class InstantQueryView(_ExpressionView):
         expression = parse(self.given(request).get("query", ""))
         evaluator = Evaluator(self.source(), Range(moment_ms, moment_ms))
         if is_range(expression):
-            found = answers.instant(evaluator.samples(expression), moment_ms)
+            found = responses.instant(evaluator.samples(expression), moment_ms)
         else:
             value = evaluator.evaluate(expression)
-            found = answers.instant(value, moment_ms, are_ordered=is_ordered(expression))
+            found = responses.instant(value, moment_ms, are_ordered=is_ordered(expression))
         return self.result(request, found, evaluator)
 
     post = both(get)
@@ -96,7 +96,7 @@ class RangeQueryView(_ExpressionView):
             LIMIT,
             _PARTIAL,
         ],
-        responses={200: shapes.ExpressionResponse},
+        responses={200: serializers.ExpressionResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at each step of a range."""
@@ -122,7 +122,7 @@ class RangeQueryView(_ExpressionView):
             value, kept = get_results_cache().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
             raise BadParameterError("a range query cannot return a string")
-        response = self.result(request, answers.over_time(value, when), evaluator)
+        response = self.result(request, responses.over_time(value, when), evaluator)
         response["Phlare-Kept-Steps"] = str(kept)
         return response
 
@@ -140,14 +140,14 @@ class ExemplarsView(PrometheusView):
     """Exemplars."""
 
     @extend_schema(
-        operation_id="prometheusExemplars", parameters=[_QUERY, *RANGE], responses={200: shapes.PrometheusResponse}
+        operation_id="prometheusExemplars", parameters=[_QUERY, *RANGE], responses={200: serializers.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
         """List the exemplars of all series that an expression selects."""
         expression = parse(self.given(request).get("query", ""))
         alternatives = [group for selector in selectors(expression) for group in conditions(selector)]
         found = self.source().stored.exemplars(alternatives, *self.bounds(request))
-        return answers.success([answers.exemplars(series, some) for series, some in found.items()])
+        return responses.success([responses.exemplars(series, some) for series, some in found.items()])
 
     post = both(get)
 
@@ -156,11 +156,11 @@ class FormatView(PrometheusView):
     """An expression, written anew."""
 
     @extend_schema(
-        operation_id="prometheusFormatQuery", parameters=[_QUERY], responses={200: shapes.PrometheusResponse}
+        operation_id="prometheusFormatQuery", parameters=[_QUERY], responses={200: serializers.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
         """Return an expression with the spaces and lines that it is read best with."""
-        return answers.success(parse(self.given(request).get("query", "")).prettify())
+        return responses.success(parse(self.given(request).get("query", "")).prettify())
 
     post = both(get)
 
@@ -168,9 +168,11 @@ class FormatView(PrometheusView):
 class ParseView(PrometheusView):
     """An expression as a tree."""
 
-    @extend_schema(operation_id="prometheusParseQuery", parameters=[_QUERY], responses={200: shapes.PrometheusResponse})
+    @extend_schema(
+        operation_id="prometheusParseQuery", parameters=[_QUERY], responses={200: serializers.PrometheusResponse}
+    )
     def get(self, request: Request) -> HttpResponse:
         """Return the parts of an expression, each with its own parts."""
-        return answers.success(tree(parse(self.given(request).get("query", ""))))
+        return responses.success(tree(parse(self.given(request).get("query", ""))))
 
     post = both(get)

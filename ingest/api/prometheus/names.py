@@ -9,7 +9,7 @@ from django.http import HttpResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
-from ingest.api.prometheus import answers, shapes
+from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.view import LIMIT, MATCH, RANGE, PrometheusView, both
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.querier.profile_metrics import METRICS
@@ -35,11 +35,13 @@ class PrometheusSeriesView(PrometheusView):
     """Series."""
 
     @extend_schema(
-        operation_id="prometheusSeries", parameters=[MATCH, *RANGE, LIMIT], responses={200: shapes.PrometheusResponse}
+        operation_id="prometheusSeries",
+        parameters=[MATCH, *RANGE, LIMIT],
+        responses={200: serializers.PrometheusResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the label sets of the selected series."""
-        return answers.limited([dict(labels) for labels in self.matching(request)], self.limit(request))
+        return responses.limited([dict(labels) for labels in self.matching(request)], self.limit(request))
 
     post = both(get)
 
@@ -50,12 +52,12 @@ class LabelsView(PrometheusView):
     @extend_schema(
         operation_id="prometheusLabels",
         parameters=[MATCH, *RANGE, LIMIT],
-        responses={200: shapes.PrometheusNamesResponse},
+        responses={200: serializers.PrometheusNamesResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """List the names of the labels of the selected series."""
         found = {name for labels in self.matching(request) for name, _ in labels}
-        return answers.limited(sorted(found), self.limit(request))
+        return responses.limited(sorted(found), self.limit(request))
 
     post = both(get)
 
@@ -66,7 +68,7 @@ class PrometheusLabelValuesView(PrometheusView):
     @extend_schema(
         operation_id="prometheusLabelValues",
         parameters=[MATCH, *RANGE, LIMIT],
-        responses={200: shapes.PrometheusNamesResponse},
+        responses={200: serializers.PrometheusNamesResponse},
     )
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of a label of the selected series."""
@@ -76,7 +78,7 @@ class PrometheusLabelValuesView(PrometheusView):
             found = {*METRICS, *(value for labels in stored for _, value in labels)}
         else:
             found = {value for labels in self.matching(request) for label, value in labels if label == name}
-        return answers.limited(sorted(found), self.limit(request))
+        return responses.limited(sorted(found), self.limit(request))
 
 
 class MetadataView(PrometheusView):
@@ -85,7 +87,7 @@ class MetadataView(PrometheusView):
     @extend_schema(
         operation_id="prometheusMetadata",
         parameters=[OpenApiParameter("metric"), LIMIT, OpenApiParameter("limit_per_metric", int)],
-        responses={200: shapes.PrometheusResponse},
+        responses={200: serializers.PrometheusResponse},
     )
     def get(self, request: Request) -> HttpResponse:
         """Describe the metrics, or the one that ``metric`` names."""
@@ -93,14 +95,14 @@ class MetadataView(PrometheusView):
         found |= self.source().stored.metadata(*self.bounds(request))
         wanted, each = self.given(request).get("metric"), self.limit(request, "limit_per_metric")
         told = [(name, some[: each or None]) for name, some in found.items() if not wanted or name == wanted]
-        return answers.success(dict(told[: self.limit(request) or None]))
+        return responses.success(dict(told[: self.limit(request) or None]))
 
 
 class BuildInfoView(PrometheusView):
     """The version."""
 
-    @extend_schema(operation_id="prometheusBuildInfo", responses={200: shapes.PrometheusResponse})
+    @extend_schema(operation_id="prometheusBuildInfo", responses={200: serializers.PrometheusResponse})
     def get(self, _request: Request) -> HttpResponse:
         """Name the version of Prometheus whose API this is. Grafana changes rules where it finds the feature."""
         features = {"ruler_config_api": "true"}
-        return answers.success({"version": _VERSION, "application": "phlareweb", "features": features})
+        return responses.success({"version": _VERSION, "application": "phlareweb", "features": features})

@@ -9,10 +9,10 @@ from django.http import HttpResponse
 from rest_framework.request import Request
 
 from ingest.api.http.body import read_body
-from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.prometheus.view import PrometheusView
-from ingest.profiles.formats.remote_read import RemoteReadQuery, packed_response, read_request, written_series
-from ingest.profiles.formats.remote_write import unpack_snappy
+from ingest.metrics.remote_read import RemoteReadQuery, packed_response, read_request, written_series
+from ingest.metrics.remote_write import unpack_snappy
 from ingest.profiles.reasons import Rejection
 from ingest.promql.series import Series, TooManySamplesError
 from ingest.querier.samples import StoredSamples

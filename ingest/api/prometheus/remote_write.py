@@ -17,11 +17,11 @@ from django.http import HttpRequest, HttpResponse
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.metrics import observe_request
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store_samples
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS
 from ingest.distributor.types import Outcome, PushResult
+from ingest.metrics.remote_write import read_version_1, read_version_2, unpack_snappy
 from ingest.profiles.budget import MAX_BATCH_BYTES
-from ingest.profiles.formats.remote_write import read_version_1, read_version_2, unpack_snappy
 from ingest.profiles.reasons import Reason, Rejection, http_status
 from ingest.wiring import processes
 

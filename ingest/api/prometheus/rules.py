@@ -17,16 +17,16 @@ from ingest.access.types import UNKNOWN, Principal
 from ingest.api.access.credentials import actor_of, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.prometheus import answers
-from ingest.api.prometheus.shapes import PrometheusResponse
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.prometheus import responses
+from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.evaluation import RuleState, lag_ms
 from ingest.rules.groups import MAX_CHARS, Group, InvalidRulesError, Rule, group_document, parse_group, yaml_text
-from ingest.rules.notices import explore_path, timestamp
+from ingest.rules.payloads import explore_path, timestamp
 from ingest.rules.template_functions import shown
 from ingest.wiring.rules import (
     delete_groups,
@@ -74,7 +74,7 @@ class RulesView(PrometheusView):
             ]
             if rules:
                 groups.append(_group(kept.group, kept.namespace, rules, lag_ms(kept.group, states, kept.now_ms)))
-        return answers.success({"groups": groups})
+        return responses.success({"groups": groups})
 
     post = both(get)
 
@@ -91,7 +91,7 @@ class AlertsView(PrometheusView):
             for state in kept.states().values()
             for alert in _active(state, kept.tenant)
         ]
-        return answers.success({"alerts": found})
+        return responses.success({"alerts": found})
 
     post = both(get)
 
@@ -109,9 +109,9 @@ class _ConfigView(PrometheusView):
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
         if isinstance(exc, InvalidRulesError):
-            return answers.failure(400, "bad_data", str(exc))
+            return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, ValidationError):
-            return answers.failure(400, "bad_data", " ".join(exc.messages))
+            return responses.failure(400, "bad_data", " ".join(exc.messages))
         return super().handle_exception(exc)
 
     def listed(self, namespace: str | None = None) -> HttpResponse:
@@ -124,7 +124,7 @@ class _ConfigView(PrometheusView):
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
         """Delete a group, or all of a namespace."""
         if not delete_groups(self.tenant(), namespace, name, actor_in(request)):
-            return answers.failure(404, "not_found", "group does not exist")
+            return responses.failure(404, "not_found", "group does not exist")
         return _accepted()
 
     def set_group(self, request: Request, namespace: str) -> HttpResponse:
@@ -184,7 +184,7 @@ class GroupView(_ConfigView):
         for kept in groups_of((self.tenant(),), namespace):
             if kept.group.name == group:
                 return yaml_response(group_document(kept.group))
-        return answers.failure(404, "not_found", "group does not exist")
+        return responses.failure(404, "not_found", "group does not exist")
 
     @extend_schema(exclude=True)
     def post(self, request: Request, namespace: str, name: str) -> HttpResponse:
@@ -218,7 +218,7 @@ def actor_in(request: Request) -> Any:
 
 
 def _accepted() -> HttpResponse:
-    response = answers.success(None)
+    response = responses.success(None)
     response.status_code = 202
     return response
 

@@ -14,17 +14,17 @@ from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
-from ingest.api.http.refusals import RequestRejectedError, handle
-from ingest.api.prometheus import answers, shapes
+from ingest.api.http.rejections import RequestRejectedError, handle
+from ingest.api.prometheus import responses, serializers
 from ingest.api.rest.parameters import Parameters
 from ingest.api.rest.view import ApiView
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Reason
-from ingest.profiles.units import no_time, parse_time_ns
 from ingest.promql.series import Labels, QueryError, QuerySyntaxError
 from ingest.promql.syntax import conditions, parse
 from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring.metrics import get_metrics
 
 _NS_PER_MS = 1_000_000
@@ -50,7 +50,7 @@ class PrometheusView(ApiView):
     """A view whose errors have the form of Prometheus' API. Parameters come in the address or as a form."""
 
     takes_partial = False
-    error_response = shapes.FAILURE
+    error_response = serializers.FAILURE
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request, packed where the client takes that: series over a day are megabytes."""
@@ -62,13 +62,13 @@ class PrometheusView(ApiView):
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Return the error answer for whatever the view raised."""
         if isinstance(exc, BadParameterError | QuerySyntaxError):
-            return answers.failure(400, "bad_data", str(exc))
+            return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, UnavailableError):
-            return answers.failure(503, "unavailable", str(exc))
+            return responses.failure(503, "unavailable", str(exc))
         if isinstance(exc, QueryError):
-            return answers.failure(422, "execution", str(exc))
+            return responses.failure(422, "execution", str(exc))
         if isinstance(exc, RequestRejectedError | QueryRejectedError) and exc.rejection.reason not in _OF_ACCESS:
-            return answers.failure(422, "execution", exc.rejection.message)
+            return responses.failure(422, "execution", exc.rejection.message)
         return handle(exc, self.request)
 
     def given(self, request: Request) -> Parameters:

@@ -16,16 +16,16 @@ from ingest.administration.types import Actor
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.credentials import SESSION_TENANT, actor_of, principal_of
 from ingest.api.access.tenancy import Scope
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.rest import access_shapes as shapes
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.rest import access_serializers as shapes
 from ingest.api.rest.ring import AdministrationView
-from ingest.api.rest.ring_shapes import LinesQuery
+from ingest.api.rest.ring_serializers import LinesQuery
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.models import AuditEntry
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.token_text import token_name
+from ingest.text.token_text import token_name
 from ingest.wiring.access import (
     create_token,
     find_token_by_prefix,

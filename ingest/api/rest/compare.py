@@ -10,13 +10,13 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import about_values
-from ingest.api.rest.export_shapes import DiffQuery
+from ingest.api.http.json_responses import about_values
+from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import PercentageField
 from ingest.api.rest.serializers import ErrorResponse, ValuesResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.comparison.comparison import ChangeKind, ComparisonVerdict, FunctionChange
-from ingest.profiles.comparison.sentence import functions_named, sentence
+from ingest.profiles.comparison.summary import functions_named, sentence
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 

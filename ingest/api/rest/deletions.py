@@ -10,8 +10,8 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.access import TenantAdminView
 from ingest.api.rest.fields import TimeField
 from ingest.api.rest.serializers import ErrorResponse, SelectorQuery

@@ -12,10 +12,10 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
-from ingest.api.http.json_answers import about_values
-from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.http.json_responses import about_values
+from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.otlp_message import otlp_request
-from ingest.api.rest import export_shapes as shapes
+from ingest.api.rest import export_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.exports.caption import Caption
@@ -24,8 +24,8 @@ from ingest.profiles.exports.stacks import too_large
 from ingest.profiles.exports.top_table import top_diff
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.sample_choice import EVERY_SAMPLE
-from ingest.profiles.stacks.frame_choice import EVERY_FRAME
+from ingest.profiles.sample_filter import EVERY_SAMPLE
+from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from ingest.wiring import processes

@@ -10,7 +10,7 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import about_values
+from ingest.api.http.json_responses import about_values
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import CountField
 from ingest.api.rest.view import ApiView
@@ -18,7 +18,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import SourceLine, lines_of_function
-from ingest.profiles.stacks.function_places import function_places
+from ingest.profiles.stacks.function_locations import function_places
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection
 from ingest.wiring import processes

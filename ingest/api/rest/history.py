@@ -9,7 +9,7 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import about_values
+from ingest.api.http.json_responses import about_values
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import PeriodField, WordsField
 from ingest.api.rest.view import ApiView

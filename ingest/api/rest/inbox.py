@@ -11,8 +11,8 @@ from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import json_response
-from ingest.api.rest import inbox_shapes as shapes
+from ingest.api.http.json_responses import json_response
+from ingest.api.rest import inbox_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.inbox.documents import words_of

@@ -9,7 +9,7 @@ from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import json_response
+from ingest.api.http.json_responses import json_response
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.profiles.limits import MIB, Limits

@@ -12,7 +12,7 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.rest.fields import WordsField
-from ingest.profiles.written_numbers import trimmed
+from ingest.text.number_parser import trimmed
 
 #: What Prometheus and Grafana call the ends of a range.
 _OTHER_NAMES = {"start": "from", "end": "until", "to": "until", "time": "until"}

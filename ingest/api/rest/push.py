@@ -13,11 +13,11 @@ from rest_framework.request import Request
 
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RETRY_AFTER_SECONDS, RequestRejectedError, refusal
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, refusal
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
-from ingest.api.rest.spellings import labels_beside_pprof
+from ingest.api.rest.parameter_aliases import labels_beside_pprof
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.formats.pprof_file import describe_pprof

@@ -11,11 +11,11 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.api.http.json_answers import about_values, json_response
+from ingest.api.http.json_responses import about_values, json_response
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind
-from ingest.profiles.stacks.frame_choice import EVERY_FRAME
+from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
+from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.querier.types import ProfileExemplar, Selection
 from ingest.wiring import processes
 from ingest.wiring.named_queries import get_given_up_queries, get_query_progress

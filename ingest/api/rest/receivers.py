@@ -13,8 +13,8 @@ from rest_framework.request import Request
 from ingest.access.types import Principal
 from ingest.api.access.credentials import principal_of
 from ingest.api.access.tenancy import Scope
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Reason, Rejection

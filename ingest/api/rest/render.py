@@ -18,8 +18,8 @@ from rest_framework.request import Request
 from rest_framework.serializers import CharField
 
 from ingest.api.http.compression import compress
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameters import values_of
 from ingest.api.rest.view import ApiView
@@ -29,8 +29,8 @@ from ingest.profiles.exports.timeline import snapped, step_seconds, timeline
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import no_time, parse_time_ns
 from ingest.querier.types import QueryResult, Selection, TimeSeries
+from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring import processes
 
 _NS_PER_MS = 1_000_000

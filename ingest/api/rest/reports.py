@@ -19,7 +19,7 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
-from ingest.api.rest.export_shapes import DiffQuery
+from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import ChoiceField
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView

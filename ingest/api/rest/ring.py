@@ -13,10 +13,10 @@ from rest_framework.request import Request
 from ingest.administration.types import ActionOutcome, ActionResult, Actor, QueueAction, RingAction
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.rest import ring_shapes as shapes
-from ingest.api.rest.health_shapes import VerdictResponse
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.rest import ring_serializers as shapes
+from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.ring_document import ring_document
@@ -24,7 +24,7 @@ from ingest.models import AuditEntry
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
 from ingest.wiring.administration import get_ring_actions, ring_history
-from ingest.wiring.verdict import forecast
+from ingest.wiring.health_status import forecast
 
 _REASONS = {
     ActionOutcome.NOT_FOUND: Reason.NOT_FOUND,

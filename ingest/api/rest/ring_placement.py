@@ -10,14 +10,14 @@ from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.rest import ring_shapes as shapes
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.rest import ring_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.distributor.ports import NoReplicaSet, ReplicaSet
 from ingest.profiles.labels.labels import placement_string
-from ingest.profiles.labels.written_series import parse_series
+from ingest.profiles.labels.series_parser import parse_series
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import validate_tenant
 from ingest.wiring import processes

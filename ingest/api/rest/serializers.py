@@ -13,9 +13,9 @@ from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeF
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.sample_choice import Band, ExemplarKind, SampleFilter
-from ingest.profiles.stacks.frame_choice import FrameOptions, OriginKind
-from ingest.profiles.units import format_duration
+from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
+from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
+from ingest.text.units import format_duration
 
 _RANGE_HELP = (
     "`now-1h30m`, `2h ago`, `2026-01-31T08:00` (UTC unless it has a zone), or Unix time in s, ms, µs or ns. Inclusive."

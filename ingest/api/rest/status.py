@@ -9,12 +9,12 @@ from rest_framework.request import Request
 
 from ingest.administration.health import Health
 from ingest.api.access.middleware import Audience, audience
-from ingest.api.http.json_answers import json_response
-from ingest.api.rest.health_shapes import VerdictResponse
+from ingest.api.http.json_responses import json_response
+from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
-from ingest.wiring.verdict import get_health_watch
+from ingest.wiring.health_status import get_health_watch
 
 
 class ComponentResponse(serializers.Serializer):

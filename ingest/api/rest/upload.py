@@ -18,26 +18,26 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import compress
 from ingest.api.http.form import FormPart, is_form, read_parts
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError
-from ingest.api.pushing import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError
+from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
+from ingest.api.rest.parameter_aliases import understood
 from ingest.api.rest.push import push_response
-from ingest.api.rest.spellings import understood
 from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
 from ingest.profiles.formats.detect import FileFormat
+from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, time_order_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import InspectedGraph, inspect_file
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
-from ingest.profiles.formats.time_order import MAX_BARS, FlameChart, ThreadChart, time_order_of_file
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import no_time, parse_time_ns
+from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring import processes
 from ingest.wiring.files import UNANNOUNCED_BYTES, read_file, room_for
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from ingest.profiles.limits import MINUTE_NS, Limits
-from ingest.profiles.units import shown_ns
+from ingest.text.units import shown_ns
 from ingest.wiring.files import get_upload_times
 
 IDEMPOTENCY_KEY = "Idempotency-Key"

@@ -15,8 +15,8 @@ from rest_framework.views import APIView
 
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.compression import compress
-from ingest.api.http.json_answers import json_response
-from ingest.api.http.refusals import RequestRejectedError, handle
+from ingest.api.http.json_responses import json_response
+from ingest.api.http.rejections import RequestRejectedError, handle
 from ingest.api.metrics import observe_request
 from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema

@@ -21,9 +21,9 @@ from ingest.cli.attach.pprof import encode
 from ingest.cli.attach.sampler import Sampler, SamplerError, find_program
 from ingest.cli.attach.windows import Window, windows
 from ingest.cli.context import Context, server_options
+from ingest.cli.interrupts import stopped_by_ctrl_c
 from ingest.cli.output import amount, print_json, printable
-from ingest.cli.pushing import label
-from ingest.cli.stopping import stopped_by_ctrl_c
+from ingest.cli.push import label
 from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.program_name import program_name
 

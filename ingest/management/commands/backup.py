@@ -17,8 +17,8 @@ from ingest.backup.service import back_up
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.management.progress import show_progress
-from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted
 from ingest.wiring.backup import backup_source, mark_copy_as_older
 from ingest.wiring.verification import report_damage
 

@@ -9,8 +9,8 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 from tqdm import tqdm
 
-from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.adapters.unreadable_blocks import put_back, quarantine
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.administration.identity import IncidentError
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.retention.plan import BlockState

@@ -8,12 +8,12 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.adapters.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.administration.identity import IncidentError
 from ingest.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
-from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted
 from ingest.wiring.compaction import carry_out_all
 from ingest.wiring.installation import require_consistency
 

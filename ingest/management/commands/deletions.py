@@ -17,8 +17,8 @@ from ingest.management.operator_name import operator_name
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import names_metrics, parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.units import no_time, parse_time_ns, shown_ns
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from ingest.text.units import no_time, parse_time_ns, shown_ns
 from ingest.wiring.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.wiring.metrics import count_deletable
 from ingest.wiring.processes import get_querier, get_ring

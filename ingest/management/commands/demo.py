@@ -14,17 +14,17 @@ import click
 from django.core.management.base import BaseCommand, CommandError
 from tqdm import tqdm
 
-from ingest.addresses import InvalidUrlError
 from ingest.cli.context import WHICH_SERVER, found_url
-from ingest.cli.starting import wait_while_it_starts
-from ingest.cli.stopping import stopped_by_ctrl_c
+from ingest.cli.interrupts import stopped_by_ctrl_c
+from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
 from ingest.demo.schedule import SECOND_NS, STREAMS, Push, schedule
-from ingest.demo.sending import PushTally, send_all
+from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
-from ingest.token_text import clean_token, header_problem
+from ingest.text.token_text import clean_token, header_problem
+from ingest.text.urls import InvalidUrlError
 
 #: How much shorter the range is: a server refuses profiles of exactly its greatest age, and pushing takes a while.
 MARGIN_SECONDS = 120

@@ -14,14 +14,14 @@ from django.db import DatabaseError
 from tqdm import tqdm
 
 from ingest.cli.output import printable
-from ingest.importing.finding import DiscoveredSources
+from ingest.importing.discovery import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
 from ingest.importing.source import UnreadableSourceError
 from ingest.management.examples import CommandWithExamples
-from ingest.management.tenant_question import add_yes, confirm_if_new
+from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.profiles.units import counted, format_duration, shown_ns
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted, format_duration, shown_ns
 from ingest.wiring.importing import importer
 
 _EXAMPLES = """

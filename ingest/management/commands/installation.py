@@ -10,15 +10,15 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.adapters.bucket_metadata import RetentionDifference, retention_differences
-from ingest.adapters.identity_records import read_pairing
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.bucket_metadata import RetentionDifference, retention_differences
+from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.administration.identity import Incident, Pairing
 from ingest.administration.types import Actor
 from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
-from ingest.profiles.units import counted, format_duration
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted, format_duration
 from ingest.wiring import installation
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import redis
 from django.core.management.base import CommandError
 
-from ingest.adapters.redis_queues import QueueInfo
+from ingest.adapters.write_path.redis_queues import QueueInfo
 from ingest.distributor.reroute import QueueOutcome, QueuesUnreachableError
 from ingest.management.examples import CommandWithExamples
 from ingest.wiring import processes, queues

@@ -14,17 +14,17 @@ from django.core.management import call_command
 from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
-from ingest.adapters.database_copy import DatabaseCopy
-from ingest.adapters.identity_records import bucket_identity
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.database_copy import DatabaseCopy
+from ingest.adapters.catalogue.identity_records import bucket_identity
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.backup.errors import BackupError
 from ingest.backup.folder import SETTINGS_FILE
 from ingest.backup.restore import RestoreResult, RestoreTarget, restore, restore_database
 from ingest.cli.output import printable
 from ingest.management.progress import show_progress
 from ingest.management.typed_options import whole_number
-from ingest.profiles.units import counted
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted
 from ingest.wiring.backup import is_running
 from ingest.wiring.installation import finish_restore
 

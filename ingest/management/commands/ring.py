@@ -19,11 +19,11 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import import_string
 
-from ingest.adapters.ingester_words import parsed, why_not_ready
-from ingest.adapters.keys import ingester_status_key
-from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.cluster.ingester_status import parsed, why_not_ready
+from ingest.adapters.redis.keys import ingester_status_key
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.administration.health_status import HealthStatus
 from ingest.administration.types import ActionResult, Actor, QueueAction
-from ingest.administration.verdict import HealthStatus
 from ingest.management.operator_name import operator_name
 from ingest.management.typed_options import whole_number
 from ring.config import RingConfig
@@ -189,7 +189,7 @@ class Command(BaseCommand):
 
 def _verdict() -> HealthStatus:
     """Return the verdict. It loads modules for which the probe has no time."""
-    found: HealthStatus = import_string("ingest.wiring.verdict.look_once")()
+    found: HealthStatus = import_string("ingest.wiring.health_status.look_once")()
     return found
 
 

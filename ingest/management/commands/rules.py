@@ -13,16 +13,16 @@ import click
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
-from ingest.adapters.receiver_records import ReceiverState
+from ingest.adapters.alerting.receiver_records import ReceiverState
 from ingest.administration.types import Actor
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.profiles.units import counted
 from ingest.querier.types import UnavailableError
 from ingest.rules.groups import InvalidRulesError, group_document, parse_file, yaml_text
+from ingest.text.units import counted
 from ingest.wiring.receivers import listed, listed_for, send_test
 from ingest.wiring.rules import delete_groups, groups_of, save_groups, shown_tenant
 

@@ -12,11 +12,11 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.tenants.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
 from ingest.cli.output import printable
 from ingest.management.examples import CommandWithExamples
-from ingest.management.tenant_question import add_yes, confirm_if_new
+from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.management.typed_options import whole_number
 from ingest.models import Tenant, TenantChange, column_value
 from ingest.profiles.tenant_limits.limit_table import (

@@ -16,10 +16,10 @@ from ingest.administration.types import Actor
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
-from ingest.management.tenant_question import add_yes, confirm_if_new
+from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.models import ApiToken
-from ingest.profiles.units import no_duration, parse_period
-from ingest.token_text import token_name
+from ingest.text.token_text import token_name
+from ingest.text.units import no_duration, parse_period
 from ingest.wiring.access import (
     create_token,
     find_token_by_prefix,

@@ -10,9 +10,9 @@ from django.db import DatabaseError
 
 from ingest.administration.identity import IncidentError
 from ingest.cli.output import json_text, printable
-from ingest.profiles.units import counted, quantity
 from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.files.errors import StorageError
+from ingest.text.units import counted, quantity
 from ingest.verification.findings import BlockProblem, BlockProblemKind
 from ingest.wiring.verification import get_verifier, report_damage
 

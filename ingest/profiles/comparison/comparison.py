@@ -10,8 +10,8 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.comparison.causes import ABSENT, Calls, calls_of, causes, contexts
-from ingest.profiles.comparison.chance import Shares, SideObservations, chances, least_chance
 from ingest.profiles.comparison.observations import FunctionSums, by_instance, by_step, in_stretches
+from ingest.profiles.comparison.permutation_test import Shares, SideObservations, chances, least_chance
 from ingest.profiles.stacks.columns import StackProfile
 
 #: How often chance alone may make a difference certain; one half is for shares of everything, one for those of callers.

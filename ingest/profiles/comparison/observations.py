@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ingest.profiles.comparison.chance import SideObservations
+from ingest.profiles.comparison.permutation_test import SideObservations
 from ingest.profiles.stacks.columns import I64
 
 

@@ -17,7 +17,7 @@ from ingest.profiles.flamegraph.flamegraph_kernels import children_by_rank, name
 from ingest.profiles.stacks.columns import I64, StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
 from ingest.profiles.stacks.projection_kernels import node_totals
-from ingest.profiles.units import quantity, share
+from ingest.text.units import quantity, share
 
 #: Functions drawn when the caller names no number; more than that nobody can follow. Pyroscope draws as many.
 DEFAULT_MAX_FUNCTIONS = 100

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.frames import FrameBox, colour, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-from ingest.profiles.units import quantity, share
+from ingest.text.units import quantity, share
 
 _WIDTH = 1200
 _MARGIN = 10

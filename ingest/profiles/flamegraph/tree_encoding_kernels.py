@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
+from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U8, U32
 
 

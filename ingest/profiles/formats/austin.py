@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.frame_layouts import of_python
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.kinds import Meaning
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.thread_stacks import ThreadStacks
 from ingest.profiles.labels.labels import LABEL_NAME

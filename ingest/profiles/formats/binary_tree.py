@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeVar
 
-from ingest.profiles.formats.refused import malformed, too_large
+from ingest.profiles.formats.errors import malformed, too_large
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.text import name_of
 from ingest.profiles.limits import Limits

@@ -21,7 +21,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ingest.profiles.formats.call_graph import ROUNDING_NS
-from ingest.profiles.formats.refused import too_large
+from ingest.profiles.formats.errors import too_large
 
 
 class CycleExit(NamedTuple):

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from ingest.profiles.formats.call_cycles import CycleBudgets, CycleExit, CycleRoute, StepLimit, cycle_routes
 from ingest.profiles.formats.call_graph import ROUNDING_NS, FunctionStats, apportion, components
-from ingest.profiles.formats.refused import too_large
+from ingest.profiles.formats.errors import too_large
 from ingest.profiles.formats.stack_tree import MAX_NODES
 
 #: The parent of the outermost nodes.

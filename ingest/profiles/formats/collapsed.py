@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.folded import counted_lines
 from ingest.profiles.formats.frame_layouts import as_written, layout_of
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.thread_stacks import ThreadStacks
 from ingest.profiles.labels.labels import LABEL_NAME

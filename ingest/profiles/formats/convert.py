@@ -7,12 +7,12 @@ from dataclasses import replace
 
 from ingest.profiles.formats.binary_tree import read_tree, read_trie
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.folded import read_groups, read_lines
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.kinds import meaning_of
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.formats.pprof_upload import convert_pprof
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.speedscope import convert_speedscope
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.text import utf8_body

@@ -8,15 +8,15 @@ from typing import TypeVar
 
 import msgspec
 
-from ingest.profiles.formats.foreign import RECORD_PYTHON_STACKS, describe
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.json_file import closed_array, fault_of
 from ingest.profiles.formats.memray import TITLE_LINES, is_memray_header
 from ingest.profiles.formats.otlp.decode import decode_request
 from ingest.profiles.formats.perf_script import SAMPLE_LINE
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.formats.text import LOOKED_AT_BYTES, is_text
+from ingest.profiles.formats.unsupported import RECORD_PYTHON_STACKS, describe
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.reasons import Rejection
 

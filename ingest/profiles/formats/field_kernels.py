@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel
+from ingest.jit.decorators import checked_kernel
 from ingest.profiles.pprof.varint_kernels import BYTES, LOW, VARINT, read_length, read_tag, read_varint, skip_field
 from ingest.profiles.stacks.columns import I64, U8
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 import msgspec
 import numpy as np
 
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import StackProfile

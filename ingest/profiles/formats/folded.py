@@ -10,7 +10,7 @@ import io
 import re
 from collections.abc import Iterator
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 
 _SHOWN_BYTES = 100

@@ -24,10 +24,10 @@ from typing import TypeVar
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import Meaning
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.labels.labels import LABEL_NAME

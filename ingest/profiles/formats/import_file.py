@@ -11,6 +11,7 @@ from ingest.profiles.formats.collapsed import convert_collapsed
 from ingest.profiles.formats.convert import read_text
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.detect import FileFormat, detect
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.gecko import convert_gecko
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.jfr.convert import convert_jfr_file
@@ -21,7 +22,6 @@ from ingest.profiles.formats.pprof_file import convert_pprof_file
 from ingest.profiles.formats.pstats_file import convert_pstats
 from ingest.profiles.formats.pyinstrument import convert_pyinstrument
 from ingest.profiles.formats.python_sampler import convert_python_binary, convert_python_jsonl
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.speedscope import convert_speedscope_file
 from ingest.profiles.formats.text import is_text, utf8_file
 from ingest.profiles.formats.v8.chrome_trace import convert_chrome_trace

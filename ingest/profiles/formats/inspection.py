@@ -10,9 +10,9 @@ import numpy as np
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.detect import FileFormat
+from ingest.profiles.formats.flame_chart import may_have_times
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
-from ingest.profiles.formats.time_order import may_have_times
 from ingest.profiles.labels.labels import LABEL_NAME, prepare_series_labels
 from ingest.profiles.labels.profile_type import profile_type_id
 from ingest.profiles.limits import Limits

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 import msgspec
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 
 Shape = TypeVar("Shape")
 

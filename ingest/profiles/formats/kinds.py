@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.profiles.formats.refused import ConversionError
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.limits import SECOND_NS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType

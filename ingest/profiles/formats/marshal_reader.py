@@ -18,7 +18,7 @@ from __future__ import annotations
 import struct
 from typing import Any
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.text import name_of
 
 _REFERABLE = 0x80

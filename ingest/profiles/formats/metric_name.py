@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.pprof.decode import DecodedProfile
 
 _DISPLAY_NAME = {

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from ingest.profiles.formats.app_name import AppName, parse_app_name
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import no_time, parse_time_ns
+from ingest.text.units import no_time, parse_time_ns
 
 DEFAULT_SAMPLE_RATE = 100
 #: Above this a period would be 0 ns.

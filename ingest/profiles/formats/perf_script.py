@@ -20,11 +20,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.kinds import Meaning
 from ingest.profiles.formats.perf_events import CLOCK_EVENTS, counted_by, cpu_event_of
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks, add_moments
 from ingest.profiles.labels.labels import LABEL_NAME

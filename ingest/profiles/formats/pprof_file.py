@@ -14,10 +14,10 @@ import re2
 from numpy.typing import NDArray
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
 from ingest.profiles.formats.metric_name import sample_types_of
 from ingest.profiles.formats.pprof_upload import lacks_time, profile_name, read_pprof
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_table import MAX_VALUE
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import HOUR_NS, MINUTE_NS, SECOND_NS, Limits

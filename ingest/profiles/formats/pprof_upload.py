@@ -14,9 +14,9 @@ import msgspec
 import numpy as np
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.metric_name import metric_name, sample_types_of
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import DAY_NS, Limits
 from ingest.profiles.pprof import wire_kernels as wire

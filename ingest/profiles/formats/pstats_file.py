@@ -15,9 +15,9 @@ from typing import Any
 from ingest.profiles.formats.call_graph import CallEdge, FunctionStats
 from ingest.profiles.formats.call_tree import NO_CALLER, NOT_PROFILED, CallNode, estimate_tree, invented_ns
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed, too_large
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
-from ingest.profiles.formats.refused import malformed, too_large
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import SECOND_NS, Limits

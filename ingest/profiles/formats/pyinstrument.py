@@ -9,9 +9,9 @@ from __future__ import annotations
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import SECOND_NS, Limits

@@ -14,11 +14,11 @@ from itertools import pairwise
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import Meaning, meaning_of, time_meaning_of
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME

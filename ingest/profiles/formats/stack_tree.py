@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 
-from ingest.profiles.formats.refused import ConversionError, malformed, too_large
+from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.message import PprofMessage, encode_message

@@ -17,7 +17,7 @@ from __future__ import annotations
 import codecs
 import re
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.reasons import Reason, Rejection
 
 #: Marks and their encodings. That of UTF-32 begins with that of UTF-16.

@@ -22,8 +22,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.frame_layouts import of_py_spy
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
 

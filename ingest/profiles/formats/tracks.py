@@ -7,7 +7,7 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final
 
-from ingest.profiles.formats.refused import too_large
+from ingest.profiles.formats.errors import too_large
 from ingest.profiles.formats.stack_tree import StackTree
 
 #: Most changes of a stack in one file; each takes about 150 bytes.

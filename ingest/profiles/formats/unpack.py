@@ -8,7 +8,7 @@ from typing import Final
 import pyarrow as pa
 
 from ingest.profiles.decompression import decompress
-from ingest.profiles.formats.refused import ConversionError, too_large
+from ingest.profiles.formats.errors import ConversionError, too_large
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection

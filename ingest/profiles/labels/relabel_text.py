@@ -12,9 +12,9 @@ from typing import Any
 
 from ingest.profiles.labels.relabel import DefaultRulesPosition, RelabelAction, RelabelRule, Rules, rules_in_order
 from ingest.profiles.limits import Limits
-from ingest.profiles.plain_yaml import InvalidYamlError, load
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.units import no_count, parse_count
+from ingest.text.plain_yaml import InvalidYamlError, load
+from ingest.text.units import no_count, parse_count
 
 MAX_TEXT_CHARS = 1 << 16
 MAX_RULES = 100

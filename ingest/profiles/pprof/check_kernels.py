@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel
+from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64, U8
 
 #: Statuses; ``report[0]`` is then the index of the record at fault and ``report[1]`` its offending number.

@@ -11,8 +11,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import inlined_kernel, kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import inlined_kernel, kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.pprof.text_kernels import valid_utf8
 from ingest.profiles.stacks.columns import I64, U8, U64
 from ingest.profiles.stacks.hash_kernels import load_u64, row_at, seek

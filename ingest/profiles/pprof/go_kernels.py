@@ -11,8 +11,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.pprof.digest_kernels import (
     SEED_HI,
     SEED_LO,

@@ -10,8 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import inlined_kernel, kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import inlined_kernel, kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.pprof.digest_kernels import finish
 from ingest.profiles.stacks.columns import I64
 from ingest.profiles.stacks.frame_name_kernels import RANDOM_END, RANDOM_START

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U8
 
 _DOT = 0x2E

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
+from ingest.jit.decorators import kernel
 from ingest.profiles.pprof.digest_kernels import (
     SEED_HI,
     SEED_LO,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel
+from ingest.jit.decorators import checked_kernel
 from ingest.profiles.pprof.varint_kernels import LOW, read_tag, skip_field
 from ingest.profiles.stacks.columns import U8
 

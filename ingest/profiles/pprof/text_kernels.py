@@ -6,8 +6,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel, kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import checked_kernel, kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U8
 
 #: U+FFFD in UTF-8.

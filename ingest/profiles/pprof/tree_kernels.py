@@ -10,8 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.byte_copy import copy_bytes
-from ingest.profiles.jit import kernel
+from ingest.jit.byte_copy import copy_bytes
+from ingest.jit.decorators import kernel
 from ingest.profiles.pprof.digest_kernels import (
     SEED_HI,
     SEED_LO,

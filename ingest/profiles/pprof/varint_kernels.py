@@ -10,8 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel, inlined_kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import checked_kernel, inlined_kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import U8
 
 #: Statuses of reading; each is a way in which bytes can fail to be a message.

@@ -19,8 +19,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel, kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import checked_kernel, kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.pprof.varint_kernels import (
     BAD_WIRE_TYPE,
     BYTES,

@@ -9,8 +9,8 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import U8, U32, U64
 
 #: What :func:`unpack_words` finds wrong, by what it returns; nothing comes first.

@@ -18,7 +18,7 @@ from llvmlite import ir
 from numba import types
 from numba.extending import intrinsic
 
-from ingest.profiles.jit import inlined_kernel, kernel
+from ingest.jit.decorators import inlined_kernel, kernel
 from ingest.profiles.stacks.columns import U8, U64
 
 _LOW32 = np.uint64(0xFFFFFFFF)

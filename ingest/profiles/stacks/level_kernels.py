@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
+from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U32
 
 

@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 from numba.extending import register_jitable
 
-from ingest.profiles.jit import kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 from ingest.profiles.stacks.symbol_kernels import (
     intern_functions,

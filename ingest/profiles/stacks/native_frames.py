@@ -1,7 +1,7 @@
 """Functions for native code, put into a profile by whoever knows what lies where in a binary.
 
 Profiles by name have no addresses. Where their sources were asked to keep places
-(:attr:`~ingest.profiles.sample_choice.SampleFilter.keep_places`), the name of a frame that has none is
+(:attr:`~ingest.profiles.sample_filter.SampleFilter.keep_places`), the name of a frame that has none is
 
     ``libc.so.6+0x9a3f1`` NUL build id NUL ``a``
 
@@ -17,9 +17,9 @@ from dataclasses import replace
 
 import numpy as np
 
+from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import locations_without_name, with_named_frames, with_other_lines
-from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.profiles.stacks.projection import project_by_name, string_contents
 from ingest.profiles.stacks.symbols import writable
 

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.columns import Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import kernel
+from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 from ingest.profiles.stacks.hash_kernels import entry, equal_bytes, hash_bytes, hash_pair, row_at, seek, seek_pair
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from ingest.profiles.limits import MINUTE_NS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
-from ingest.profiles.units import format_bytes, format_duration
+from ingest.text.units import format_bytes, format_duration
 
 
 def largest_profile_bytes(limits: Limits) -> int:

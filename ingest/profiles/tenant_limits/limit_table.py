@@ -17,7 +17,7 @@ from ingest.profiles.limits import DAY_NS, DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories
 from ingest.profiles.retention_rules import MAX_RETENTION_NS, parse_retention_rules, unclear_period
-from ingest.profiles.units import (
+from ingest.text.units import (
     format_bytes,
     format_duration,
     no_count,

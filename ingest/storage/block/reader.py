@@ -13,13 +13,13 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols, empty_stack_profile, empty_symbols, no_traces
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError, reading
-from ingest.storage.block.kept_answers import BlockResultCache
 from ingest.storage.block.meta import META_FILE, BlockMeta
+from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.block.row_columns import GroupBounds, RowColumns, group_bounds, joined, read_rows
 from ingest.storage.block.row_groups import RowGroups, RowGroupSamples, read_samples
 from ingest.storage.block.series_columns import COLUMNS, BlockSeries
@@ -27,11 +27,11 @@ from ingest.storage.block.stack_totals import add_totals
 from ingest.storage.block.symbol_groups import PartialSymbols, SymbolFiles
 from ingest.storage.block.symbol_tables import TEXTS, column, decoded_bytes_of_files
 from ingest.storage.block.writer import footer_checksum
+from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.function_sums import merge_functions
-from ingest.storage.parts.interruption import check_wanted
 from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows
-from ingest.storage.parts.sampling import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
+from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 
 _SYMBOL_FILES: Final = (schema.STACKS, schema.LOCATIONS, schema.FUNCTIONS, schema.MAPPINGS)
 #: meta.json is a few KiB; what is much larger is not one.
@@ -210,7 +210,7 @@ class Block:
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
         """Add the sums of each service and type of which all rows are asked for, as far as the block has them; return
-        the other rows. See :class:`~ingest.storage.parts.sampling.SampleSource`.
+        the other rows. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         if self.meta.level == 1 or np.any(row_index[1:] <= row_index[:-1]):
             return row_index
@@ -231,7 +231,7 @@ class Block:
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows, a run a row group; see
-        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         starts = self._row_bounds().starts
         order = np.argsort(row_index, kind="stable")
@@ -294,7 +294,7 @@ class Block:
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
         """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         used = np.flatnonzero(node_self[1:]) + 1
         if not len(used):

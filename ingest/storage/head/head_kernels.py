@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.jit import kernel
-from ingest.profiles.leaf import leaf
+from ingest.jit.decorators import kernel
+from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import I64, U32, U64
 
 SERIES, TIME, ID_HI, ID_LO, DURATION, PERIOD, TOTAL, CHUNK, OFFSET, COUNT = range(10)

@@ -9,7 +9,7 @@ import numpy as np
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.storage.head.columns import Chunk
 from ingest.storage.head.content import HeadContent, by_chunk, head_content
@@ -25,7 +25,7 @@ from ingest.storage.head.head_kernels import (
 )
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows, ordered_rows, series_digests
-from ingest.storage.parts.sampling import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
+from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 from ingest.storage.parts.series_table import SeriesTable
 
 
@@ -127,7 +127,7 @@ class HeadView:
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
         """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         return self.symbol_columns, node_self
 
@@ -136,7 +136,9 @@ class HeadView:
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, a run a chunk; see :class:`~ingest.storage.parts.sampling.SampleSource`."""
+        """Return the samples of these rows, a run a chunk; see
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
+        """
         for number, at in by_chunk(self.table, row_index):
             chunk, picked = self.chunks[number], row_index[at]
             yield SampleRun(

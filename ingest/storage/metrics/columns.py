@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.histograms import HEAD_WEIGHT, Histograms
+from ingest.metrics.histograms import HEAD_WEIGHT, Histograms
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.symbol_tables import whole
 from ingest.storage.metrics.samples import Samples, together

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.histograms import Histograms
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.stacks.columns import I64
 
 #: Appended parts of which one is made, so that a question has few to look at.

@@ -6,7 +6,7 @@ bytes of all identities. The body is one zstd frame when that is shorter: times 
 of each series (u32), bytes of each identity (u32), tenant, identities.
 
 A record of native histograms has version 2 and a fifth count, the bytes of the histograms, which take the place of the
-values (:meth:`ingest.profiles.histograms.Histograms.to_bytes`).
+values (:meth:`ingest.metrics.histograms.Histograms.to_bytes`).
 
 An ingester that does not know magic or version refuses the payload, and the sender tries again: nothing is lost or
 misread while a cluster is upgraded.
@@ -22,7 +22,7 @@ from typing import Any, Final
 import numpy as np
 import pyarrow as pa
 
-from ingest.profiles.histograms import Histograms
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.record.record import HISTOGRAMS_VERSION, SAMPLES_MAGIC, PackedPush, decode_packed, record_tenant
 from ingest.profiles.record.record_columns import RecordError
 from ingest.profiles.stacks.byte_strings import ByteStrings

@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 from typing_extensions import TypeVar
 
-from ingest.profiles.histograms import HEAD_WEIGHT, Histograms, offsets_of
+from ingest.metrics.histograms import HEAD_WEIGHT, Histograms, offsets_of
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.storage.metrics.union import F64, Run, in_windows, union
 from ingest.storage.parts.deletions import Deletion, deleted_series

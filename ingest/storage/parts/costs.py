@@ -16,7 +16,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.cost_choice import CostFilter, CostView
+from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, label_value
 from ingest.profiles.libraries import UNKNOWN, library_of
 from ingest.profiles.stacks.columns import I64, U32, Symbols

@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import function_names, project_nodes_by_name
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.sample_kernels import add_rows
-from ingest.storage.parts.sampling import SampleSource
+from ingest.storage.parts.sample_sums import SampleSource
 
 #: Functions with less of a part than this share are left out, which bounds the sums whatever a part holds.
 LEAST_SHARE: Final = 1 / 2000

@@ -18,9 +18,9 @@ import numpy as np
 
 from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, U64, StackProfile, Symbols
-from ingest.storage.parts.sampling import SampleRun, SpanTotals
+from ingest.storage.parts.sample_sums import SampleRun, SpanTotals
 from ingest.storage.parts.series_table import Series
 
 
@@ -126,7 +126,7 @@ class Part(Protocol):
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
         """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sampling.SampleSource`.
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:

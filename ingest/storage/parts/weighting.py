@@ -15,7 +15,7 @@ from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, U64, Symbols
 from ingest.storage.parts.part import Part
-from ingest.storage.parts.sampling import SampleRun
+from ingest.storage.parts.sample_sums import SampleRun
 
 #: Resolution of a weight, relative to the largest: a value of 1 keeps six digits.
 _RESOLUTION: Final = 2.0**-20
@@ -43,7 +43,7 @@ def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
 
 @dataclass(frozen=True, slots=True)
 class WeightedRows:
-    """A :class:`~ingest.storage.parts.sampling.SampleSource` that multiplies the values of each row by a factor."""
+    """A :class:`~ingest.storage.parts.sample_sums.SampleSource` that multiplies the values of each row by a factor."""
 
     part: Part
     factor: NDArray[np.float64]  #: one per entry of the ``row_index`` that :meth:`runs` is called with

@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from ingest.profiles.cost_choice import CostFilter, CostView
+from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.reader import Block
@@ -24,7 +24,7 @@ from ingest.storage.parts import costs
 from ingest.storage.parts.costs import Costs, GroupedSamples
 from ingest.storage.rollups.groups import groups_of
 from ingest.storage.rollups.reader import lies_in
-from ingest.storage.rollups.writing import rollup_file
+from ingest.storage.rollups.write_options import rollup_file
 
 SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()), *costs.SCHEMA])
 ROW_GROUP_ROWS: Final = 1 << 14

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.named_tree import tree_of_names
-from ingest.profiles.stacks.weighed import whole_numbers
+from ingest.profiles.stacks.weighted_sum import whole_numbers
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.reader import lies_in
 

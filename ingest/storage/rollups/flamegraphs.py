@@ -26,7 +26,7 @@ from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
-from ingest.storage.rollups.writing import rollup_file
+from ingest.storage.rollups.write_options import rollup_file
 
 #: Most nodes of the tree of a whole block, besides those that stand for others: as many as a flame graph shows.
 BLOCK_NODES: Final = 8192

@@ -23,7 +23,7 @@ from ingest.storage.parts.weighting import scaled_values
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
-from ingest.storage.rollups.writing import rollup_file
+from ingest.storage.rollups.write_options import rollup_file
 
 #: Sums kept in memory before they are written: 40 bytes each, and as much again to sort them.
 MAX_ENTRIES: Final = 1 << 20

@@ -14,9 +14,9 @@ import structlog
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from ingest.adapters.alertmanager_processes import Alertmanagers
-from ingest.adapters.receiver_records import ReceiverRecords
-from ingest.adapters.redis_connections import redis_client
+from ingest.adapters.alerting.alertmanager_processes import Alertmanagers
+from ingest.adapters.alerting.receiver_records import ReceiverRecords
+from ingest.adapters.redis.redis_connections import redis_client
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.querier.types import UnavailableError
 from phlareweb.up.launch import launcher

@@ -14,7 +14,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandParser
 from django.utils.module_loading import import_string
 
-from ingest.profiles import compiling, kernel_cache
+from ingest.jit import compilation, kernel_cache
 
 #: Below this a filled cache was only checked, which is not worth a line.
 _SILENT_SECONDS = 2.0
@@ -55,7 +55,7 @@ class Command(BaseCommand):
         order = TopologicalSorter(needs)
         order.prepare()
         urgency = urgencies(needs)
-        awaited = set(names).intersection(compiling.first_kernel_modules())
+        awaited = set(names).intersection(compilation.first_kernel_modules())
         cores = min(len(names), os.cpu_count() or 1)
         ready: list[str] = []
         running: dict[Future[None], str] = {}
@@ -85,7 +85,7 @@ def urgencies(needs: Mapping[str, set[str]]) -> dict[str, tuple[bool, bool, int,
     What a first profile needs comes first, then the other core kernels, then those of formats. Within each, what most
     others wait for, then the longest, which compile longest.
     """
-    first, core = compiling.first_kernel_modules(), kernel_cache.core_kernel_modules()
+    first, core = compilation.first_kernel_modules(), kernel_cache.core_kernel_modules()
     return {
         name: (name in first, name in core, sum(name in needed for needed in needs.values()), _source_bytes(name))
         for name in needs
@@ -96,7 +96,7 @@ def _compile(module: str, at_low_priority: bool) -> None:
     if at_low_priority:
         os.nice(_LOWEST_PRIORITY)
     # By name, because it loads the compiler, which only the processes of the pool need.
-    import_string("ingest.profiles.jit.warm_up_module")(module)
+    import_string("ingest.jit.decorators.warm_up_module")(module)
 
 
 def _source_bytes(module: str) -> int:

@@ -7,8 +7,8 @@ import sys
 from django.core.management.commands import migrate
 from django.db import DatabaseError, connection
 
-from ingest.adapters import identity_records
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue import identity_records
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.storage.files.errors import StorageError
 from phlareweb.schema_changes import SchemaChanges
 

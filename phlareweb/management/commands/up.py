@@ -23,11 +23,11 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
-from ingest.adapters.identity_records import read_pairing
-from ingest.adapters.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.administration.identity import RESTORE_MARK
+from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
-from ingest.profiles import compiling, kernel_cache
 from ingest.storage.files.errors import StorageError
 from phlareweb import server_settings
 from phlareweb.checks import TAG, open_to_others
@@ -129,7 +129,7 @@ class Command(BaseCommand):
             server_settings.record(options.data_dir, {**os.environ, **ring_environment(options)})
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
-            if kernel_cache.missing(compiling.first_kernel_modules()):
+            if kernel_cache.missing(compilation.first_kernel_modules()):
                 self.stdout.write(f"Compiling for this machine, once; {options.url} will show how far it is.")
             self.stdout.flush()
             forks = self.forks() if options.can_fork else None
@@ -327,7 +327,7 @@ def _supervisor(processes: list[Process], options: Options, reloads: bool, forks
 
 def _has_first_kernels() -> bool:
     """Return whether ingesters can start. Before the compiler has announced itself they would compile the rest too."""
-    return not kernel_cache.missing(compiling.first_kernel_modules()) and compiling.is_under_way()
+    return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
 
 
 def _ready_text(url: str) -> str:

@@ -15,9 +15,10 @@ from django.http import HttpResponse
 from django.test import Client
 
 from ingest.access.types import Role, Scope
-from ingest.adapters import login_backend, token_records
+from ingest.adapters import login_backend
 from ingest.adapters.login_backend import LoginLimiter
-from ingest.adapters.token_table import TokenTable
+from ingest.adapters.tenants import token_records
+from ingest.adapters.tenants.token_table import TokenTable
 from ingest.administration.types import Actor
 from ingest.inbox.buffer import InboxBuffer
 from ingest.models import ApiToken, Membership

@@ -11,9 +11,9 @@ from django.contrib.auth.models import Permission, User
 from django.test import Client
 
 from ingest.access.types import AccessAction, Scope
-from ingest.adapters.orm_audit import record_access
-from ingest.adapters.rule_records import save_groups
-from ingest.adapters.tenant_records import save_tenant
+from ingest.adapters.alerting.rule_records import save_groups
+from ingest.adapters.db.orm_audit import record_access
+from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.administration.types import Actor
 from ingest.models import ApiToken, BlockRecord, Membership, ProfileDeletion, Tenant
 from ingest.rules.groups import Group

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from jsonschema import Draft202012Validator
 
-from ingest.api.mcp.questions import moment
+from ingest.api.mcp.arguments import moment
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason

@@ -14,7 +14,7 @@ from django.http import HttpResponse
 from django.test import override_settings
 from google.protobuf import json_format
 
-from ingest.adapters.tenant_settings import TenantSettings
+from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.grpc.framing import frame
 from ingest.api.otlp import json_request
 from ingest.api.otlp.export import max_body_bytes

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf import json_format
 
 from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
-from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import MissingSource, Selection, SourceReport
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request

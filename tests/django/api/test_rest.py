@@ -12,8 +12,8 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.reasons import Reason
-from ingest.profiles.sample_choice import Band, ExemplarKind, SampleFilter
-from ingest.profiles.stacks.frame_choice import FrameOptions, OriginKind
+from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
+from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
 from ingest.querier.types import MissingSource, Selection, SourceReport, UnavailableError
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request

@@ -13,7 +13,7 @@ from django.conf import settings as current
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from ingest.adapters.upload_times import RedisUploadTimes
+from ingest.adapters.write_path.upload_times import RedisUploadTimes
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason

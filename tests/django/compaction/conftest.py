@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.orm_compaction import OrmCompaction
-from ingest.adapters.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.compaction.plan import HOUR_NS, PlanLimits
-from ingest.compaction.planning import Planner
+from ingest.compaction.planner import Planner
 from ingest.compaction.ports import CompactionCatalogue, LocalSource, Merger
 from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.models import BlockRecord

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.models import BlockRecord, Tenant, column_value
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.retention.service import Retention, RetentionResult

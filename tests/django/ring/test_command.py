@@ -17,10 +17,10 @@ import pytest
 import redis
 from django.core.management import CommandError, call_command
 
-from ingest.adapters.keys import ingester_status_key
-from ingest.adapters.orm_audit import OrmAuditLog
-from ingest.adapters.redis_orders import RedisIngesters
-from ingest.adapters.ring_entries import SettledQueues, StoredEntries
+from ingest.adapters.cluster.redis_commands import RedisIngesters
+from ingest.adapters.cluster.ring_entries import SettledQueues, StoredEntries
+from ingest.adapters.db.orm_audit import OrmAuditLog
+from ingest.adapters.redis.keys import ingester_status_key
 from ingest.administration.actions import RingActions
 from ingest.administration.types import Timeouts
 from ingest.distributor.reroute import QueueOutcome

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from ingest.adapters.block_cache import BlockCache
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.orm_compaction import OrmCompaction
-from ingest.adapters.orm_retention import OrmRetention
-from ingest.adapters.orm_rollups import OrmRollupRetention, OrmRollups
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
+from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.compaction import rollups as making
 from ingest.compaction.merger import BlockMerger
 from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
-from ingest.compaction.planning import Planner
+from ingest.compaction.planner import Planner
 from ingest.compaction.rollups import rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
 from ingest.models import Tenant, column_value
@@ -25,12 +25,12 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
-from ingest.profiles.stacks.places import CodeAddress, NativeFrame
+from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.querier.gather import QueryFanout
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.history import HOUR_MS, FunctionHistory, History, HistoryQuery
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.querier.rolled_up import RollupQuerier
+from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
 from ingest.reading.blocks import execute_on_blocks

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.adapters.deletion_records import new_deletion, save_deletion
+from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
 from ingest.administration.types import Actor
 from ingest.models import BlockRecord, Tenant
-from ingest.profiles.cost_choice import CostFilter, CostView
+from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.selector import parse_selector
 from tests.django.rollups.conftest import HOUR_NS, START_NS, TENANT, Scene, profile
 

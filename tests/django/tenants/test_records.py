@@ -9,7 +9,7 @@ import pytest
 from django.contrib.admin import autodiscover, site
 from django.test import RequestFactory
 
-from ingest.adapters.tenant_records import (
+from ingest.adapters.tenants.tenant_records import (
     PROPAGATION,
     SHARD_SIZE,
     delete_tenant,

@@ -32,9 +32,9 @@ from ingest.api import urls
 from ingest.api.grpc.framing import COMPRESSED, frame
 from ingest.api.grpc.health import HEALTH_PATH
 from ingest.api.services import RPCS
+from ingest.metrics.remote_write import unpack_snappy
 from ingest.profiles.budget import MAX_ITEMS, MAX_SERIES, MAX_VALUES
 from ingest.profiles.formats.message_fields import walk
-from ingest.profiles.formats.remote_write import unpack_snappy
 from phlareweb.gateway.request_body import SMALL_BODY_BYTES
 from tests.django.api.test_ingest import FORM, form
 from tests.django.api.test_push_connect import PUSH, push_request

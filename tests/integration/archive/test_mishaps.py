@@ -23,8 +23,8 @@ import psycopg
 import pytest
 
 import phlareweb
-from ingest.adapters.s3_blocks import S3Blocks
-from ingest.adapters.storages_bucket import StorageBucket
+from ingest.adapters.catalogue.s3_blocks import S3Blocks
+from ingest.adapters.catalogue.storages_bucket import StorageBucket
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from phlareweb import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, damage, merge, profile, upload

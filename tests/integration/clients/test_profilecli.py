@@ -2,7 +2,7 @@
 
 Its modules are not all in the registries that the other clients come from, so it is built from a checkout of Pyroscope:
 ``go build ./cmd/profilecli`` in the folder of version 2.2.1 takes some minutes. Without the variable nothing here is
-collected; ``test_the_client_library_of_profilecli_and_grafana.py`` asks the same through the same library.
+collected; ``test_go_client.py`` asks the same through the same library.
 """
 
 from __future__ import annotations

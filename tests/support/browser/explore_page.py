@@ -11,7 +11,7 @@ from urllib.parse import urlencode, urlsplit
 
 from playwright.sync_api import Page, expect
 
-from tests.django.ui.test_page_code_in_the_script_engine import NODE, ROOT
+from tests.django.ui.test_page_scripts import NODE, ROOT
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

@@ -9,7 +9,7 @@ from typing import Any
 from playwright.sync_api import Page, Route
 
 from ingest.administration.facts import HealthFacts, Service
-from ingest.administration.verdict import judge
+from ingest.administration.health_status import judge
 from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
 from ring.status import ring_status

@@ -10,8 +10,8 @@ from uuid import UUID
 
 import redis
 
-from ingest.adapters.keys import write_queue
-from ingest.adapters.redis_sources import RedisSources
+from ingest.adapters.read_path.redis_sources import RedisSources
+from ingest.adapters.redis.keys import write_queue
 from ingest.profiles.labels.selector import make_matcher, matchers_to_json
 from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
 from phlareweb.data_dir import redis_socket

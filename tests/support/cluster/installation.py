@@ -19,7 +19,7 @@ from importlib.metadata import distribution
 from pathlib import Path
 from urllib.parse import urlencode
 
-from ingest.profiles import kernel_cache
+from ingest.jit import kernel_cache
 from phlareweb.dependencies import read_pins
 from tests.support.clients.toolchains import made
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for

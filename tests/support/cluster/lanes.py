@@ -8,14 +8,14 @@ from contextlib import ExitStack
 
 import redis
 
-from ingest.adapters.keys import acks_key, new_name, write_queue
-from ingest.adapters.push_queue import PushQueue
-from ingest.adapters.queue_redises import RedisShardMonitor
-from ingest.adapters.redis_acks import AckReader
-from ingest.adapters.redis_connections import redis_client
-from ingest.adapters.redis_line import PinnedConnection
-from ingest.adapters.redis_publisher import RedisPublisher
-from ingest.adapters.spread_publisher import MAX_WAITING_BYTES, RedisShard, ShardedPublisher
+from ingest.adapters.redis.keys import acks_key, new_name, write_queue
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.adapters.write_path.redis_acks import AckReader
+from ingest.adapters.write_path.redis_publisher import RedisPublisher
+from ingest.adapters.write_path.redis_shards import RedisShardMonitor
+from ingest.adapters.write_path.sharded_publisher import MAX_WAITING_BYTES, RedisShard, ShardedPublisher
 from ingest.distributor.batcher import Batcher, PushWait, Write
 from ingest.distributor.ports import ReplicaSet
 from ingest.ingester.committer import Committer

@@ -23,10 +23,10 @@ import boto3  # noqa: F401 - loaded here for those whose blocks are in S3
 import django
 from setproctitle import setproctitle
 
-from ingest.profiles import kernel_cache
-from ingest.profiles.warm_up import warm_up_core_once
-from phlareweb.up import fork_server, loading
-from phlareweb.up.ending import run_and_end
+from ingest.jit import kernel_cache
+from ingest.jit.warm_up import warm_up_core_once
+from phlareweb.up import fork_server, preload
+from phlareweb.up.fork_exit import run_and_end
 from phlareweb.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
 from phlareweb.up.launch import die_with_parent
 
@@ -135,7 +135,7 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
     sys.argv = [*arguments]
     setproctitle(" ".join([sys.executable, *sys.argv]))  # finds its place by the environment it began with
     _have({"DJANGO_SETTINGS_MODULE": "phlareweb.settings", **environment})
-    loading.prepare(sys.argv[1:])
+    preload.prepare(sys.argv[1:])
     django.setup()
 
     from phlareweb.management.commands.up import Command  # it reads the settings

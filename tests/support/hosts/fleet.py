@@ -30,10 +30,10 @@ from pathlib import Path
 import boto3
 import redis
 
-from ingest.adapters.keys import ingester_status_key, read_queue, write_queue
-from ingest.adapters.ring_view import STATUS_TTL_SECONDS
-from ingest.adapters.status_publisher import PERIOD_SECONDS
-from ingest.profiles.units import parse_duration
+from ingest.adapters.cluster.ring_view import STATUS_TTL_SECONDS
+from ingest.adapters.cluster.status_publisher import PERIOD_SECONDS
+from ingest.adapters.redis.keys import ingester_status_key, read_queue, write_queue
+from ingest.text.units import parse_duration
 from phlareweb.up.redis_server import find_server
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
@@ -48,7 +48,7 @@ ZONES = dict(zip(INGESTERS, ("zone-a", "zone-b", "zone-c"), strict=True))
 HOSTS = ("redis", "data", "web", *INGESTERS, "clients")
 #: Each host's own disk, as its processes see it.
 _DISK = "/mnt"
-_KERNELS = ROOT / "ingest" / "profiles" / "__pycache__" / "kernels"
+_KERNELS = ROOT / "ingest" / "jit" / "__pycache__" / "kernels"
 _REDIS_PORT, _POSTGRESQL_PORT, _S3_PORT, _WEB_PORT = 6379, 5432, 9000, 4040
 START_SECONDS = 240.0
 

@@ -19,11 +19,11 @@ import pytest
 from django.conf import settings
 from django.test import Client, override_settings
 
-from ingest.adapters import tenant_records
-from ingest.adapters.block_cache import BlockCache
-from ingest.adapters.deletion_records import COMMIT_MS, new_deletion, save_deletion
-from ingest.adapters.storages_bucket import blocks_bucket
-from ingest.adapters.tenant_settings import TenantSettings
+from ingest.adapters.catalogue.deletion_records import COMMIT_MS, new_deletion, save_deletion
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.read_path.block_cache import BlockCache
+from ingest.adapters.tenants import tenant_records
+from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.administration.types import Actor
 from ingest.distributor.batcher import Batcher
 from ingest.distributor.ports import Batch, ReplicaSet
@@ -34,10 +34,10 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import Ack, AckCode
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.querier.asking import QuorumReadTracker
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
-from ingest.reading.answer import execute_read_ahead
+from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.reading.blocks import execute_on_blocks
+from ingest.reading.executor import execute_read_ahead
 from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, decode_request, encode_reply, encode_request
 from ingest.reading.slices import joined, sliced
 from ingest.storage.block.shipper import ship_block

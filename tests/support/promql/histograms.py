@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.histograms import CUSTOM, GAUGE, HEAD_NUMBERS, KEY_BASE, NO_HINT, RESET, Histograms
+from ingest.metrics.histograms import CUSTOM, GAUGE, HEAD_NUMBERS, KEY_BASE, NO_HINT, RESET, Histograms
 from ingest.promql.series import Series, Vector
 
 _HINTS = {"gauge": GAUGE, "reset": RESET, "not_reset": NO_HINT, "unknown": NO_HINT}
@@ -18,7 +18,7 @@ _HINTS = {"gauge": GAUGE, "reset": RESET, "not_reset": NO_HINT, "unknown": NO_HI
 
 @dataclass(frozen=True)
 class Histogram:
-    """One histogram; see :mod:`ingest.profiles.histograms`."""
+    """One histogram; see :mod:`ingest.metrics.histograms`."""
 
     schema: float = 0
     hint: float = NO_HINT

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.histograms import CUSTOM
+from ingest.metrics.histograms import CUSTOM
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, parse_selector
 from ingest.promql.evaluate import Range
 from ingest.promql.series import STALE, Labels, Series

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
-from ingest.querier.gather import FanoutResult, QueryFanout
+from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
-from ingest.reading.answer import answer
+from ingest.reading.executor import answer
 from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.reading.slices import joined, sliced
 from ingest.storage.block.meta import COMPACTED

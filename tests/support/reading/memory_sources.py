@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ingest.profiles.limits import Limits
-from ingest.querier.gather import QueryFanout
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
-from ingest.reading.answer import answer
+from ingest.reading.executor import answer
 from ingest.reading.messages import (
     BlockRef,
     ReadReply,

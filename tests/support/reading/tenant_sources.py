@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from ingest.profiles.limits import Limits
-from ingest.querier.gather import QueryFanout
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
 from ingest.querier.types import MissingSource

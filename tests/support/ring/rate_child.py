@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import redis
 
-from ingest.adapters.redis_limits import RedisLimits
+from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.rates import Lease, RateLimiter
 from ingest.profiles.limits import DEFAULT_LIMITS
 

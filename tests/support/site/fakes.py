@@ -10,25 +10,25 @@ from dataclasses import dataclass, field
 import numpy as np
 from google.protobuf.message import DecodeError
 
-from ingest.adapters.receiver_records import ReceiverInfo, ReceiverKind, ReceiverState
-from ingest.adapters.tenant_records import SettingsRevision, TenantRecords
-from ingest.adapters.tenant_settings import TenantSettings
-from ingest.adapters.webhook import DeliveryResult
+from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind, ReceiverState
+from ingest.adapters.alerting.webhook import DeliveryResult
+from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
+from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.documents import decode_document, encode_document
 from ingest.inbox.types import Cause, HourCount, LatestPush
 from ingest.inbox.types import Row as InboxRow
+from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.comparison.comparison import Comparison, compare
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
-from ingest.profiles.formats.sent_samples import SentSamples
 from ingest.profiles.labels.labels import prepare_series_labels, row_labels
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.sample_choice import ExemplarKind
+from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.truncation import truncate_nodes
 from ingest.querier.types import (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.administration.facts import HealthFacts
-from ingest.administration.verdict import judge
+from ingest.administration.health_status import judge
 from ring.core.hashring import Snapshot
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 

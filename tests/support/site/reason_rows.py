@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from django.contrib.auth.models import User
 
-from ingest.adapters.redis_memory import PUSHES_BELOW, RedisMemory
+from ingest.adapters.write_path.redis_memory import PUSHES_BELOW, RedisMemory
 from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.profiles.limits import HOUR_NS

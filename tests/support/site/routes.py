@@ -1,6 +1,6 @@
 """Every address of the site, and whom it answers while access control is on.
 
-A route without a row here fails ``tests/unit/phlareweb/test_every_route_says_whom_it_is_for.py``.
+A route without a row here fails ``tests/unit/phlareweb/test_route_audiences.py``.
 """
 
 from __future__ import annotations

@@ -11,15 +11,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ingest.adapters.block_cache import BlockCache
-from ingest.adapters.deletion_records import new_deletion
-from ingest.adapters.orm_catalogue import OrmCatalogue
-from ingest.adapters.orm_compaction import OrmCompaction
-from ingest.adapters.orm_retention import OrmRetention
-from ingest.adapters.orm_rollups import OrmRollupRetention, OrmRollups
+from ingest.adapters.catalogue.deletion_records import new_deletion
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
+from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.compaction.merger import BlockMerger
 from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
-from ingest.compaction.planning import Planner
+from ingest.compaction.planner import Planner
 from ingest.compaction.rollups import RollupBuilder, rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
 from ingest.ingester.committer import Committer
@@ -29,11 +29,11 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
-from ingest.querier.gather import QueryFanout
+from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.service import Querier
-from ingest.reading.answer import answer
 from ingest.reading.blocks import execute_on_blocks
+from ingest.reading.executor import answer
 from ingest.reading.messages import ReadReply, ReadRequest
 from ingest.reading.slices import joined, sliced
 from ingest.retention.service import Retention

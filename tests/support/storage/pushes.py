@@ -11,7 +11,7 @@ import numpy as np
 from ingest.profiles.labels.labels import row_labels
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.record.record import PushRecord
-from ingest.profiles.sample_choice import EVERY_SAMPLE, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, StackProfile
 from ingest.storage.head.head import Head
 from ingest.storage.parts.part import Part

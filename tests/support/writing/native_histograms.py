@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.histograms import CUSTOM, KEY_BASE, Histograms
+from ingest.metrics.histograms import CUSTOM, KEY_BASE, Histograms
 from ingest.storage.metrics.samples import Samples, merged_by_kind
 from tests.support.promql.histograms import Histogram, listed, table_of
 from tests.support.writing.remote_write import field, named, spelled, varint

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.distributor.deltas import TotalsUnavailableError
 from ingest.distributor.types import PushResult
-from ingest.profiles.formats.otlp.metrics import read_metrics
+from ingest.metrics.otlp.metrics import read_metrics
 from ingest.profiles.reasons import Reason
 from tests.support.formats.otlp.metrics import request
 from tests.support.promql.histograms import Histogram

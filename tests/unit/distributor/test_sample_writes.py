@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from ingest.distributor.types import PushResult
-from ingest.profiles.formats.sent_samples import STALE
+from ingest.metrics.sent_samples import STALE
 from ingest.profiles.reasons import Reason
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.stores import TENANT

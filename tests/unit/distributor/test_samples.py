@@ -8,13 +8,13 @@ from dataclasses import replace
 import pytest
 
 from ingest.distributor.batcher import PushWait, Write
-from ingest.distributor.known_metrics import IdentifiedSeries, MetricSeriesCache
+from ingest.distributor.ha_tracker import Replica
+from ingest.distributor.metric_series_cache import IdentifiedSeries, MetricSeriesCache
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
-from ingest.distributor.replicas import Replica
 from ingest.distributor.samples import MOST_EXEMPLARS_A_MINUTE
 from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
 from ingest.distributor.types import Outcome, PushResult
-from ingest.profiles.formats.remote_write import read_version_2
+from ingest.metrics.remote_write import read_version_2
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode

@@ -13,7 +13,7 @@ import pytest
 from ulid import ULID
 
 from ingest.importing.admission import NO_TIME, TOO_OLD, ImportPolicy
-from ingest.importing.finding import DiscoveredSources
+from ingest.importing.discovery import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
 from ingest.importing.source import UnreadableSourceError
 from ingest.importing.staging import MemoryLimits

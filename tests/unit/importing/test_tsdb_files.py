@@ -12,7 +12,7 @@ import pytest
 
 from ingest.importing.source import UnreadableSourceError
 from ingest.importing.tsdb_files import Chunks
-from ingest.profiles.formats.sent_histograms import checked
+from ingest.metrics.sent_histograms import checked
 from tests.support.promql.histograms import Histogram, listed
 from tests.support.promql.tsdb import crc32c
 from tests.support.writing.remote_write import varint

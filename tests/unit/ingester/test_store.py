@@ -14,8 +14,8 @@ from ingest.ingester.store import IngesterStore
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
-from ingest.profiles.sample_choice import SampleFilter
-from ingest.reading.answer import answer
+from ingest.profiles.sample_filter import SampleFilter
+from ingest.reading.executor import answer
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.storage.wal.format import SEGMENT_HEADER_BYTES
 from tests.soak.replay import MIB, Run, measure

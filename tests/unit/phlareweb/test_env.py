@@ -2,7 +2,7 @@
 
 import pytest
 
-from ingest.profiles.units import format_bytes, format_duration, parse_bytes, parse_duration
+from ingest.text.units import format_bytes, format_duration, parse_bytes, parse_duration
 from phlareweb.env import Environment, ProblemId
 
 MIB = 1 << 20

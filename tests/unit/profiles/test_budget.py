@@ -19,7 +19,7 @@ from ingest.profiles.budget import (
     check_json_values,
     check_response,
 )
-from ingest.profiles.formats.refused import ConversionError
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.gunzip import gunzip_bounded

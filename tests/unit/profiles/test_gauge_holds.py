@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ingest.profiles.direct import FastPathDecoder
+from ingest.profiles.fast_path import FastPathDecoder
 from ingest.profiles.gauges import hold_ends, process_of
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import numpy as np
 import pytest
 
-from ingest.profiles.histograms import KEY_BASE
+from ingest.metrics.histograms import KEY_BASE
 from ingest.profiles.labels.selector import Matcher
 from ingest.promql import histogram_math, series
 from ingest.promql.evaluate import Evaluator, Range

@@ -9,7 +9,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from ingest.profiles.cost_choice import CostFilter, CostView
+from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.querier.costs import CostQuery, CostReport, cost_report
 from ingest.querier.types import Selection, UnavailableError
 from ingest.reading.messages import ReadReply, ReadRequest

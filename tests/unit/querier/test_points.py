@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.sample_choice import EVERY_SAMPLE, ExemplarKind, SampleFilter
+from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.points import heatmap_floors
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries

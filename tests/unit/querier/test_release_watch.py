@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from ingest.profiles.chat_text import escape_for
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange, SideSize
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.release_watch import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
 from ingest.querier.releases import Release
 from ingest.querier.types import QueryResult, Selection, SourceReport
+from ingest.text.chat_text import escape_for
 
 NOW_MS = 1_800_000_000_000
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")

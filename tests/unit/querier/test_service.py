@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import DAY_NS, HOUR_NS, Limits
 from ingest.profiles.reasons import Reason
-from ingest.profiles.sample_choice import ExemplarKind
+from ingest.profiles.sample_filter import ExemplarKind
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources

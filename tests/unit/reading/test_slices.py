@@ -7,7 +7,7 @@ import pytest
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.reading import slices as read_slices
-from ingest.reading.answer import answer
+from ingest.reading.executor import answer
 from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest, distinct_labels
 from ingest.reading.samples import OF_SAMPLES
 from ingest.reading.slices import LIGHT_TIMES, SLICE_BLOCKS, SLICE_BYTES, joined, sliced

@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 import msgspec
 import numpy as np
 
-from ingest.profiles.chat_text import escape_for
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.series import STALE, QueryError, Series
 from ingest.promql.syntax import parse
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import CATCH_UP_MS, RetryLaterError, RuleState, States, Write, evaluate, lag_ms
 from ingest.rules.groups import parse_group
-from ingest.rules.notices import for_alertmanager, for_webhook
-from ingest.rules.telling import AlertOrigin
+from ingest.rules.notifier import AlertOrigin
+from ingest.rules.payloads import for_alertmanager, for_webhook
+from ingest.text.chat_text import escape_for
 
 MINUTE_MS = 60_000
 START_MS = 1_800_000_000_000

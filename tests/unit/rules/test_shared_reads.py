@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import numpy as np
 import pytest
 
-from ingest.profiles.histograms import HEAD_NUMBERS, Histograms
+from ingest.metrics.histograms import HEAD_NUMBERS, Histograms
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels, selector_text
 from ingest.promql.series import IndexedHistograms, Series, TooManySamplesError
 from ingest.rules.shared_reads import SharedReads

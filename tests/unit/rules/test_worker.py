@@ -15,7 +15,7 @@ from ingest.promql.evaluate import Range, Value
 from ingest.rules.alerts import Alert
 from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.groups import parse_group
-from ingest.rules.telling import AlertOrigin, PendingNotifications, Receiver
+from ingest.rules.notifier import AlertOrigin, PendingNotifications, Receiver
 from ingest.rules.worker import Claims, RuleWorker, StoredRuleGroup
 
 NOW_MS = 1_800_000_000_000

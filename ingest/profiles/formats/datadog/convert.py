@@ -9,9 +9,9 @@ from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.profiles import convert_file
 from ingest.profiles.formats.datadog.upload import DatadogUpload, read_upload
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE, IngestParameters
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits

@@ -19,9 +19,9 @@ from ingest.profiles.formats.datadog.label_frames import with_frames_as_labels
 from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
 from ingest.profiles.formats.datadog.short_threads import with_short_threads
 from ingest.profiles.formats.datadog.upload import DatadogUpload
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import SampleColumns

@@ -7,8 +7,8 @@ from typing import Final
 
 import numpy as np
 
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
-from ingest.profiles.formats.refused import ConversionError, malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.limits import Limits

@@ -19,12 +19,12 @@ from typing import Annotated, Final
 
 import msgspec
 
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, LABEL_SESSION_ID
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.repositories import LABEL_REPOSITORY, LABEL_REVISION
-from ingest.profiles.units import no_time, parse_time_ns
+from ingest.text.units import no_time, parse_time_ns
 
 _EVENT: Final = "event"
 _START, _END = ("start", "recording-start"), ("end", "recording-end")

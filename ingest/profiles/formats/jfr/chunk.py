@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.jfr import chunk_kernels as kernels
 from ingest.profiles.formats.jfr import number_kernels as number
 from ingest.profiles.formats.jfr.damage import damaged
@@ -27,7 +28,6 @@ from ingest.profiles.formats.jfr.header import ChunkExtent
 from ingest.profiles.formats.jfr.layouts import FieldBudget, JfrClass, LayoutError, Slot, SlotKind, Step, compile_class
 from ingest.profiles.formats.jfr.metadata import read_metadata
 from ingest.profiles.formats.jfr.texts import reference_at, text_at
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.stacks.columns import I64, U8
 
 #: Index of settings in the first column of the events, behind those of EVENT_TYPES.

@@ -26,6 +26,7 @@ from typing import Any
 
 import numpy as np
 
+from ingest.jit.decorators import checked_kernel, inlined_kernel, kernel
 from ingest.profiles.formats.jfr.layouts import ARRAY, BYTES, INTEGER, MAX_ARRAYS, STRING
 from ingest.profiles.formats.jfr.number_kernels import (
     BAD_ARRAY,
@@ -39,7 +40,6 @@ from ingest.profiles.formats.jfr.number_kernels import (
     read_number,
     skip_string,
 )
-from ingest.profiles.jit import checked_kernel, inlined_kernel, kernel
 from ingest.profiles.stacks.columns import I64, U8
 
 CHECKPOINT = 1

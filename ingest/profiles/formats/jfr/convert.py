@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.jfr.event_types import SAMPLE, ProfileKind
 from ingest.profiles.formats.jfr.labels_snapshot import LabelsSnapshot, read_labels
 from ingest.profiles.formats.jfr.profiles import LabelSets, Times, kinds_in, message_of
 from ingest.profiles.formats.jfr.recording import Recording, read_recording
 from ingest.profiles.formats.parameters import IngestParameters
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded

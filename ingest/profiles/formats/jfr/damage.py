@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.jfr import number_kernels as number
-from ingest.profiles.formats.refused import ConversionError, malformed
 
 _MESSAGES = {
     number.CUT_OFF: "a number or a string is cut off",

@@ -29,7 +29,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 
 _HEADER = struct.Struct(">4sHHQQQqqqqBBH")
 _MAGIC = b"FLR\0"

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ingest.profiles.formats.refused import ConversionError, malformed
+from ingest.profiles.formats.errors import ConversionError, malformed
 
 #: Contexts, labels of contexts and strings together. Agents have a handful; the reader is plain Python.
 MAX_ENTRIES = 100_000

@@ -11,12 +11,12 @@ from __future__ import annotations
 
 import numpy as np
 
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.jfr import metadata_kernels as kernels
 from ingest.profiles.formats.jfr import number_kernels as number
 from ingest.profiles.formats.jfr.damage import damaged
 from ingest.profiles.formats.jfr.layouts import Field, JfrClass
 from ingest.profiles.formats.jfr.texts import text_at
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.stacks.columns import U8
 
 _METADATA = 0

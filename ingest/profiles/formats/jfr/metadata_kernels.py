@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel
+from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64
 
 #: Statuses.

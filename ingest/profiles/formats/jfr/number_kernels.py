@@ -19,7 +19,7 @@ from typing import Any
 
 import numpy as np
 
-from ingest.profiles.jit import checked_kernel
+from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64, U8
 
 #: Statuses of reading; each is a way in which bytes can fail to be a recording.

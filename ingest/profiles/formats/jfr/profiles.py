@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.jfr.event_types import CPU, EVENT_TYPES, EventCondition, ProfileKind, ThreadState
 from ingest.profiles.formats.jfr.labels_snapshot import LabelsSnapshot
 from ingest.profiles.formats.jfr.recording import Recording
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of, used_of
-from ingest.profiles.formats.refused import ConversionError, malformed, too_large
 from ingest.profiles.pprof.message import (
     FunctionColumns,
     LocationColumns,

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 import numpy as np
 
+from ingest.profiles.formats.errors import malformed, too_large
 from ingest.profiles.formats.jfr.chunk import SETTING, ChunkColumns, read_chunk
 from ingest.profiles.formats.jfr.event_types import (
     CPU_TIME_SAMPLE,
@@ -31,7 +32,6 @@ from ingest.profiles.formats.jfr.header import chunks_of
 from ingest.profiles.formats.jfr.number_kernels import INT, LATIN1, REFERENCE, UTF8, UTF16
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of
 from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE_SETTINGS, WALL_INTERVAL, ProfilerRun
-from ingest.profiles.formats.refused import malformed, too_large
 from ingest.profiles.stacks.columns import I64
 
 #: A location is its function and its line in one number.

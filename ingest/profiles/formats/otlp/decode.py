@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
 from ingest.profiles.formats.otlp.revision import TOO_OLD, RevisionSamples
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.pprof.varint_kernels import FIXED64, LOW, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U8

@@ -27,8 +27,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.message_fields import Fields
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64

@@ -11,9 +11,9 @@ from itertools import pairwise
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.refused import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.formats.v8.tree import MICROSECOND_NS, CallFrame, Node, add_samples, places_of

@@ -12,7 +12,7 @@ from itertools import accumulate, pairwise
 
 import msgspec
 
-from ingest.profiles.formats.refused import malformed
+from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
 

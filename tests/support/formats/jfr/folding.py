@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.parameters import IngestParameters, parse_parameters
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 

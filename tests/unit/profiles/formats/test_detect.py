@@ -10,8 +10,8 @@ import struct
 import pytest
 
 from ingest.profiles.formats.detect import FileFormat, detect
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.hints import ImportHints
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.reasons import Reason
 from tests.support.formats.importing import HINTS, NOW_NS, imported, only, refused

@@ -14,9 +14,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
-from ingest.profiles.formats.refused import ConversionError
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.importing import only, refused

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.native_frames import name_frames_of_locations, name_frames_of_names
-from ingest.profiles.stacks.places import CodeAddress, NativeFrame
 from ingest.profiles.stacks.projection import project_by_name
 from ingest.profiles.stacks.symbols import merge_profiles
 from tests.support.profiles.stack_model import Location, build_profile, plain, read_profile, with_build_id

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.sample_choice import SampleFilter
+from ingest.profiles.sample_filter import SampleFilter
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head

@@ -1,0 +1,155 @@
+"""Keeps one process of Alertmanager running for each tenant that has a configuration.
+
+A process of its own keeps a tenant's silences, templates and receivers apart from those of others without any help.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from ingest.adapters.alerting import alertmanager_records as records
+from ingest.adapters.alerting.alertmanager_client import environment, request, write_config
+from ingest.adapters.alerting.alertmanager_log import AlertmanagerLog
+from ingest.alertmanager.config import CONFIG_FILE, InvalidConfigError
+from ingest.alertmanager.deliveries import DeliveryFailure
+from ingest.querier.types import UnavailableError
+from ingest.storage.files.fs import escape_component
+
+log = structlog.get_logger(__name__)
+
+#: Time until what failed for a tenant is tried again.
+_PAUSE_SECONDS: Final = 5.0
+_STOP_SECONDS: Final = 5.0
+#: How often silences and sent notifications are written to the disk: what a crash loses.
+_SAVED_EVERY: Final = "15s"
+
+
+@dataclass(slots=True)
+class _Running:
+    process: subprocess.Popen[bytes]
+    address: str
+    log: AlertmanagerLog
+    digest: str = ""  #: of the configuration that it is known to have
+
+
+class Alertmanagers:
+    """The processes of all tenants. For one thread, which lives as long as they do."""
+
+    def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str) -> None:
+        """``command`` starts the program; all listen at ``host``, and link to ``site_url`` in their messages."""
+        self._command = command
+        self._folder = folder
+        self._host = host
+        self._site_url = site_url
+        self._running: dict[str, _Running] = {}
+        self._paused: dict[str, float] = {}
+
+    def adjust(self) -> None:
+        """Start, reload and stop processes until they are what the database says. Raises UnavailableError."""
+        states = records.states()
+        for tenant in self._running.keys() - states.keys():
+            _stop([self._running.pop(tenant).process])
+            shutil.rmtree(self._folder_of(tenant), ignore_errors=True)
+        for tenant, state in states.items():
+            if time.monotonic() >= self._paused.get(tenant, 0):
+                try:
+                    self._adjust(tenant, state)
+                except (InvalidConfigError, OSError) as error:
+                    log.error("alertmanager_failed", tenant=tenant, problem=str(error))
+                    self._paused[tenant] = time.monotonic() + _PAUSE_SECONDS
+
+    def failures(self) -> Mapping[str, Sequence[DeliveryFailure]]:
+        """Return the integrations whose last notification failed, of the tenants that have any."""
+        return {tenant: found for tenant, one in self._running.items() if (found := one.log.failures())}
+
+    def stop(self) -> None:
+        """End all processes, which save their silences."""
+        _stop([one.process for one in self._running.values()])
+        with suppress(UnavailableError):
+            for tenant in self._running:
+                records.note_running(tenant, "", "")
+
+    def _adjust(self, tenant: str, state: records.AlertmanagerState) -> None:
+        running = self._running.get(tenant)
+        if running is not None and running.process.poll() is not None:
+            del self._running[tenant]
+            records.note_running(tenant, "", "")
+            raise OSError(f"the process ended with status {running.process.returncode}")
+        if running is None:
+            self._start(tenant)
+        elif running.digest != state.digest:
+            self._reload(tenant, running)
+        elif (state.running, state.address) != (running.digest, running.address):
+            records.note_running(tenant, running.digest, running.address)
+
+    def _start(self, tenant: str) -> None:
+        folder, config = self._folder_of(tenant), records.config_of(tenant)
+        if config is None:
+            return
+        write_config(config, folder / "config")
+        # The secret prefix keeps other clients from the API, above all the webhooks of other tenants.
+        listen, prefix = _free_address(self._host), f"/{secrets.token_hex(16)}"
+        options = {
+            "config.file": folder / "config" / CONFIG_FILE,
+            "storage.path": folder / "data",
+            "data.maintenance-interval": _SAVED_EVERY,
+            "web.listen-address": listen,
+            "web.route-prefix": prefix,
+            "web.external-url": self._site_url,
+            "cluster.listen-address": "",
+            "log.level": "debug",
+            "log.format": "json",
+        }
+        command = [*self._command, *(f"--{name}={value}" for name, value in options.items())]
+        process = subprocess.Popen(command, env=environment(folder), stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        assert process.stderr is not None
+        self._running[tenant] = _Running(process, f"http://{listen}{prefix}", AlertmanagerLog(tenant, process.stderr))
+        log.info("alertmanager_started", tenant=tenant, pid=process.pid)
+
+    def _reload(self, tenant: str, running: _Running) -> None:
+        config = records.config_of(tenant)
+        try:
+            if config is None or request(running.address, "GET", "/-/ready").status != 200:
+                return
+            write_config(config, self._folder_of(tenant) / "config")
+            running.log.reset()
+            reply = request(running.address, "POST", "/-/reload")
+        except UnavailableError:  # it does not listen yet
+            return
+        if reply.status != 200:
+            raise InvalidConfigError(reply.body.decode(errors="replace").strip())
+        running.digest = config.digest
+        records.note_running(tenant, running.digest, running.address)
+
+    def _folder_of(self, tenant: str) -> Path:
+        return self._folder / "tenants" / escape_component(tenant)
+
+
+def _free_address(host: str) -> str:
+    """Return the host with a port that is free now. Raises OSError."""
+    with socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET) as server:
+        port = server.getsockname()[1]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _stop(processes: Sequence[subprocess.Popen[bytes]]) -> None:
+    for process in processes:
+        process.terminate()
+    until = time.monotonic() + _STOP_SECONDS
+    for process in processes:
+        try:
+            process.wait(max(0.0, until - time.monotonic()))
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()

@@ -1,0 +1,75 @@
+"""The configurations of tenants' Alertmanagers in the relational database, and where these listen.
+
+Everything raises UnavailableError while the database is away.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import msgspec
+from django.db import transaction
+
+from ingest.access.types import AccessAction
+from ingest.adapters.db.database import database
+from ingest.adapters.db.orm_audit import record_access
+from ingest.administration.types import Actor
+from ingest.alertmanager.config import AlertmanagerConfig, InvalidConfigError
+from ingest.models import AlertmanagerRecord
+from ingest.querier.types import UnavailableError
+
+#: Each is a process.
+MAX_ALERTMANAGERS: Final = 100
+
+
+class AlertmanagerState(NamedTuple):
+    """State of a tenant's Alertmanager."""
+
+    digest: str  #: of the configuration that it should have
+    running: str  #: of the one that it has
+    address: str  #: empty while it does not run
+
+
+def states() -> Mapping[str, AlertmanagerState]:
+    """Return the state of each tenant that has a configuration."""
+    with database(UnavailableError):
+        rows = AlertmanagerRecord.objects.values_list("tenant", *AlertmanagerState._fields)
+        return {tenant: AlertmanagerState(*state) for tenant, *state in rows}
+
+
+def state_of(tenant: str) -> AlertmanagerState | None:
+    """Return the state of one tenant; None without a configuration."""
+    with database(UnavailableError):
+        row = AlertmanagerRecord.objects.filter(tenant=tenant).values_list(*AlertmanagerState._fields).first()
+    return None if row is None else AlertmanagerState(*row)
+
+
+def config_of(tenant: str) -> AlertmanagerConfig | None:
+    """Return the configuration of a tenant, if it has one."""
+    with database(UnavailableError):
+        text = AlertmanagerRecord.objects.filter(tenant=tenant).values_list("config", flat=True).first()
+    return None if text is None else msgspec.json.decode(text, type=AlertmanagerConfig)
+
+
+def save_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
+    """Set the configuration of a tenant. Raises InvalidConfigError."""
+    columns = {"config": msgspec.json.encode(config).decode(), "digest": config.digest}
+    with database(UnavailableError), transaction.atomic():
+        AlertmanagerRecord.objects.update_or_create(tenant=tenant, defaults=columns)
+        if AlertmanagerRecord.objects.count() > MAX_ALERTMANAGERS:
+            raise InvalidConfigError(f"{MAX_ALERTMANAGERS} tenants have an Alertmanager already, which is the limit.")
+        record_access(actor, AccessAction.CHANGE_RULES, tenant, "the configuration of Alertmanager")
+
+
+def delete_config(tenant: str, actor: Actor) -> None:
+    """Delete the configuration of a tenant, if it has one."""
+    with database(UnavailableError), transaction.atomic():
+        if AlertmanagerRecord.objects.filter(tenant=tenant).delete()[0]:
+            record_access(actor, AccessAction.CHANGE_RULES, tenant, "deleted the configuration of Alertmanager")
+
+
+def note_running(tenant: str, digest: str, address: str) -> None:
+    """Store with which configuration a tenant's Alertmanager runs, and where; both are empty once it has ended."""
+    with database(UnavailableError):
+        AlertmanagerRecord.objects.filter(tenant=tenant).update(running=digest, address=address)

@@ -1,0 +1,62 @@
+"""What there is to say to tenants, and what was put aside, in the database. All functions raise UnavailableError."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from django.db.models import Max
+
+from ingest.adapters.db.database import database
+from ingest.attention.findings import Dismissal, Finding
+from ingest.attention.watch import AttentionState
+from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
+from ingest.querier.types import UnavailableError
+
+#: Longer than anything is told: what was put aside before is forgotten.
+_KEPT_MS: Final = 90 * 86_400_000
+_state = msgspec.msgpack.Decoder(AttentionState)
+
+
+def stored_since(since_ms: int) -> dict[str, int]:
+    """Return the time of the newest stored profile by tenant, of those that have one since a time."""
+    with database(UnavailableError):
+        rows = BlockRecord.objects.filter(max_time_ns__gte=since_ms * 1_000_000).order_by().values_list("tenant")
+        return {tenant: last_ns // 1_000_000 for tenant, last_ns in rows.annotate(Max("max_time_ns"))}
+
+
+def read_state(tenant: str) -> AttentionState:
+    """Return what the last look found; nothing yet if an earlier version wrote it otherwise."""
+    with database(UnavailableError):
+        row = AttentionRecord.objects.filter(tenant=tenant).first()
+    try:
+        return AttentionState() if row is None else _state.decode(bytes(row.state))
+    except msgspec.MsgspecError:
+        return AttentionState()
+
+
+def write_state(tenant: str, state: AttentionState) -> None:
+    """Keep what a look found."""
+    with database(UnavailableError):
+        AttentionRecord.objects.update_or_create(tenant=tenant, defaults={"state": msgspec.msgpack.encode(state)})
+
+
+def aside(tenant: str, person: str) -> list[Dismissal]:
+    """Return what a person does not want to see, and what nobody does."""
+    with database(UnavailableError):
+        rows = PutAsideRecord.objects.filter(tenant=tenant, person__in=["", person])
+        return [Dismissal(row.finding, row.size, row.at_ms) for row in rows]
+
+
+def dismiss(tenant: str, person: str, finding: Finding, now_ms: int) -> None:
+    """Hide a finding from a person, or from everybody."""
+    with database(UnavailableError):
+        PutAsideRecord.objects.filter(at_ms__lt=now_ms - _KEPT_MS).delete()
+        seen = {"size": finding.size, "at_ms": now_ms}
+        PutAsideRecord.objects.update_or_create(tenant=tenant, person=person, finding=finding.id, defaults=seen)
+
+
+def take_back(tenant: str, persons: list[str], finding: str) -> None:
+    """Show a finding again to a person, or to everybody."""
+    with database(UnavailableError):
+        PutAsideRecord.objects.filter(tenant=tenant, person__in=persons, finding=finding).delete()

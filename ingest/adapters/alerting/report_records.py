@@ -1,0 +1,28 @@
+"""Which weeks were told, in the database: Redis may lose everything in a restart."""
+
+from __future__ import annotations
+
+from ingest.adapters.db.database import database
+from ingest.models import WeeklyReportRecord
+from ingest.querier.types import UnavailableError
+
+
+class OrmLedger:
+    """See :class:`ingest.reports.weekly.Ledger`."""
+
+    def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
+        """Reserve a week by one update, which succeeds for one of several workers."""
+        with database(UnavailableError):
+            row, _ = WeeklyReportRecord.objects.get_or_create(tenant=tenant)
+            if row.told_until_ms >= week_end_ms:  # as it nearly always is, which needs no write
+                return False
+            free = WeeklyReportRecord.objects.filter(
+                tenant=tenant, told_until_ms__lt=week_end_ms, claimed_until_ms__lte=now_ms
+            )
+            return bool(free.update(claimed_until_ms=until_ms))
+
+    def settle(self, tenant: str, week_end_ms: int) -> None:
+        """Store that a week was told."""
+        with database(UnavailableError):
+            earlier = WeeklyReportRecord.objects.filter(tenant=tenant, told_until_ms__lt=week_end_ms)
+            earlier.update(told_until_ms=week_end_ms, claimed_until_ms=0)

@@ -1,0 +1,115 @@
+"""Keeps the list of damaged blocks current: finds missing files, and notices repairs."""
+
+from __future__ import annotations
+
+import tempfile
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import redis
+
+from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
+from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.unreadable_blocks import clear_unreadable, note_unreadable, readable_rows, unreadable
+from ingest.compaction.plan import JobState
+from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord
+from ingest.retention.plan import BlockState
+from ingest.storage.block.errors import BlockDamagedError
+from ingest.storage.block.meta import META_FILE, BlockMeta
+from ingest.storage.block.reader import Block
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.verification.check_block import check_block
+
+#: Average rate at which blocks that are still damaged are downloaded again, to bound the cost of a long outage.
+_RECHECK_BYTES_PER_SECOND: Final = 1 << 20
+
+
+class DamageMonitor:
+    """All methods raise BucketError, redis.RedisError and django.db.DatabaseError."""
+
+    def __init__(self, bucket: Bucket, client: redis.Redis, clock_seconds: Callable[[], float]) -> None:
+        self._bucket = bucket
+        self._client = client
+        self._clock_seconds = clock_seconds
+        self._due_seconds: dict[str, float] = {}  #: by ULID: when a block that is still damaged is read again
+        self._checked_jobs: set[int] = set()
+
+    def recheck(self) -> bool:
+        """Verify the listed blocks and those that compaction has quarantined; return whether any were listed.
+
+        For one thread.
+        """
+        damaged = unreadable(self._client)
+        due_seconds = {one.ulid: self._due_seconds.get(one.ulid, 0.0) for one in damaged}
+        self._due_seconds = due_seconds
+        for block in damaged:
+            reason = block.reason
+            if self._clock_seconds() >= due_seconds[block.ulid]:
+                reason, read_bytes = self._verify(block.folder)
+                due_seconds[block.ulid] = self._clock_seconds() + len(damaged) * read_bytes / _RECHECK_BYTES_PER_SECOND
+            is_unlisted = block.name != block.ulid
+            if is_unlisted and not self._bucket.exists(f"{block.folder}/{META_FILE}"):
+                reason = ""  # it was set aside
+            if reason:
+                note_unreadable(self._client, [f"{block.name} {reason}"])  # before the note expires
+            else:
+                if is_unlisted:
+                    add_unlisted(self._bucket, OrmCatalogue())
+                clear_unreadable(self._client, block.ulid)
+        jobs = dict(CompactionJob.objects.filter(state=JobState.ASIDE).values_list("id", "sources"))
+        suspects = [sources[0] for job, sources in jobs.items() if len(sources) == 1 and job not in self._checked_jobs]
+        for row in readable_rows(suspects):
+            if reason := self._verify(f"{row.prefix}/{row.ulid}")[0]:
+                note_unreadable(self._client, [f"{row.ulid} {reason}"])
+        self._checked_jobs = set(jobs)
+        return bool(damaged)
+
+    def scan(self) -> None:
+        """List the blocks that lack files, or whose damaged ``meta.json`` keeps them out of the catalogue.
+
+        Costs one listing of the bucket; only suspects are read.
+        """
+        names: dict[str, set[str]] = defaultdict(set)
+        for key in self._bucket.list(""):
+            folder, _, name = key.rpartition("/")
+            names[folder].add(name)
+        notes = []
+        profiles = BlockRecord.objects.values_list("prefix", "ulid", "state", "objects_count")
+        metrics = MetricBlockRecord.objects.values_list("prefix", "ulid", "state")
+        for prefix, ulid, state, objects in [*profiles, *((*row, 2) for row in metrics)]:
+            found = names.pop(f"{prefix}/{ulid}", ())
+            if state == BlockState.KEPT and len(found) < objects and (reason := self._verify(f"{prefix}/{ulid}")[0]):
+                notes.append(f"{ulid} {reason}")
+        for folder in (folder for folder, found in names.items() if META_FILE in found):
+            try:
+                self._meta(folder)
+            except ObjectNotFoundError:
+                continue
+            except BlockDamagedError as error:
+                notes.append(f"{folder} {error}")
+        if notes:
+            note_unreadable(self._client, notes)
+
+    def _meta(self, folder: str) -> BlockMeta:
+        return BlockMeta.from_json(self._bucket.get(f"{folder}/{META_FILE}"), folder.rpartition("/")[2])
+
+    def _verify(self, folder: str) -> tuple[str, int]:
+        """Return what is wrong with a block (empty if nothing is) and the number of bytes that were downloaded."""
+        read_bytes = 0
+        try:
+            meta = self._meta(folder)
+            with tempfile.TemporaryDirectory(prefix="phlare-verify-") as scratch:
+                copy = Path(scratch) / meta.ulid
+                copy.mkdir()
+                for name in (*(file.path for file in meta.files), META_FILE):
+                    self._bucket.download(f"{folder}/{name}", copy / name)
+                    read_bytes += (copy / name).stat().st_size
+                check_block(Block.open(copy))
+        except ObjectNotFoundError as error:
+            return f"{error.key} is not in the bucket", read_bytes
+        except BlockDamagedError as error:
+            return str(error), read_bytes
+        return "", read_bytes

@@ -1,0 +1,103 @@
+"""Copies the database while other processes use it, and replaces it by a copy."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from django.db import connection
+from django.db.migrations.recorder import MigrationRecorder
+from django.db.models import Sum
+
+from ingest.adapters.catalogue import postgresql_programs
+from ingest.adapters.catalogue.identity_records import has_data
+from ingest.adapters.db.database import database
+from ingest.backup.errors import BackupError
+from ingest.backup.folder import DATABASE_FILES
+from ingest.models import BlockRecord, MetricBlockRecord
+from ingest.retention.plan import BlockState
+
+#: Queries read blocks in these states, or may read them again.
+_READABLE: Final = (BlockState.KEPT, BlockState.MARKED)
+_SQLITE_SUFFIXES: Final = ("", "-wal", "-shm")
+
+
+class DatabaseCopy:
+    """The database of this process as the source of a backup and the target of a restore."""
+
+    def __init__(self) -> None:
+        self.kind = connection.vendor
+
+    def copy(self, target: Path) -> None:
+        """Write a consistent snapshot to a new file, and check that it can be read."""
+        if self.kind == "sqlite":
+            with database(BackupError), connection.cursor() as cursor:
+                cursor.execute("VACUUM INTO %s", [str(target)])
+            self.check_copy(target)
+        else:
+            postgresql_programs.dump(target)
+
+    def check_copy(self, source: Path) -> None:
+        """Raise BackupError unless the copy can be read here."""
+        if self.kind != "sqlite":
+            postgresql_programs.check_dump(source)
+            return
+        try:
+            with closing(sqlite3.connect(f"{source.absolute().as_uri()}?immutable=1", uri=True)) as copy:
+                [found] = copy.execute("PRAGMA integrity_check(1)").fetchone()
+                copy.execute(f"SELECT count(*) FROM {BlockRecord._meta.db_table}")
+        except sqlite3.DatabaseError as error:
+            found = str(error)
+        if found != "ok":
+            raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
+
+    def quarantine(self, folder: Path) -> None:
+        """Save the current content in a new folder. SQLite's files are moved, so they may be damaged."""
+        if self.kind == "sqlite":
+            connection.close()
+            for path in filter(Path.exists, _sqlite_files()):
+                folder.mkdir(mode=0o700, exist_ok=True)
+                shutil.move(path, folder / path.name)
+        elif not self.is_empty():
+            folder.mkdir(mode=0o700)
+            postgresql_programs.dump(folder / DATABASE_FILES[self.kind])
+
+    def restore(self, source: Path) -> None:
+        """Replace everything. No other process may use the database."""
+        if self.kind == "sqlite":
+            connection.close()
+            file, *logs = _sqlite_files()
+            for path in logs:
+                path.unlink(missing_ok=True)
+            shutil.copyfile(source, file)
+        else:
+            # Also the tables of later migrations, which the dump does not replace.
+            tables = [*connection.introspection.django_table_names(), MigrationRecorder.Migration._meta.db_table]
+            postgresql_programs.restore(source, tables)
+
+    def blocks(self) -> Mapping[str, bool]:
+        """Return the folder of every block in the catalogue, and whether queries may read it."""
+        with database(BackupError):
+            return {
+                f"{prefix}/{ulid}": state in _READABLE
+                for records in (BlockRecord, MetricBlockRecord)
+                for prefix, ulid, state in records.objects.values_list("prefix", "ulid", "state")
+            }
+
+    def stored_profiles(self) -> int:
+        """Return the number of profiles in the readable blocks."""
+        with database(BackupError):
+            return BlockRecord.objects.filter(state__in=_READABLE).aggregate(sum=Sum("profiles"))["sum"] or 0
+
+    def is_empty(self) -> bool:
+        """Return whether replacing the database loses nothing."""
+        with database(BackupError):
+            return not has_data()
+
+
+def _sqlite_files() -> list[Path]:
+    return [Path(connection.settings_dict["NAME"] + suffix) for suffix in _SQLITE_SUFFIXES]

@@ -1,0 +1,157 @@
+"""Reads and writes the identities of the database and the bucket.
+
+All functions raise django.db.DatabaseError, and BucketError if they take a bucket.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Sequence
+from dataclasses import fields
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from django.contrib.auth import get_user_model
+from django.core.files.storage import storages
+from django.db import DatabaseError, connection
+from django.db.models import F
+
+from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
+from ingest.adapters.db.database import database
+from ingest.administration.identity import IDENTITY_KEY, BucketIdentity, DatabaseIdentity, Incident, Pairing
+from ingest.models import ApiToken, BlockRecord, InstallationRecord, MetricBlockRecord, RuleGroup, Tenant
+from ingest.retention.plan import BlockState
+from ingest.storage.files.bucket import Bucket, LocalBucket
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
+
+_ROW_ID: Final = 1
+_DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import: preparing a type is not thread-safe
+#: How many of the newest blocks of each kind are looked up in a bucket that has no identity.
+_SAMPLED_BLOCKS: Final = 10
+
+
+def read_pairing(bucket: Bucket) -> Pairing:
+    """Return both identities."""
+    try:
+        stored = _decode(bucket.get(IDENTITY_KEY))
+    except ValueError:
+        return Pairing(database_identity(), None, lacks_blocks=True)
+    except (ObjectNotFoundError, AccessDeniedError) as error:
+        own = database_identity()
+        if not own.bucket_id:  # S3 reports a missing object as forbidden if the client may not list the bucket
+            return Pairing(own, None, _lacks_blocks(bucket))
+        if isinstance(error, AccessDeniedError):
+            raise
+        # Another process may have paired the two since the first read.
+        return read_pairing(bucket) if bucket.exists(IDENTITY_KEY) else Pairing(own, None)
+    return Pairing(database_identity(), stored)
+
+
+def bucket_identity(bucket: Bucket) -> BucketIdentity | None:
+    """Return the identity of the bucket without using the database; None if it is missing or damaged."""
+    try:
+        return _decode(bucket.get(IDENTITY_KEY))
+    except (ObjectNotFoundError, ValueError):
+        return None
+
+
+def database_identity() -> DatabaseIdentity:
+    """Return the identity of the database; an empty one if it has none or is not migrated yet."""
+    try:
+        row = InstallationRecord.objects.values(*(field.name for field in fields(DatabaseIdentity))).first()
+    except DatabaseError:
+        if is_migrated():
+            raise
+        return DatabaseIdentity()
+    return DatabaseIdentity(**row) if row else DatabaseIdentity()
+
+
+def is_migrated() -> bool:
+    """Return whether the database has the table for its identity."""
+    return InstallationRecord._meta.db_table in connection.introspection.table_names()
+
+
+def has_data() -> bool:
+    """Return whether the database has blocks, tenants, tokens, rules or users."""
+    tables = connection.introspection.table_names()
+    models = (BlockRecord, MetricBlockRecord, Tenant, ApiToken, RuleGroup, get_user_model())
+    return any(model._meta.db_table in tables and model.objects.exists() for model in models)
+
+
+def new_id() -> str:
+    """Return a random id for a database or a bucket."""
+    return uuid.uuid4().hex
+
+
+def update_database_identity(**changes: object) -> None:
+    """Change columns of the identity row. A database without one gets a new id first."""
+    InstallationRecord.objects.get_or_create(id=_ROW_ID, defaults={"database_id": new_id()})
+    if changes:
+        InstallationRecord.objects.update(**changes)
+
+
+def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
+    """Replace the identity object."""
+    bucket.put(IDENTITY_KEY, msgspec.json.encode(identity))
+
+
+def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
+    """Make every existing copy of the database recognizable as an older one. Pairs the two if they are not paired yet.
+
+    The bucket then belongs to this database, so the caller must have checked the pairing. ``bucket_id`` gives the
+    bucket another id. Its first id is that of its first database, so that concurrent processes agree on it.
+    """
+    update_database_identity(sequence=F("sequence") + 1)
+    own = database_identity()
+    bucket_id = bucket_id or own.bucket_id or own.database_id
+    write_bucket_identity(bucket, BucketIdentity(bucket_id, own.database_id, own.sequence))
+    if own.bucket_id != bucket_id:
+        update_database_identity(bucket_id=bucket_id)
+
+
+def worker_variables() -> Sequence[str]:
+    """Return the names of the variables that the last worker was started with."""
+    names = InstallationRecord.objects.values_list("worker_variables", flat=True).first() if is_migrated() else None
+    return names or ()
+
+
+def upload_bucket() -> Bucket:
+    """Return the bucket for uploads of new data."""
+    bucket = blocks_bucket()
+    return _MountedBucket(Path(storages[BLOCKS_ALIAS].location)) if isinstance(bucket, LocalBucket) else bucket
+
+
+class _MountedBucket(LocalBucket):
+    """A bucket folder that rejects writes while its identity object is missing.
+
+    Writing would create the folder again below the mount point. The blocks would be lost when the volume returns.
+    """
+
+    def put(self, key: str, source: bytes | Path) -> int:
+        """Store an object. Raises BucketError."""
+        if not self.exists(IDENTITY_KEY):
+            with database(lambda message: BucketError(message, transient=True)):
+                is_paired = bool(database_identity().bucket_id)
+            if is_paired and not self.exists(IDENTITY_KEY):  # a worker may have paired the two in between
+                raise BucketError(Incident.BUCKET_MISSING.message, transient=True)
+        return super().put(key, source)
+
+
+def _decode(content: bytes) -> BucketIdentity:
+    try:
+        return _DECODER.decode(content)
+    except msgspec.DecodeError as error:
+        raise ValueError(str(error)) from error
+
+
+def _lacks_blocks(bucket: Bucket) -> bool:
+    """Return whether the catalogue has blocks and the bucket has none of the newest."""
+    newest = [
+        f"{prefix}/{ulid}/meta.json"
+        for records in (BlockRecord, MetricBlockRecord)
+        for prefix, ulid in records.objects.filter(state=BlockState.KEPT).values_list("prefix", "ulid")[
+            :_SAMPLED_BLOCKS
+        ]
+    ]
+    return bool(newest) and not any(map(bucket.exists, newest))

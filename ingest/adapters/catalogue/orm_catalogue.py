@@ -1,0 +1,166 @@
+"""The catalogue of blocks in the relational database."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import Any
+
+from django.db import DatabaseError
+from django.db.models import Count, Max, Min, Sum
+
+from ingest.adapters.catalogue.deletion_records import deletions_in, look_again
+from ingest.adapters.catalogue.orm_metrics import add_metric_blocks
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.db.database import give_back, renew, rows_of
+from ingest.models import BlockRecord
+from ingest.querier.ports import BlockTotals
+from ingest.querier.types import UnavailableError
+from ingest.reading.messages import BlockRef
+from ingest.retention.plan import BlockState
+from ingest.storage.block.meta import BlockMeta
+from ingest.storage.files.errors import StorageError
+from ingest.storage.parts.deletions import Deletion
+
+_IN_RANGE = f"FROM {BlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s"
+_IS_KEPT = f"state = '{BlockState.KEPT}'"
+_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level {_IN_RANGE} AND {_IS_KEPT} ORDER BY ulid"
+_SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_KEPT}) AND is_superseded AND level = 1"
+
+
+class CatalogueUnavailableError(StorageError):
+    """The catalogue could not be written now."""
+
+
+class OrmCatalogue:
+    """Reads and writes :class:`ingest.models.BlockRecord`. Safe to use from long-lived threads."""
+
+    def add(self, meta: Mapping[str, Any], prefix: str) -> None:
+        """Make a block visible to queriers, see :meth:`add_all`."""
+        self.add_all([(meta, prefix)])
+
+    def add_all(self, metas: Sequence[tuple[Mapping[str, Any], str]]) -> None:
+        """Make blocks visible to queriers, each with its prefix, in one transaction. Adding one that is there already
+        changes nothing: not even one that is on its way out of the bucket, which is not to come back.
+        """
+        every = [(BlockMeta.from_json(json.dumps(meta).encode(), str(meta["ulid"])), prefix) for meta, prefix in metas]
+        blocks = [one for one in every if not one[0].is_of_samples]
+        try:
+            renew()
+            metrics = [one for one in every if one[0].is_of_samples]
+            add_metric_blocks(metrics)
+            known = BlockRecord.objects.filter(ulid__in=[block.ulid for block, _ in blocks])
+            known_ulids = set(known.values_list("ulid", flat=True))
+            new = [(block, prefix) for block, prefix in blocks if block.ulid not in known_ulids]
+            rows = [BlockRecord(ulid=block.ulid, **block_columns(block, prefix)) for block, prefix in new]
+            BlockRecord.objects.bulk_create(rows, ignore_conflicts=True)  # a rebuild may add them at the same time
+            look_again([(block.tenant, block.min_time_ns, block.max_time_ns + 1) for block, _ in (*new, *metrics)])
+        except DatabaseError as error:
+            raise CatalogueUnavailableError(f"the catalogue cannot be written: {error}") from error
+        finally:
+            give_back()
+
+    def put_all(self, blocks: Sequence[tuple[BlockMeta, str]], is_superseded: bool = False) -> None:
+        """Write exactly what the metas of blocks say, each with its prefix.
+
+        Those without a row become visible, or are superseded from now on; all others stay in the state they are in.
+        """
+        state: dict[str, Any] = {}
+        if is_superseded:
+            since_ms = database_now_ns() // 1_000_000
+            state = {"state": BlockState.SUPERSEDED, "state_since_ms": since_ms, "is_superseded": True}
+        rows = [BlockRecord(ulid=block.ulid, **block_columns(block, prefix), **state) for block, prefix in blocks]
+        if rows:
+            columns = list(block_columns(*blocks[0]))
+            BlockRecord.objects.bulk_create(rows, update_conflicts=True, unique_fields=["ulid"], update_fields=columns)
+
+    def visible_sources(self) -> set[str]:
+        """Return the ULIDs of ingesters' blocks that queries see."""
+        return set(BlockRecord.objects.filter(level=1, state=BlockState.KEPT).values_list("ulid", flat=True))
+
+    def remove(self, ulid: str) -> None:
+        """Make a block invisible."""
+        BlockRecord.objects.filter(ulid=ulid).delete()
+
+    def everything(self) -> Sequence[tuple[str, str]]:
+        """Return (ulid, prefix) of every block that the bucket should have and go on having."""
+        rows = BlockRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED])
+        return list(rows.order_by("ulid").values_list("ulid", "prefix"))
+
+    def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``.
+
+        Raises UnavailableError when the catalogue cannot be read: an answer without it could miss blocks in silence.
+        """
+        with _reading():
+            rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
+        return [
+            BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "")
+            for ulid, prefix, size_bytes, owner, level in rows
+        ]
+
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+        """Return the ULIDs of ingesters' blocks that overlap the range and whose profiles compacted blocks hold.
+
+        They are told for as long as an ingester may still have them. Ask before :meth:`blocks`: a replacement between
+        the two calls is then read twice, the other way around not at all. Raises UnavailableError like :meth:`blocks`.
+        """
+        with _reading():
+            return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}
+
+    def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
+        """Return the tenant's deletions in the range. Raises UnavailableError like :meth:`blocks`."""
+        with _reading():
+            return deletions_in(tenant, start_ns, end_ns)
+
+    def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
+        """Return the totals of the tenant's blocks that overlap the range. Raises UnavailableError like
+        :meth:`blocks`.
+        """
+        sums = {name: Sum(name, default=0) for name in ("series", "profiles", "samples", "size_bytes")}
+        overlapping = BlockRecord.objects.filter(
+            tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns
+        )
+        with _reading():
+            found = overlapping.aggregate(
+                blocks=Count("pk"), first=Min("min_time_ns", default=0), last=Max("max_time_ns", default=-1), **sums
+            )
+        return BlockTotals(
+            found["blocks"],
+            found["first"],
+            found["last"],
+            found["series"],
+            found["profiles"],
+            found["samples"],
+            found["size_bytes"],
+        )
+
+
+@contextmanager
+def _reading() -> Iterator[None]:
+    """Turn database errors into Unavailable, with the data that a query lacks."""
+    try:
+        yield
+    except DatabaseError as error:
+        raise UnavailableError(f"The catalogue of blocks cannot be read: {error}") from error
+
+
+def block_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:
+    return {
+        "tenant": block.tenant,
+        "owner": block.owner,
+        "prefix": prefix,
+        "min_time_ns": block.min_time_ns,
+        "max_time_ns": block.max_time_ns,
+        "series": block.stats.series,
+        "profiles": block.stats.profiles,
+        "rows": block.stats.rows,
+        "samples": block.stats.samples,
+        "size_bytes": block.size_bytes,
+        "objects_count": len(block.files) + 1,
+        "level": block.level,
+        "retention_rule": block.retention_rule,
+        "created_at": datetime.fromtimestamp(block.created_at_ns / 1e9, UTC),
+    }

@@ -1,0 +1,105 @@
+"""The catalogue of blocks of metrics in the relational database."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Any
+
+from ingest.adapters.catalogue.deletion_records import metric_deletions_in
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.retention_preview import limits_of_metrics
+from ingest.adapters.db.database import database, rows_of
+from ingest.models import MetricBlockRecord, ProfileDeletion
+from ingest.profiles.limits import Limits
+from ingest.querier.ports import BlockTotals
+from ingest.querier.results_cache import Stored
+from ingest.querier.types import UnavailableError
+from ingest.reading.messages import BlockRef
+from ingest.retention.plan import BlockState
+from ingest.storage.block.meta import META_FILE, BlockMeta
+from ingest.storage.block.shipper import block_key
+from ingest.storage.parts.deletions import Deletion
+
+_BLOCKS = (
+    f"SELECT ulid, prefix, size_bytes FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s"
+    f" AND min_time_ns < %s AND state = '{BlockState.KEPT}' ORDER BY ulid"
+)
+_STORED = (
+    f"SELECT ulid, min_time_ns, max_time_ns FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s"
+    f" AND max_time_ns >= %s AND min_time_ns < %s AND state = '{BlockState.KEPT}'"
+    f" UNION ALL SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
+    " WHERE tenant = %s AND end_ns > %s AND start_ns < %s"
+)
+_MS_NS = 1_000_000
+
+
+class OrmMetrics:
+    """Reads :class:`ingest.models.MetricBlockRecord`; a :class:`~ingest.querier.ports.Catalogue`."""
+
+    def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
+        with database(UnavailableError):
+            rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
+        return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
+
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+        """Return nothing: samples that ingesters still have of merged blocks count once by themselves."""
+        return ()
+
+    def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
+        """Return the deletions of the tenant's metrics in the range."""
+        with database(UnavailableError):
+            return metric_deletions_in(tenant, start_ns, end_ns)
+
+    def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
+        """Return the tenant's blocks and deletions that have a part in a range, both ends inclusive."""
+        with database(UnavailableError):
+            rows = rows_of(_STORED, *(tenant, start_ms * _MS_NS, (end_ms + 1) * _MS_NS) * 2)
+        return frozenset([(name, first_ns // _MS_NS, last_ns // _MS_NS) for name, first_ns, last_ns in rows])
+
+    def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
+        """Return nothing: what a query of metrics would read is not told beforehand."""
+        return BlockTotals()
+
+
+def metric_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:
+    """Return the catalogue's columns for a block."""
+    return {
+        "tenant": block.tenant,
+        "prefix": prefix,
+        "min_time_ns": block.min_time_ns,
+        "max_time_ns": block.max_time_ns,
+        "size_bytes": block.size_bytes,
+        "level": block.level,
+        "retention_rule": block.retention_rule,
+    }
+
+
+def add_metric_blocks(blocks: Sequence[tuple[BlockMeta, str]]) -> None:
+    """Make blocks visible to queries, each with its prefix; one that has a row already stays as it is.
+
+    Raises django.db.DatabaseError.
+    """
+    rows = [MetricBlockRecord(ulid=block.ulid, **metric_columns(block, prefix)) for block, prefix in blocks]
+    if rows:
+        MetricBlockRecord.objects.bulk_create(rows, ignore_conflicts=True)
+
+
+def remove_lost_metrics(found: Collection[str], is_there: Callable[[str], bool]) -> None:
+    """Remove the rows of blocks neither among the ULIDs ``found`` nor there, which is asked for a meta by its key.
+
+    Raises django.db.DatabaseError, and what ``is_there`` raises.
+    """
+    for row in MetricBlockRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED]):
+        if row.ulid not in found and not is_there(block_key(row.prefix, row.ulid, META_FILE)):
+            row.delete()
+
+
+class OrmMetricRetention(OrmRetention):
+    """Blocks of metrics as retention sees them: by the tenant's period, and the rules that are about metrics."""
+
+    _records = MetricBlockRecord
+    _noun = "block of metrics"
+
+    def _for_these(self, limits: Limits) -> Limits:
+        return limits_of_metrics(limits)

@@ -1,0 +1,152 @@
+"""The catalogue as retention sees it: which blocks are too old, and how far each is on its way out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from django.conf import settings
+from django.db import transaction
+from django.db.models import Q, QuerySet
+
+from ingest.access.types import AccessAction
+from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_in_force, too_old
+from ingest.adapters.db.database import database
+from ingest.adapters.db.orm_audit import record_access
+from ingest.administration.types import Actor
+from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant, limit_value
+from ingest.profiles.limits import Limits
+from ingest.profiles.retention_rules import Periods
+from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
+from ingest.retention.plan import BlockState, CatalogueBlock
+from ingest.retention.service import RetentionDatabaseError
+from ingest.text.units import counted, shown_ns
+
+#: Who the audit log says it was.
+RETENTION = Actor("retention", "worker")
+_MS_NS = 1_000_000
+#: Column of each setting that says when blocks may go, by its field of Limits.
+_COLUMNS = {
+    info.name: info.column
+    for info in LIMIT_TABLE
+    if info.name in ("compactor_blocks_retention_period_ns", "compactor_retention_rules", "reject_older_than_ns")
+}
+
+
+class OrmRetention:
+    """Reads and moves :class:`ingest.models.BlockRecord`. Safe to use from long-lived threads."""
+
+    _records: type[BlockRecord] | type[RollupRecord] | type[MetricBlockRecord] = BlockRecord
+    _noun = "block"
+
+    def now_ns(self) -> int:
+        """Return the time of the database's clock."""
+        with database(RetentionDatabaseError):
+            return database_now_ns()
+
+    def due(
+        self,
+        periods_of: Callable[[Limits], Periods | str],
+        now_ns: int,
+        waited_since_ns: Mapping[BlockState, int],
+    ) -> Sequence[str]:
+        """Return the tenants with candidates, by name, and those whose setting cannot be followed: some queries for
+        each setting that there is, however many tenants have it.
+        """
+        found: set[str] = set()
+        with database(RetentionDatabaseError):
+            for limits, rows in self._by_setting():
+                periods = periods_of(limits)
+                kinds = [rows] if isinstance(periods, str) else _kinds(rows, periods, now_ns, waited_since_ns)
+                for kind in kinds:
+                    found.update(kind.order_by().values_list("tenant", flat=True).distinct())
+        return sorted(found)
+
+    def limits(self, tenant: str) -> Limits:
+        """Return the limits of a tenant, its own before the defaults."""
+        with database(RetentionDatabaseError):
+            return self._for_these(limits_in_force(tenant))
+
+    def candidates(
+        self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
+    ) -> Sequence[CatalogueBlock]:
+        """Return the blocks for which a step may be due: so many of each kind at most, those due longest first."""
+        kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
+        with database(RetentionDatabaseError):
+            return [_held(row) for kind in kinds for row in kind[:most]]
+
+    def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
+        """Write the state of those blocks that are still as they were read; return how many that were."""
+        with database(RetentionDatabaseError), transaction.atomic():
+            return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // _MS_NS) for block in blocks)
+
+    def forget(self, block: CatalogueBlock) -> bool:
+        """Remove the row of a block that is still as it was read; return whether it was."""
+        with database(RetentionDatabaseError):
+            return self._as_read(block).delete()[0] == 1
+
+    def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
+        """Write into the audit log what was deleted."""
+        size_bytes = sum(block.size_bytes for block in deleted)
+        first = shown_ns(min(block.min_time_ns for block in deleted))
+        last = shown_ns(max(block.max_time_ns for block in deleted))
+        blocks = counted(len(deleted), self._noun)
+        detail = f"deleted {blocks} of {size_bytes} bytes, with profiles from {first} UTC to {last} UTC"
+        with database(RetentionDatabaseError), transaction.atomic():
+            record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
+
+    def _for_these(self, limits: Limits) -> Limits:
+        """Return the limits of a tenant as they hold for these records."""
+        return limits
+
+    def _by_setting(self) -> Iterator[tuple[Limits, QuerySet]]:
+        """Yield each setting of retention that is in force, with the records of those who have it."""
+        defaults = dict.fromkeys(_COLUMNS.values())
+        others = Tenant.objects.exclude(**defaults)
+        yield self._for_these(settings.LIMITS), self._records.objects.exclude(tenant__in=others.values("name"))
+        for setting in others.order_by().values(*_COLUMNS.values()).distinct():
+            values = {name: limit_value(setting[column]) for name, column in _COLUMNS.items()}
+            own = {name: value for name, value in values.items() if value is not None}
+            whose = Tenant.objects.filter(**setting)
+            yield (
+                self._for_these(replace(settings.LIMITS, **own)),
+                self._records.objects.filter(tenant__in=whose.values("name")),
+            )
+
+    def _as_read(self, block: CatalogueBlock) -> QuerySet:
+        return self._records.objects.filter(
+            ulid=block.ulid, state=block.state, state_since_ms=block.since_ns // _MS_NS, max_time_ns=block.max_time_ns
+        )
+
+
+def _kinds(
+    rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
+) -> tuple[QuerySet, ...]:
+    """Return the records for which a step may be due, by kind, those that are due longest first."""
+    is_old = too_old(periods, now_ns)
+    is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
+    for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):
+        has_waited |= Q(state=state, state_since_ms__lte=waited_since_ns[state] // _MS_NS)
+    return (
+        rows.filter(is_marked).exclude(is_old).order_by("-max_time_ns", "ulid"),
+        rows.exclude(state=BlockState.KEPT)
+        .exclude(is_marked & ~is_old)
+        .filter(has_waited)
+        .order_by("state_since_ms", "ulid"),
+        rows.filter(is_old, state=BlockState.KEPT).order_by("max_time_ns", "ulid"),
+    )
+
+
+def _held(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock:
+    return CatalogueBlock(
+        row.ulid,
+        row.tenant,
+        row.prefix,
+        row.min_time_ns,
+        row.max_time_ns,
+        row.size_bytes,
+        BlockState(row.state),
+        row.state_since_ms * _MS_NS,
+        row.is_superseded,
+        *(() if isinstance(row, RollupRecord) else (row.level, row.retention_rule)),
+    )

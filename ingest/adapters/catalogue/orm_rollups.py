@@ -1,0 +1,167 @@
+"""The catalogue of roll-ups in the relational database."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from django.conf import settings
+from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet
+
+from ingest.adapters.catalogue.deletion_records import dated_deletions
+from ingest.adapters.catalogue.orm_retention import OrmRetention
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.db.database import database, rows_of
+from ingest.compaction.ports import CompactionDatabaseError
+from ingest.models import BlockRecord, RollupRecord
+from ingest.profiles.limits import Limits
+from ingest.profiles.retention_rules import periods_of
+from ingest.querier.history import StoredRollup
+from ingest.querier.rollups import StoredFlameGraphs
+from ingest.querier.types import UnavailableError
+from ingest.retention.plan import BlockState
+from ingest.storage.block.meta import BlockMeta
+from ingest.storage.block.shipper import block_key
+from ingest.storage.parts.deletions import Deletion
+from ingest.storage.rollups.schema import COSTS, DAY_NS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
+
+_MS_NS = 1_000_000
+#: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
+_FLAMEGRAPHS = f"""
+    SELECT r.ulid, r.prefix, r.flamegraphs_bytes, r.deletions_ms, r.min_time_ns, r.max_time_ns, b.state
+    FROM {RollupRecord._meta.db_table} r LEFT JOIN {BlockRecord._meta.db_table} b ON b.ulid = r.ulid
+    WHERE r.tenant = %s AND r.max_time_ns >= %s AND r.min_time_ns < %s AND r.state = '{BlockState.KEPT}'
+        AND r.flamegraphs_bytes > 0 AND (b.ulid IS NULL OR NOT b.is_superseded)
+    ORDER BY r.min_time_ns, r.ulid
+"""
+
+
+class OrmRollups:
+    """Reads and writes :class:`ingest.models.RollupRecord`. Safe to use from any thread."""
+
+    def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
+        """Add the roll-up of a block as PENDING, with the bytes of each file."""
+        with database(CompactionDatabaseError):
+            applied = BlockRecord.objects.filter(ulid=block.ulid).values_list("deletions_ms", flat=True)
+            RollupRecord.objects.create(
+                ulid=block.ulid,
+                tenant=block.tenant,
+                prefix=prefix,
+                min_time_ns=block.min_time_ns,
+                max_time_ns=block.max_time_ns,
+                size_bytes=sizes[FUNCTIONS_1H],
+                flamegraphs_bytes=sizes[FLAMEGRAPHS_1H],
+                deletions_ms=applied.first() or 0,
+                gauge_version=GAUGE_VERSION if has_gauges else None,
+                state=BlockState.PENDING,
+                state_since_ms=database_now_ns() // _MS_NS,
+                is_superseded=True,
+            )
+
+    def rollups(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredRollup]:
+        """Return the roll-ups with profiles of ``start_ns <= time < end_ns``."""
+        rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).order_by("min_time_ns", "ulid")
+        with database(UnavailableError):
+            found = list(rows)
+            deletions = dated_deletions(tenant, start_ns, end_ns) if found else []
+        return [
+            StoredRollup(
+                block_key(row.prefix, row.ulid, FUNCTIONS_1H),
+                row.size_bytes,
+                row.min_time_ns,
+                row.max_time_ns,
+                _unapplied(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
+            )
+            for row in found
+        ]
+
+    def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
+        """Return the flame graphs of blocks with profiles of ``start_ns <= time < end_ns``, also of deleted blocks."""
+        with database(UnavailableError):
+            found = rows_of(_FLAMEGRAPHS, tenant, start_ns, end_ns)
+            has_all = all(state == BlockState.KEPT for *_, state in found)
+            deletions = [] if has_all else dated_deletions(tenant, start_ns, end_ns)
+        return [
+            StoredFlameGraphs(
+                ulid,
+                block_key(prefix, ulid, FLAMEGRAPHS_1H),
+                size_bytes,
+                state == BlockState.KEPT,
+                block_key(prefix, ulid, COSTS),
+                (first_ns, last_ns),
+                _unapplied(deletions, applied_ms, first_ns, last_ns),
+            )
+            for ulid, prefix, size_bytes, applied_ms, first_ns, last_ns, state in found
+        ]
+
+    def first_ns(self, tenant: str) -> int | None:
+        """Return the time of the oldest profile that a roll-up of the tenant has; None without any."""
+        rows = RollupRecord.objects.filter(tenant=tenant, state=BlockState.KEPT)
+        with database(UnavailableError):
+            first: int | None = rows.aggregate(first=Min("min_time_ns"))["first"]
+        return first
+
+    def without_rollup(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[tuple[int, int]]:
+        """Return the times of the oldest and newest profile of each block in the range that has no roll-up."""
+        has_one = RollupRecord.objects.filter(ulid=OuterRef("ulid"), state=BlockState.KEPT)
+        rows = _in_range(BlockRecord.objects, tenant, start_ns, end_ns).filter(~Exists(has_one))
+        with database(UnavailableError):
+            return list(rows.values_list("min_time_ns", "max_time_ns"))
+
+
+def _unapplied(
+    deletions: Sequence[tuple[int, Deletion]], applied_ms: int, first_ns: int, last_ns: int
+) -> tuple[Deletion, ...]:
+    """Return the deletions in a roll-up's time range that its compaction, at ``applied_ms``, may not have applied."""
+    return tuple(one for since_ms, one in deletions if applied_ms < since_ms and one.overlaps(first_ns, last_ns))
+
+
+def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySet:
+    return rows.filter(tenant=tenant, state=BlockState.KEPT, max_time_ns__gte=start_ns, min_time_ns__lt=end_ns)
+
+
+def stale_rollups() -> QuerySet:
+    """Return the visible roll-ups with gauges that were weighted by an earlier version, or without knowing the profiles
+    of another roll-up of the same time. The outputs of one job became visible together and do not count as others.
+    """
+    with_gauges = RollupRecord.objects.filter(
+        state=BlockState.KEPT,
+        gauge_version__isnull=False,
+        ulid__in=BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid"),
+    )
+    others = with_gauges.filter(
+        tenant=OuterRef("tenant"),
+        max_time_ns__gte=OuterRef("min_time_ns"),
+        max_time_ns__lt=OuterRef("max_time_ns") + DAY_NS,  # no block is longer; this bounds the index scan
+        min_time_ns__lte=OuterRef("max_time_ns"),
+    ).exclude(state_since_ms=OuterRef("state_since_ms"))
+    return with_gauges.filter(Q(gauge_version__lt=GAUGE_VERSION) | Exists(others))
+
+
+def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
+    """Let queries see the roll-ups of the blocks ``outputs``, and none any more of blocks that were replaced.
+
+    To be called in the transaction that replaces the blocks, after that. It fails when a block was PENDING for too
+    long, and a roll-up is registered after its block, so those of ``outputs`` are there. All replaced blocks of the
+    tenant count, not the sources alone: workers of earlier versions replace blocks and leave their roll-ups.
+    """
+    replaced = BlockRecord.objects.filter(tenant=tenant, is_superseded=True).exclude(state=BlockState.KEPT)
+    # One that is MARKED counts too: a longer period would bring it back.
+    seen = RollupRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED], ulid__in=replaced.values("ulid"))
+    seen.update(state=BlockState.SUPERSEDED, state_since_ms=since_ms, is_superseded=True)
+    pending = RollupRecord.objects.filter(state=BlockState.PENDING, ulid__in=outputs)
+    pending.update(state=BlockState.KEPT, state_since_ms=since_ms, is_superseded=False)
+
+
+class OrmRollupRetention(OrmRetention):
+    """Roll-ups as retention sees them: they go the way of blocks, later."""
+
+    _records = RollupRecord
+    _noun = "roll-up"
+
+    def _for_these(self, limits: Limits) -> Limits:
+        """Return the limits with the period of roll-ups, which never go before blocks do."""
+        own_ns = round(settings.INGEST.rollup_retention_seconds * 1e9)
+        blocks_ns = periods_of(limits).longest_ns
+        period_ns = max(own_ns, blocks_ns) if blocks_ns else 0
+        return replace(limits, compactor_blocks_retention_period_ns=period_ns, compactor_retention_rules="")

@@ -1,0 +1,58 @@
+"""The catalogue as verification sees it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from ingest.adapters.catalogue.orm_catalogue import block_columns
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.db.database import database
+from ingest.models import BlockRecord, MetricBlockRecord
+from ingest.retention.plan import BlockState
+from ingest.retention.service import RetentionDatabaseError
+from ingest.storage.block.meta import BlockMeta
+from ingest.verification.service import CatalogueRow
+
+#: Columns that rows have from the metas of their blocks. Others, such as the level, earlier versions did not write.
+_DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]] = {
+    BlockRecord: ("tenant", "min_time_ns", "max_time_ns", "series", "profiles", "rows", "samples", "size_bytes"),
+    MetricBlockRecord: ("tenant", "min_time_ns", "max_time_ns", "size_bytes"),
+}
+
+
+class OrmVerification:
+    """Reads the rows of blocks of profiles and of metrics."""
+
+    def now_ns(self) -> int:
+        """Return the time of the database's clock."""
+        with database(RetentionDatabaseError):
+            return database_now_ns()
+
+    def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
+        """Return the rows of these blocks."""
+        with database(RetentionDatabaseError):
+            return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
+
+    def readable(self, after: str, most: int) -> Sequence[str]:
+        """Return the next ULIDs of blocks that queries may read, or may read again."""
+        found: list[str] = []
+        with database(RetentionDatabaseError):
+            for records in _DESCRIBED:
+                rows = records.objects.filter(ulid__gt=after, state__in=[BlockState.KEPT, BlockState.MARKED])
+                found += rows.order_by("ulid").values_list("ulid", flat=True)[:most]
+        return sorted(found)[:most]
+
+
+def described(meta: BlockMeta) -> Mapping[str, object]:
+    """Return the catalogue's row for a block as it should be."""
+    columns = block_columns(meta, meta.folder)
+    return {name: columns[name] for name in _DESCRIBED[MetricBlockRecord if meta.is_of_samples else BlockRecord]}
+
+
+def _listed(row: BlockRecord | MetricBlockRecord) -> CatalogueRow:
+    return CatalogueRow(
+        f"{row.prefix}/{row.ulid}",
+        BlockState(row.state),
+        row.state_since_ms * 10**6,
+        {name: getattr(row, name) for name in _DESCRIBED[type(row)]},
+    )

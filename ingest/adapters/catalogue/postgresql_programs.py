@@ -1,0 +1,121 @@
+"""Dumps and restores PostgreSQL with its client programs. All functions raise BackupError."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
+from pathlib import Path
+from typing import Final
+
+from django.db import connection
+from psycopg.conninfo import make_conninfo
+
+from ingest.adapters.db.database import database, rows_of
+from ingest.backup.errors import BackupError
+
+#: Where Debian and Red Hat install the programs of one major version.
+_VERSIONED_FOLDERS: Final = ("/usr/lib/postgresql/{major}/bin", "/usr/pgsql-{major}/bin")
+_SETTING: Final = re.compile(rb"SET (\w+) = ")
+#: Starts the first object of a script; the session's settings come before it.
+_FIRST_OBJECT: Final = b"-- Name: "
+
+
+def dump(target: Path) -> None:
+    """Write a snapshot of the database. The client of the server's version is preferred: any later one can read it."""
+    folder = _client_folders("pg_dump")[0]
+    _run(folder / "pg_dump", _dbname(), "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
+    check_dump(target)
+
+
+def check_dump(source: Path) -> None:
+    """Raise unless an installed client can read the whole dump."""
+    _write_script(source, Path(os.devnull))
+
+
+def restore(source: Path, tables: Collection[str]) -> None:
+    """Drop ``tables`` and load a dump, in one transaction.
+
+    A client that is newer than the server sets parameters which the server does not know, such as
+    ``transaction_timeout``, and fails. So the dump is converted to SQL first, and those lines are left out.
+    """
+    with database(BackupError):
+        known = {name.encode() for (name,) in rows_of("SELECT lower(name) FROM pg_settings")}
+    connection.close()
+    drops = [f"DROP TABLE IF EXISTS {connection.ops.quote_name(table)} CASCADE;\n".encode() for table in tables]
+    with tempfile.TemporaryDirectory(prefix="phlare-restore-") as scratch:
+        original, script = Path(scratch, "original.sql"), Path(scratch, "script.sql")
+        folder = _write_script(source, original)
+        with original.open("rb") as lines, script.open("wb") as output:
+            output.writelines(chain(drops, without_unknown_settings(lines, known)))
+        options = ("--no-psqlrc", "--quiet", "--single-transaction", "--set=ON_ERROR_STOP=1")
+        _run(folder / "psql", _dbname(), *options, f"--file={script}")
+
+
+def without_unknown_settings(lines: Iterable[bytes], known: Collection[bytes]) -> Iterator[bytes]:
+    """Yield the lines of a script, except those of its header that set a parameter which is not in ``known``."""
+    remaining = iter(lines)
+    for line in remaining:
+        setting = _SETTING.match(line)
+        if setting is None or setting[1].lower() in known:
+            yield line
+        if line.startswith(_FIRST_OBJECT):
+            break
+    yield from remaining
+
+
+def _write_script(source: Path, script: Path) -> Path:
+    """Convert a dump to SQL with the first client that can read it, and return that client's folder."""
+    problems = []
+    for folder in _client_folders("pg_restore"):
+        try:
+            _run(folder / "pg_restore", "--no-owner", "--no-privileges", f"--file={script}", str(source))
+        except BackupError as error:
+            problems.append(str(error))
+        else:
+            return folder
+    raise BackupError(
+        f"{source} is damaged, or was made by a later pg_dump than the installed clients. {' '.join(problems)}"
+    )
+
+
+def _client_folders(program: str) -> list[Path]:
+    """Return the folders that have a program: those of the server's major version, then the one in ``PATH``."""
+    with database(BackupError):
+        major = int(rows_of("SHOW server_version_num")[0][0]) // 10_000
+    folders = [Path(pattern.format(major=major)) for pattern in _VERSIONED_FOLDERS]
+    if (in_path := shutil.which(program)) is not None:
+        folders.append(Path(in_path).parent)
+    found = [folder for folder in folders if (folder / program).exists()]
+    if not found:
+        raise BackupError(f"{program} is missing. Install PostgreSQL's client (Debian: postgresql-client-{major}).")
+    return found
+
+
+def _dbname() -> str:
+    """Return the option that names the database. It has no password, which the process list would show."""
+    config = connection.settings_dict
+    address = {"host": config["HOST"], "port": config["PORT"], "user": config["USER"], **config["OPTIONS"]}
+    return f"--dbname={make_conninfo(dbname=config['NAME'], **{key: value for key, value in address.items() if value})}"
+
+
+def _run(program: Path, *arguments: str) -> None:
+    password = connection.settings_dict["PASSWORD"]
+    environment = {**os.environ, "PGPASSWORD": password} if password else None
+    try:
+        done = subprocess.run(
+            [program, *arguments],
+            check=False,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+        )
+    except OSError as error:
+        raise BackupError(f"{program} cannot be run: {error.strerror}. Install PostgreSQL's client.") from error
+    if done.returncode:
+        raise BackupError(f"{program} failed: {done.stderr.strip()}")

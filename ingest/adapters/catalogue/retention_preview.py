@@ -1,0 +1,104 @@
+"""Reads the blocks, settings and clock for a preview of a retention period.
+
+Nothing here comes from a memory. A process that follows tenants' settings has the defaults until it could read them
+once, and a tenant whose own period is longer must not lose blocks by the default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from django.conf import settings
+from django.db.models import Count, Max, Min, Q, QuerySet, Sum
+
+from ingest.adapters.tenants import tenant_records
+from ingest.models import BlockRecord, MetricBlockRecord, Tenant
+from ingest.profiles.limits import Limits
+from ingest.profiles.retention_rules import Periods, periods_of, rules_of_metrics
+from ingest.retention.plan import BlockState, cutoff_ns
+from ingest.retention.preview import Preview, Total
+
+_MS_NS = 1_000_000
+
+
+def previews(tenant: str, limits: Limits) -> Sequence[Preview]:
+    """Return the fate of the tenant's blocks of profiles and of metrics under these limits.
+
+    Raises django.db.DatabaseError.
+    """
+    return [
+        _preview("profiles", BlockRecord.objects.filter(tenant=tenant), periods_of(limits)),
+        _preview("metrics", MetricBlockRecord.objects.filter(tenant=tenant), periods_of(limits_of_metrics(limits))),
+    ]
+
+
+def limits_of_metrics(limits: Limits) -> Limits:
+    """Return limits without the retention rules that are about profiles alone."""
+    return replace(limits, compactor_retention_rules=rules_of_metrics(limits.compactor_retention_rules))
+
+
+def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
+    now_ns = database_now_ns()
+    delay_ns = round(settings.INGEST.retention_delay_seconds * 1e9)
+    is_old = too_old(periods, now_ns)
+    kept, marked = blocks.filter(state=BlockState.KEPT), blocks.filter(state=BlockState.MARKED)
+    first_ms = marked.filter(is_old).aggregate(first=Min("state_since_ms"))["first"]
+    return Preview(
+        content=content,
+        now_ns=now_ns,
+        to_mark=_total(kept.filter(is_old)),
+        files_go_ns=now_ns + delay_ns,
+        marked=_total(marked.filter(is_old)),
+        marked_go_ns=max(now_ns, (first_ms or 0) * _MS_NS + delay_ns),
+        to_unmark=_total(marked.exclude(is_old)),
+        kept=_total(kept.exclude(is_old)),
+    )
+
+
+def too_old(periods: Periods, now_ns: int) -> Q:
+    """Return the condition for a block to be older than its period, as :func:`ingest.retention.plan.cutoff_ns` says."""
+    if not periods.rules:
+        return _before(periods.otherwise_ns, now_ns)
+    compacted, selectors = Q(level__gt=1), [rule.selector for rule in periods.rules]
+    found = Q(level=1) & _before(periods.longest_ns, now_ns)
+    found |= compacted & ~Q(retention_rule__in=selectors) & _before(periods.otherwise_ns, now_ns)
+    for rule in periods.rules:
+        found |= compacted & Q(retention_rule=rule.selector) & _before(rule.period_ns, now_ns)
+    return found
+
+
+def _before(period_ns: int, now_ns: int) -> Q:
+    cutoff = cutoff_ns(period_ns, now_ns)
+    return Q(max_time_ns__lt=cutoff) if cutoff is not None else Q(pk__in=[])
+
+
+def tenants_with_blocks(*, also_of_metrics: bool = False) -> Sequence[str]:
+    """Return the tenants with blocks, by name. Raises django.db.DatabaseError."""
+    records = (BlockRecord, MetricBlockRecord) if also_of_metrics else (BlockRecord,)
+    return sorted(
+        {name for one in records for name in one.objects.order_by().values_list("tenant", flat=True).distinct()}
+    )
+
+
+def limits_in_force(tenant: str) -> Limits:
+    """Return the limits of a tenant as they are in the database now. Raises django.db.DatabaseError."""
+    row = Tenant.objects.filter(name=tenant).first()
+    own: dict[str, Any] = row.own_limits() if row is not None else {}
+    return replace(settings.LIMITS, **own)
+
+
+def database_now_ns() -> int:
+    """Return the time of the database's clock. Raises django.db.DatabaseError."""
+    return tenant_records.revision().now_ms * _MS_NS
+
+
+def _total(rows: QuerySet) -> Total:
+    found = rows.aggregate(
+        blocks=Count("pk"),
+        size=Sum("size_bytes", default=0),
+        first=Min("min_time_ns", default=0),
+        last=Max("max_time_ns", default=0),
+    )
+    return Total(found["blocks"], found["size"], found["first"], found["last"])

@@ -1,0 +1,70 @@
+"""Making the catalogue of roll-ups again from the bucket, after the database was lost or the bucket was restored."""
+
+from __future__ import annotations
+
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.compaction.rollups import rollups_folder
+from ingest.models import BlockRecord, RollupRecord
+from ingest.retention.plan import BlockState
+from ingest.storage.block.shipper import block_key
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import ObjectNotFoundError
+from ingest.storage.files.object_file import ObjectFile
+from ingest.storage.rollups.reader import Owner, RollupDamagedError, read_owner
+from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
+
+
+def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
+    """Add a row for each roll-up without one, and remove those without a roll-up; return what cannot be read.
+
+    To be called once the catalogue of blocks is right: a roll-up whose block is superseded is so as well. One without a
+    block has outlasted it, and is visible. Workers at work are not disturbed: they add a row before they upload, and
+    make it visible afterwards. Raises BucketError and django.db.DatabaseError.
+    """
+    everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
+    keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))
+    known = set(RollupRecord.objects.values_list("ulid", flat=True))
+    left_out = []
+    for key in keys:
+        prefix, _, ulid = key.removesuffix(f"/{FUNCTIONS_1H}").rpartition("/")
+        if ulid in known:
+            continue
+        try:
+            size_bytes = bucket.size(key)
+            owner = read_owner(ObjectFile(bucket, key, size_bytes))
+            flamegraphs = block_key(prefix, ulid, FLAMEGRAPHS_1H)
+            flamegraphs_bytes = bucket.size(flamegraphs) if flamegraphs in everything else 0
+        except ObjectNotFoundError:
+            continue
+        except RollupDamagedError as error:
+            left_out.append(f"{key}: {error}")
+            continue
+        if prefix == rollups_folder(owner.tenant):
+            _add(ulid, prefix, owner, size_bytes, flamegraphs_bytes)
+        else:
+            left_out.append(f"{key}: is in the folder of another tenant")
+    _remove_lost(bucket, set(keys))
+    return tuple(left_out)
+
+
+def _add(ulid: str, prefix: str, owner: Owner, size_bytes: int, flamegraphs_bytes: int) -> None:
+    is_superseded = BlockRecord.objects.filter(ulid=ulid, is_superseded=True).exists()
+    RollupRecord.objects.create(
+        ulid=ulid,
+        tenant=owner.tenant,
+        prefix=prefix,
+        min_time_ns=owner.min_time_ns,
+        max_time_ns=owner.max_time_ns,
+        size_bytes=size_bytes,
+        flamegraphs_bytes=flamegraphs_bytes,
+        state=BlockState.SUPERSEDED if is_superseded else BlockState.KEPT,
+        state_since_ms=database_now_ns() // 1_000_000,
+        is_superseded=is_superseded,
+    )
+
+
+def _remove_lost(bucket: Bucket, found: set[str]) -> None:
+    for row in RollupRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED]):
+        key = block_key(row.prefix, row.ulid, FUNCTIONS_1H)
+        if key not in found and not bucket.exists(key):
+            row.delete()

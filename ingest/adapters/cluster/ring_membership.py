@@ -1,0 +1,160 @@
+"""The ring as the distributor and the querier see it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+import numpy as np
+
+from ingest.adapters.cluster.pending_uploads import PendingUploads
+from ingest.adapters.tenants.tenant_settings import TenantSettings
+from ingest.distributor.ports import NoReplicaSet, ReplicaSet
+from ingest.profiles.stacks.columns import I64
+from ingest.querier.ports import ReadSet
+from ingest.querier.types import MissingSource, UnavailableError
+from ring.client import RingClient
+from ring.core.hashring import Snapshot
+from ring.core.replication import ReplicaSet as RingReplicaSet
+from ring.core.replication import RingRejection
+from ring.core.shard_report import ShardReport, shard_report
+from ring.core.states import READ, WRITE, InstanceState
+from ring.core.tenant_shards import read_shard, write_shard
+from ring.core.tokens import token_for
+
+#: Series whose replica set is remembered, some 200 bytes each; beyond it all are looked up once more.
+MAX_PLACED = 16_384
+#: What the clocks of an ingester and of the ring's store may differ by.
+_CLOCKS_DIFFER_MS = 300_000
+
+
+@dataclass(frozen=True, slots=True)
+class PlacedKey:
+    """Position of a series on the ring, and its ingesters."""
+
+    token: int  #: 0 .. 2**32 - 1
+    target: ReplicaSet | NoReplicaSet
+
+
+_SETTINGS_UNKNOWN = NoReplicaSet("Tenant settings have not been loaded yet: the database is unavailable.")
+
+
+@dataclass(frozen=True, slots=True)
+class _PlacementCache:
+    """Positions of series, valid as long as the ring and the health of all ingesters stay the same."""
+
+    snapshot: Snapshot
+    from_ms: int
+    until_ms: int  #: last moment that counts
+    sets: dict[tuple[str, int, str], ReplicaSet | NoReplicaSet] = field(default_factory=dict)
+
+    def holds(self, snapshot: Snapshot, now_ms: int) -> bool:
+        """Return whether that is still so."""
+        return self.snapshot is snapshot and self.from_ms <= now_ms <= self.until_ms
+
+
+class RingPlacement:
+    """Places series on the ring."""
+
+    def __init__(self, ring: RingClient, shard_size: Callable[[str], int | None]) -> None:
+        """``shard_size`` of a tenant for writes; None while it is not known."""
+        self._ring = ring
+        self._shard_size = shard_size
+        self._placed: _PlacementCache | None = None
+
+    def replica_sets(self, tenant: str, placements: Sequence[str]) -> list[ReplicaSet | NoReplicaSet]:
+        """Return one replica set for each placement string, all from one snapshot of the ring."""
+        size = self._shard_size(tenant)
+        if size is None:
+            return [_SETTINGS_UNKNOWN] * len(placements)
+        snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
+        if len(placements) != 1:
+            return _replica_sets(snapshot, now_ms, tenant, size, placements)
+        # Most profiles are one series, which comes again and again.
+        placed = self._placed
+        if placed is None or not placed.holds(snapshot, now_ms) or len(placed.sets) >= MAX_PLACED:
+            placed = self._placed = _PlacementCache(snapshot, now_ms, snapshot.steady_until(now_ms))
+        key = tenant, size, placements[0]
+        found = placed.sets.get(key)
+        if found is None:
+            (found,) = _replica_sets(snapshot, now_ms, tenant, size, placements)
+            placed.sets[key] = found
+        return [found]
+
+    def divide(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
+        """Return the sets of the keys at ``tokens``, and for each key which of them is its own."""
+        size = self._shard_size(tenant)
+        if size is None:
+            return [_SETTINGS_UNKNOWN], np.zeros(len(tokens), np.int64)
+        shard = write_shard(self._ring.snapshot, tenant, size)
+        found, which = shard.divide(tokens.astype(np.uint32), WRITE, self._ring.now_ms())
+        return [_as_port(one) for one in found], which
+
+    def owner(self, tenant: str, placement: str) -> PlacedKey:
+        """Return the position of one series on the ring, and the ingesters that would get a push of it now."""
+        return PlacedKey(token_for(tenant, placement), self.replica_sets(tenant, [placement])[0])
+
+    def shard(self, tenant: str) -> ShardReport | NoReplicaSet:
+        """Return the ingesters of a tenant's shard, and why these."""
+        size = self._shard_size(tenant)
+        return _SETTINGS_UNKNOWN if size is None else shard_report(self._ring.snapshot, tenant, size)
+
+
+def _replica_sets(
+    snapshot: Snapshot, now_ms: int, tenant: str, size: int, placements: Sequence[str]
+) -> list[ReplicaSet | NoReplicaSet]:
+    tokens = [token_for(tenant, placement) for placement in placements]
+    found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
+    # Keys with one set have one and the same object, here as there.
+    made = {id(one): one for one in found}
+    sets = {key: _as_port(one) for key, one in made.items()}
+    return [sets[id(one)] for one in found]
+
+
+def _as_port(found: RingReplicaSet | RingRejection) -> ReplicaSet | NoReplicaSet:
+    if isinstance(found, RingReplicaSet):
+        return ReplicaSet(found.ids, found.max_errors, tuple([member.id for member in found.absent]))
+    return NoReplicaSet(found.message)
+
+
+class RingReaders:
+    """Finds the ingesters for a query."""
+
+    def __init__(
+        self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
+    ) -> None:
+        """``lookback_seconds`` covers the time in which only ingesters have what was written."""
+        self._ring = ring
+        self._sizes = sizes
+        self._unuploaded = unuploaded
+        self._lookback_ms = round(lookback_seconds * 1000)
+
+    def read_set(self, tenant: str) -> ReadSet:
+        """Return every instance that may hold data of the tenant: readable ones to ask, the others as missing.
+
+        An instance that is joining owns nothing yet and is left out. Raises UnavailableError when the ring is empty.
+        """
+        snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
+        shard = self._shard(snapshot, now_ms, tenant)
+        members = [one for one in shard.instances if one.state is not InstanceState.JOINING]
+        if not members:
+            raise UnavailableError("The ring has no ingester to query.")
+        rules = snapshot.rules
+        missing: list[MissingSource] = []
+        readable: list[str] = []
+        for one in members:
+            if one.is_healthy(READ, now_ms, rules.heartbeat_timeout_ms):
+                readable.append(one.id)
+            else:
+                age = (now_ms - one.heartbeat_ms) // 1000
+                missing.append(MissingSource(one.id, f"no heartbeat for {age} s"))
+        zones = {one.id: one.zone for one in members} if rules.zone_awareness_enabled else {}
+        return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
+
+    def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
+        """Return the part of the ring that may hold what the bucket does not have yet."""
+        oldest_ms = self._unuploaded.oldest_ms(snapshot.ring.instances.keys())
+        waiting_ms = 0 if oldest_ms is None else now_ms - oldest_ms + _CLOCKS_DIFFER_MS
+        lookback_ms = max(self._lookback_ms, waiting_ms)
+        size = self._sizes.read_size(tenant, lookback_ms)
+        return read_shard(snapshot, tenant, size, now_ms - lookback_ms)

@@ -1,0 +1,124 @@
+"""Questions to the services: each returns a detail for people, or raises with the reason why the service is down."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+import redis
+from django.db import connection
+
+from ingest.adapters.catalogue.identity_records import read_pairing
+from ingest.adapters.catalogue.orm_compaction import OrmCompaction
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.catalogue.unreadable_blocks import unreadable
+from ingest.adapters.db.database import give_back, renew
+from ingest.adapters.read_path.redis_sources import RedisSources
+from ingest.adapters.redis.clocks import redis_seconds, shown_difference
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
+from ingest.adapters.tenants import tenant_records
+from ingest.administration.causes import damaged_blocks_cause
+from ingest.administration.facts import StorageFacts
+from ingest.administration.health import WAIT_SECONDS
+from ingest.compaction.plan import JobState
+from ingest.querier.ports import BUCKET
+from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.text.units import counted, format_bytes
+
+#: A read of a tenant that has nothing: whoever is asked has nothing to look up.
+_PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
+#: So many reads may wait for a source; behind more none is put: watching must not fill the queue of one that is away.
+_MAX_WAITING_READS: Final = 20
+#: Characters of the detail of one part.
+_MOST_DETAIL: Final = 500
+
+
+def look_at_redis(client: redis.Redis) -> str:
+    """Return version and use of memory."""
+    info: Any = client.info()
+    used = f"{int(info['used_memory']) / (1 << 20):.1f} MiB"
+    bound = int(info.get("maxmemory", 0))
+    version = info.get("valkey_version") or info.get("redis_version", "")
+    return f"version {version}, {used} used" + (f" of {format_bytes(bound)}" if bound else "")
+
+
+def look_at_database() -> str:
+    """Return the name of the database."""
+    try:
+        tenant_records.revision()
+        return str(connection.display_name)
+    finally:
+        connection.close()  # it is this thread's own
+
+
+def look_at_storage(client: redis.Redis) -> StorageFacts:
+    """Return the state of the stored data. Raises BucketError and django.db.DatabaseError."""
+    try:
+        renew()
+        pairing = read_pairing(blocks_bucket())
+        try:
+            damaged = tuple(unreadable(client))
+        except redis.RedisError:
+            damaged = ()
+    finally:
+        give_back()
+    return StorageFacts(pairing.incident, pairing.is_behind, damaged)
+
+
+def look_for_unreadable_blocks(client: redis.Redis) -> str:
+    """Raise if blocks are known to be damaged."""
+    try:
+        damaged = unreadable(client)
+    finally:
+        connection.close()  # it is this thread's own
+    if damaged:
+        cause = damaged_blocks_cause(damaged)
+        reasons = "; ".join(block.reason for block in damaged)
+        raise LookupError(f"{cause.text} {cause.advice} {reasons}"[:_MOST_DETAIL])
+    return "none is known to be damaged"
+
+
+def look_at_compaction() -> str:
+    """Return the number of jobs and the reasons why some were set aside, which harms no query."""
+    try:
+        jobs = OrmCompaction().jobs()
+    finally:
+        connection.close()  # it is this thread's own
+    aside = [str(job) for job in jobs if job.state is JobState.ASIDE]
+    return "; ".join([f"{counted(len(jobs) - len(aside), 'job')} to do", *aside])[:_MOST_DETAIL]
+
+
+def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
+    """Ask a source as queries do; ``address`` gives the queue of an ingester. There is nothing of note to return."""
+    waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
+    if waiting >= _MAX_WAITING_READS:
+        raise TimeoutError(f"{waiting} reads wait in its queue")
+    asked = RedisSources(client, address).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
+    answer = asked[source]
+    if isinstance(answer, str):
+        raise TimeoutError(answer)
+    return ""
+
+
+def look_at_rounds(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
+    """Tell by the clock of Redis how long ago the last periodic round was, and name the clocks that differ from it.
+
+    The word of a round lives for ``ttl_seconds``; one is late after ``patience_seconds``.
+    """
+    pipeline = client.pipeline(transaction=True)
+    pipeline.get(TICK_KEY)
+    pipeline.pttl(TICK_KEY)
+    found, left_ms = pipeline.execute()
+    if found is None:
+        raise LookupError("no periodic run within the last hour")
+    now = redis_seconds(client)
+    age_seconds = max(0.0, ttl_seconds - left_ms / 1000)
+    differences = (
+        shown_difference("the worker's clock", int(found) / 1000 - (now - age_seconds)),
+        shown_difference("the clock of this web process", time.time() - now),
+    )
+    sentence = ", ".join(filter(None, (f"last periodic run {age_seconds:.0f} s ago", *differences)))
+    if age_seconds > patience_seconds:
+        raise TimeoutError(sentence)
+    return sentence

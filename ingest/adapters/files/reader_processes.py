@@ -1,0 +1,128 @@
+"""Files are read in processes of their own: turning one into a profile holds the interpreter's lock for seconds.
+
+A process is started when one is needed and ends when it was idle for a while, so a web server at rest has none.
+"""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from ingest.adapters.files.reader_messages import decode_response, encode, receive, send
+from ingest.profiles.reasons import Reason, Rejection
+
+T = TypeVar("T")
+
+_BUSY = Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+
+
+@dataclass(frozen=True, slots=True)
+class ReaderLimits:
+    """Limits on reading files."""
+
+    processes: int = 2
+    file_seconds: int = 60  #: of CPU, for one file
+    wait_seconds: float = 300.0  #: until a process is free
+    callers: int = 16  #: that use or wait for a process; each holds a request thread, so further ones are rejected
+    idle_seconds: float = 30.0  #: until a process without work ends
+    memory_bytes: int = 1 << 30  #: of one process
+    advice: str = "upload a shorter recording"  #: to whoever brought a file that takes more
+
+
+class ReaderProcesses:
+    """Calls functions in other processes, a few at a time."""
+
+    def __init__(self, folder: Path, limits: ReaderLimits, program: str = "ingest.adapters.files.file_reader") -> None:
+        """``folder`` is where the project's packages are, ``program`` the module that answers."""
+        self._folder = folder
+        self._program = program
+        self._limits = limits
+        self._free = threading.BoundedSemaphore(limits.processes)
+        self._callers = threading.BoundedSemaphore(limits.callers)
+        self._lock = threading.Lock()
+        self._idle: dict[subprocess.Popen[bytes], threading.Timer] = {}
+
+    def call(self, function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
+        """Return the result of a function for a file, or that there is no time or memory for it.
+
+        Raises RuntimeError when it raised; the traceback is in the log then.
+        """
+        if not self._callers.acquire(blocking=False):
+            return _BUSY
+        try:
+            if not self._free.acquire(timeout=self._limits.wait_seconds):
+                return _BUSY
+            try:
+                return self._call(function, data, arguments)
+            finally:
+                self._free.release()
+        finally:
+            self._callers.release()
+
+    def _call(self, function: Callable[..., Any], data: bytes, arguments: tuple[Any, ...]) -> Any:
+        process = self._take()
+        assert process.stdin is not None
+        assert process.stdout is not None
+        try:
+            send(process.stdin, function.__name__.encode(), encode(arguments), data)
+            refusal, answer = receive(process.stdout), receive(process.stdout)
+        except (OSError, EOFError):
+            return self._why_it_ended(process)
+        self._keep(process)
+        return msgspec.msgpack.decode(refusal, type=Rejection | None) or decode_response(function, answer)
+
+    def _take(self) -> subprocess.Popen[bytes]:
+        with self._lock:
+            if self._idle:
+                process, timer = self._idle.popitem()
+                timer.cancel()
+                return process
+        limits = [str(self._limits.file_seconds), str(self._limits.memory_bytes)]
+        command = [sys.executable, "-m", self._program, *limits]
+        return subprocess.Popen(command, cwd=self._folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def _keep(self, process: subprocess.Popen[bytes]) -> None:
+        timer = threading.Timer(self._limits.idle_seconds, self._end_idle, (process,))
+        timer.daemon = True
+        with self._lock:
+            self._idle[process] = timer
+        timer.start()
+
+    def _end_idle(self, process: subprocess.Popen[bytes]) -> None:
+        with self._lock:
+            is_idle = self._idle.pop(process, None) is not None
+        if is_idle:
+            _end(process)
+
+    def _why_it_ended(self, process: subprocess.Popen[bytes]) -> Rejection:
+        code = _end(process)
+        if code == -signal.SIGPROF:
+            why = f"reading the file takes more than {self._limits.file_seconds} s of CPU time"
+        elif code < 0:
+            why = f"reading the file takes more than {self._limits.memory_bytes >> 20} MiB of memory"
+        else:
+            raise RuntimeError(f"the process that reads files ended with status {code}")
+        return Rejection(Reason.PROFILE_SIZE_LIMIT, f"{why}; {self._limits.advice}")
+
+
+def _end(process: subprocess.Popen[bytes]) -> int:
+    """End a process, which needs no more than the end of its input, and return its exit status."""
+    for stream in (process.stdin, process.stdout):
+        try:
+            if stream is not None:
+                stream.close()
+        except OSError:
+            pass  # it is gone, and what was buffered for it with it
+    try:
+        return process.wait(5)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        return process.wait()

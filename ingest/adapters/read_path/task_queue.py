@@ -1,0 +1,33 @@
+"""The queue from which an ingester takes reads, maintenance and orders: messages of Celery tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import structlog
+
+from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.queue_reader import QueueReader
+from ingest.adapters.redis.redis_pipeline import POLL_SECONDS, PinnedConnection
+
+log = structlog.get_logger(__name__)
+
+
+class TaskQueue(QueueReader):
+    """Runs the tasks that messages name, one after the other."""
+
+    def __init__(self, line: PinnedConnection, queue: str, tasks: Mapping[str, Callable[..., object]]) -> None:
+        super().__init__(queue)
+        self._line = line
+        self._tasks = tasks
+
+    def take(self) -> None:
+        """Run the next task."""
+        [found] = self._line.ask(("BRPOP", self._queue, POLL_SECONDS))
+        if found is None:
+            return
+        task, arguments = parse_task_message(found[1]) or ("", [])
+        try:
+            self._tasks[task](*arguments)
+        except Exception:  # one message must not keep the next from being taken
+            log.exception("task_failed", task=task, queue=self._queue)

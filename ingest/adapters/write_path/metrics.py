@@ -1,0 +1,178 @@
+"""Metrics of ingesters: what they hold, what they took, what they put into the bucket.
+
+Counters of all processes are added up by the exposition; gauges carry the ingester's name and keep the latest value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+
+from prometheus_client import Counter, Gauge
+
+from ingest.adapters.read_path.workers import ReadOutcome
+from ingest.compaction.plan import JobState
+from ingest.compaction.ports import StoredJob
+from ingest.compaction.worker import JobResult
+from ingest.distributor.reroute import QueueOutcome
+from ingest.ingester.service import IngesterStatus
+from ingest.profiles.record.acks import AckCode
+from ingest.retention.service import RetentionResult
+from ingest.storage.block.shipper import UploadStats
+
+_RECORDS = Counter("phlare_ingester_records", "Push records processed, by result.", ["ingester", "answer"])
+_COMMITS = Counter("phlare_ingester_commits", "Flushes of the write-ahead log.", ["ingester"])
+_OBJECTS = Counter("phlare_uploaded_objects", "Objects uploaded to the bucket.")
+_BYTES = Counter("phlare_uploaded_bytes", "Bytes uploaded to the bucket.")
+_BLOCKS = Counter("phlare_uploaded_blocks", "Blocks uploaded to the bucket.")
+_REROUTED = Counter("phlare_rerouted", "Messages in queues of ingesters that left the ring, by result.", ["outcome"])
+_HINTS_SENT = Counter(
+    "phlare_hints_sent", "Messages queued for an ingester that is unavailable or behind.", ["ingester"]
+)
+_HINTS_SKIPPED = Counter("phlare_hints_skipped", "Messages an ingester missed, by cause.", ["ingester", "cause"])
+_RETENTION = Counter(
+    "phlare_retention_blocks",
+    "Blocks past their tenant's retention period, by result.",
+    ["outcome"],
+)
+_RETENTION_BYTES = Counter("phlare_retention_deleted_bytes", "Bytes of blocks that retention deleted from the bucket.")
+_RETENTION_SUCCESS = Gauge(
+    "phlare_retention_last_success_timestamp_seconds",
+    "Time of the last retention run without a failure.",
+    multiprocess_mode="mostrecent",
+)
+_COMPACTION = Counter("phlare_compaction_jobs", "Compaction jobs, by result.", ["outcome"])
+_COMPACTION_BYTES = Counter(
+    "phlare_compaction_bytes", "Bytes of the source and output blocks of compaction jobs.", ["blocks"]
+)
+_COMPACTION_LEFT = Gauge(
+    "phlare_compaction_jobs_left", "Pending compaction jobs, by state.", ["state"], multiprocess_mode="mostrecent"
+)
+_READS = Counter("phlare_bucket_reads", "Requests for blocks of the bucket, by result.", ["outcome"])
+_MESSAGES = Counter(
+    "phlare_receiver_messages", "Messages to receivers of alerts and releases, by result.", ["receiver", "outcome"]
+)
+_RULE_DELAY = Gauge(
+    "phlare_rules_delay_seconds",
+    "Delay between the latest rule group's evaluation time and the end of its evaluation.",
+    multiprocess_mode="mostrecent",
+)
+_REDIS_SHARE = Gauge(
+    "phlare_redis_memory_share", "Redis memory in use, as a fraction of its limit.", multiprocess_mode="mostrecent"
+)
+_QUEUED = Gauge(
+    "phlare_ingester_queue_messages",
+    "Push messages waiting in the queue.",
+    ["ingester"],
+    multiprocess_mode="mostrecent",
+)
+_GAUGES = {
+    field: Gauge(f"phlare_ingester_{field}", text, ["ingester"], multiprocess_mode="mostrecent")
+    for field, text in {
+        "heads": "Open heads.",
+        "sealed_heads": "Heads waiting for their block to be written.",
+        "late_heads": "Heads of out-of-order profiles, open and sealed.",
+        "head_bytes": "Memory used by all heads.",
+        "head_profiles": "Profiles in all heads.",
+        "head_series": "Series in all heads.",
+        "wal_bytes": "Bytes of the write-ahead log on disk.",
+        "wal_segments": "Segments of the write-ahead log.",
+        "wbl_bytes": "Bytes of the write-behind log of out-of-order profiles on disk.",
+        "wbl_segments": "Segments of the write-behind log.",
+        "replayed_bytes": "Log bytes replayed since the last start.",
+        "replay_total_bytes": "Log bytes to replay at the last start.",
+        "local_blocks": "Blocks on the ingester's disk.",
+        "damaged_blocks": "Unreadable blocks that are quarantined on the ingester's disk.",
+        "quarantine_bytes": "Bytes of quarantined blocks and WAL ranges.",
+        "read_only": "1 while the ingester rejects writes because the disk is nearly full.",
+    }.items()
+}
+_READY = Gauge("phlare_ingester_ready", "1 while the ingester is ready.", ["ingester"], multiprocess_mode="mostrecent")
+
+
+#: What each flush counts up, found without the library's check of the labels.
+_commits = cache(_COMMITS.labels)
+_records = cache(_RECORDS.labels)
+
+
+def count_commit(ingester: str, codes: list[bytes]) -> None:
+    """Count one flush and what became of each record in it."""
+    _commits(ingester).inc()
+    answers: dict[int, int] = {}
+    for code in b"".join(codes):
+        answers[code] = answers.get(code, 0) + 1
+    for code, count in answers.items():
+        _records(ingester, AckCode.from_wire(code).name.lower()).inc(count)
+
+
+def count_shipped(shipped: UploadStats) -> None:
+    """Count what an upload put into the bucket."""
+    _OBJECTS.inc(shipped.objects_put)
+    _BYTES.inc(shipped.bytes_put)
+    _BLOCKS.inc()
+
+
+def count_rerouted(done: QueueOutcome) -> None:
+    """Count what a round of rerouting did."""
+    for outcome in ("messages", "records", "refused", "gone", "damaged"):
+        _REROUTED.labels(outcome).inc(getattr(done, outcome))
+
+
+def count_retention(done: RetentionResult, now_seconds: float) -> None:
+    """Count what a round of retention did."""
+    for outcome in ("marked", "unmarked", "deleted", "failed"):
+        _RETENTION.labels(outcome).inc(getattr(done, outcome))
+    _RETENTION_BYTES.inc(done.deleted_bytes)
+    if not done.failed:
+        _RETENTION_SUCCESS.set(now_seconds)
+
+
+def count_compaction(done: JobResult) -> None:
+    """Count what became of a merge."""
+    _COMPACTION.labels(done.outcome).inc()
+    if done.blocks:
+        _COMPACTION_BYTES.labels("merged").inc(done.claim.size_bytes)
+        _COMPACTION_BYTES.labels("written").inc(done.size_bytes)
+
+
+def count_read(outcome: ReadOutcome) -> None:
+    """Count what became of a request for blocks of the bucket."""
+    _READS.labels(outcome.value).inc()
+
+
+def show_rule_delay(seconds: float) -> None:
+    """Set the gauge of how late rules are."""
+    _RULE_DELAY.set(seconds)
+
+
+def show_compaction(jobs: Sequence[StoredJob]) -> None:
+    """Set the gauges of the merges that are to be done."""
+    for state in JobState:
+        _COMPACTION_LEFT.labels(state.value).set(sum(job.state is state for job in jobs))
+
+
+def count_hint(ingester: str, skipped: str = "") -> None:
+    """Count a hint that was left, or with a cause one that was not."""
+    if skipped:
+        _HINTS_SKIPPED.labels(ingester, skipped).inc()
+    else:
+        _HINTS_SENT.labels(ingester).inc()
+
+
+def show_redis(share: float, depths: Mapping[str, int]) -> None:
+    """Set the gauges of what waits in Redis; ``depths`` holds the messages of pushes by ingester."""
+    _REDIS_SHARE.set(share)
+    for ingester, depth in depths.items():
+        _QUEUED.labels(ingester).set(depth)
+
+
+def show_status(status: IngesterStatus) -> None:
+    """Set the gauges of one ingester."""
+    _READY.labels(status.instance).set(not status.why_not_ready)
+    for field, gauge in _GAUGES.items():
+        gauge.labels(status.instance).set(float(getattr(status, field)))
+
+
+def count_message(receiver: str, outcome: str) -> None:
+    """Count a message about alerts or releases."""
+    _MESSAGES.labels(receiver, outcome).inc()

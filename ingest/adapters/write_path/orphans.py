@@ -1,0 +1,96 @@
+"""Sees to queues that nobody reads: their ingesters are not in the ring any more, or have moved to another Redis."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import asdict
+from functools import partial
+
+import redis
+import structlog
+
+from ingest.adapters.redis.keys import write_queue
+from ingest.adapters.write_path.legacy_queues import LegacyQueues
+from ingest.adapters.write_path.metrics import count_rerouted
+from ingest.adapters.write_path.redis_queues import RedisQueues
+from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, QueuesUnreachableError, Rerouter, purge
+from ring.client import RingClient
+from ring.core.desc import MAIN_REDIS
+from ring.errors import RingError
+
+log = structlog.get_logger(__name__)
+
+
+class Orphans:
+    """Reroutes or purges queues after making sure that nobody in the ring reads them."""
+
+    def __init__(
+        self,
+        ring: RingClient,
+        queues: RedisQueues,
+        rerouter: Rerouter,
+        watch: AbsenceWatch,
+        earlier: LegacyQueues | None = None,
+        redis_name: str = MAIN_REDIS,
+    ) -> None:
+        """``earlier``: takes over what older processes left for an ingester that is gone. ``redis_name``: where the
+        ``queues`` lie.
+        """
+        self._redis_name = redis_name
+        self._ring = ring
+        self._queues = queues
+        self._rerouter = rerouter
+        self._watch = watch
+        self._earlier = earlier
+
+    def reroute(self, instance: str, budget_seconds: float) -> QueueOutcome:
+        """Send the waiting pushes of ``instance`` to the ingesters that own their series now."""
+        return self._unless_present(instance, lambda: self._rerouter.reroute(instance, budget_seconds))
+
+    def purge(self, instance: str) -> QueueOutcome:
+        """Drop what waits for ``instance``."""
+        return self._unless_present(instance, lambda: purge(self._queues, instance))
+
+    def round(self, budget_seconds: float) -> None:
+        """Reroute every queue whose ingester has been absent for long enough, oldest absence first."""
+        ring = self._ring
+        if ring.stale_since is not None or ring.snapshot.is_empty:
+            self._watch.forget()
+            return
+        began = time.monotonic()
+        try:
+            self._take_over()
+            queued = self._queues.instances()
+        except (QueuesUnreachableError, redis.RedisError) as error:
+            log.warning("queues_unreadable", error=str(error))
+            return
+        readers = [one.id for one in ring.snapshot.instances if one.reads_from(self._redis_name)]
+        for instance in self._watch.due(queued, readers, began):
+            left_seconds = budget_seconds - (time.monotonic() - began)
+            if left_seconds <= 0:
+                return
+            self._unless_present(instance, partial(self._rerouter.reroute, instance, left_seconds), self._redis_name)
+
+    def _take_over(self) -> None:
+        if self._earlier is not None:
+            present = set(self._ring.snapshot.topology.ids)
+            gone = {change.instance_id for change in self._ring.store.history()} - present
+            self._earlier.take_marks(present)
+            self._earlier.take(write_queue(instance) for instance in gone)
+
+    def _unless_present(
+        self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS
+    ) -> QueueOutcome:
+        """Call ``see_to`` unless the instance is in the ring now and reads from that Redis, or that cannot be said."""
+        try:
+            self._ring.refresh()
+        except (redis.RedisError, RingError) as error:
+            return QueueOutcome(instance, why_left=f"The ring cannot be read: {error}.")
+        member = self._ring.snapshot.ring.get(instance)
+        if member is not None and member.reads_from(redis_name):
+            return QueueOutcome(instance, why_left=f"{instance} is in the ring and keeps its queue.")
+        done = see_to()
+        log.info("queue_seen_to", **asdict(done))
+        count_rerouted(done)
+        return done

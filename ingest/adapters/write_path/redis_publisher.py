@@ -1,0 +1,151 @@
+"""Hands push batches to ingesters: payloads as raw bytes in Redis, and one Celery message an ingester that names
+them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+import redis
+import structlog
+
+from ingest.adapters.redis.celery_messages import task_message
+from ingest.adapters.redis.keys import payload_key, write_queue
+from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
+from ingest.adapters.write_path.metrics import count_hint
+from ingest.adapters.write_path.push_queue import WRITE_TASK
+from ingest.adapters.write_path.redis_memory import RedisMemory
+from ingest.distributor.ports import Batch
+from ingest.profiles.record.acks import AckCode
+
+log = structlog.get_logger(__name__)
+
+#: Seconds between two looks at the queue of an ingester that has too many messages waiting.
+BACKLOG_CHECK_SECONDS = 1.0
+
+
+class _Plan(NamedTuple):
+    """What is sent of one batch."""
+
+    targets: list[str]  #: ingesters that get a message
+    late: dict[str, AckCode]  #: those that nobody waits for, with a message or without
+    hinted: list[str]  #: targets whose message is a hint
+    payloads: slice  #: the places of the commands that store its payloads
+    messages: slice  #: and of those for its targets
+
+
+class RedisPublisher:
+    """Publishes batches over one Redis. Thread-safe."""
+
+    def __init__(
+        self,
+        client: redis.Redis,
+        reply_key: str,
+        payload_keep_seconds: int,
+        max_queue_messages: int,
+        memory: RedisMemory,
+        queue_of: Callable[[str], str] = write_queue,
+    ) -> None:
+        """``queue_of`` says where an ingester takes its pushes."""
+        self._line = PinnedConnection(client)
+        self.reply_key = reply_key
+        self._payload_keep_seconds = payload_keep_seconds
+        self._max_queue_messages = max_queue_messages
+        self._memory = memory
+        self._queue_of = queue_of
+        self._backlogged: dict[str, float] = {}
+        self._discarded: deque[str] = deque()
+
+    def publish(self, batch: Batch) -> Mapping[str, AckCode]:
+        """Hand the batch over in one round trip; returns who need not be waited for and why."""
+        return self.publish_all((batch,))[0]
+
+    def publish_all(self, batches: Sequence[Batch]) -> list[Mapping[str, AckCode]]:
+        """Do the same for several batches, all in one round trip."""
+        commands: list[Command] = []
+        plans = [self._plan(batch, commands) for batch in batches]
+        answers = self._send(commands) if commands else []
+        return [self._excused(plan, answers) for plan in plans]
+
+    def _plan(self, batch: Batch, commands: list[Command]) -> _Plan:
+        """Append the commands that store the payloads and one message a target."""
+        late = {instance: AckCode.BACKLOGGED for instance in batch.messages if self._is_backlogged(instance)}
+        targets = {**batch.messages, **batch.hints}
+        hinted = [*late, *batch.hints]
+        if hinted and not self._memory.has_capacity_for_hints:
+            for instance in hinted:
+                count_hint(instance, skipped="memory")
+                del targets[instance]
+            late = dict.fromkeys(hinted, AckCode.OVERLOADED)
+            hinted = []
+        first = len(commands)
+        for name in {name for names in targets.values() for name in names}:
+            commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_keep_seconds))
+        middle = len(commands)
+        for instance, names in targets.items():
+            queue = self._queue_of(instance)
+            message = task_message(WRITE_TASK, [batch.batch_id, self.reply_key, list(names)], queue)
+            commands.append(("LPUSH", queue, message))
+        return _Plan(list(targets), late, hinted, slice(first, middle), slice(middle, len(commands)))
+
+    def _send(self, commands: Sequence[Command]) -> list[object] | None:
+        """Return the answers; None when Redis is away."""
+        try:
+            answers = self._line.execute_each(*commands)
+        except redis.RedisError as error:
+            log.warning("push_batch_not_published", error=str(error))
+            return None
+        if any(isinstance(answer, redis.exceptions.OutOfMemoryError) for answer in answers):
+            self._memory.saw_full()
+        return answers
+
+    def _excused(self, plan: _Plan, answers: Sequence[object] | None) -> dict[str, AckCode]:
+        if answers is None:
+            failed = dict.fromkeys(plan.targets, AckCode.UNREACHABLE)
+        else:
+            failed = self._read_answers(plan.targets, answers[plan.payloads], answers[plan.messages])
+        for instance in plan.hinted:
+            count_hint(instance, skipped="unreachable" if instance in failed else "")
+        return plan.late | failed
+
+    def discard(self, payload_names: Sequence[str]) -> None:
+        """Note payloads to drop, for whoever talks to Redis next: alone they would cost a round trip a batch."""
+        self._discarded.extend(payload_names)
+
+    def take_discarded(self) -> list[str]:
+        """Return the names of the payloads to drop, each once. A failure to do so is harmless because they expire."""
+        return [self._discarded.popleft() for _ in range(len(self._discarded))]
+
+    def _read_answers(
+        self, instances: Sequence[str], stored: Sequence[object], lengths: Sequence[object]
+    ) -> dict[str, AckCode]:
+        failures: dict[str, AckCode] = {}
+        payload_error = next((answer for answer in stored if isinstance(answer, Exception)), None)
+        for instance, length in zip(instances, lengths, strict=True):
+            error = payload_error or (length if isinstance(length, Exception) else None)
+            if error is not None:
+                log.warning("push_batch_not_published", ingester=instance, error=str(error))
+                failures[instance] = AckCode.UNREACHABLE
+            elif isinstance(length, int) and length > self._max_queue_messages:
+                self._backlogged[instance] = time.monotonic()
+        return failures
+
+    def _is_backlogged(self, instance: str) -> bool:
+        """Return whether the ingester's queue was too long at the last look; looks again after a while."""
+        since = self._backlogged.get(instance)
+        if since is None:
+            return False
+        if time.monotonic() - since < BACKLOG_CHECK_SECONDS:
+            return True
+        try:
+            length = int(self._line.ask(("LLEN", self._queue_of(instance)))[0])
+        except redis.RedisError:
+            return True
+        if length > self._max_queue_messages:
+            self._backlogged[instance] = time.monotonic()
+            return True
+        self._backlogged.pop(instance, None)
+        return False

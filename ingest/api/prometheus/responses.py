@@ -1,0 +1,197 @@
+"""Answers in the form that Prometheus gives them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+from itertools import compress, pairwise
+from typing import Any
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from django.http import HttpResponse
+
+from ingest.api.http.json_responses import json_response
+from ingest.metrics.histograms import COUNT, SUM, Histograms, offsets_of
+from ingest.promql.aggregate import number_text
+from ingest.promql.evaluate import Range, Value
+from ingest.promql.series import F64, Labels, Series, Vector
+
+_MS_PER_SECOND = 1000
+_TEXTS = pa.large_binary()
+
+#: The points of one kind that a series has, written already.
+_Line = msgspec.Raw | None
+
+
+def success(data: Any, *, warnings: Sequence[str] = (), infos: Sequence[str] = ()) -> HttpResponse:
+    """Return the answer that has this data, with what whoever asked should know about it."""
+    notes = {"warnings": warnings, "infos": infos}
+    return json_response({"status": "success", "data": data, **{name: told for name, told in notes.items() if told}})
+
+
+def limited(found: Sequence[Any], limit: int, *, notes: Sequence[str] = ()) -> HttpResponse:
+    """Return the answer that has the first of what was found; 0 = all."""
+    return success(found[: limit or None], warnings=[*notes, *truncation(found, limit)])
+
+
+def truncation(found: Sequence[Any], limit: int) -> Sequence[str]:
+    """Return the warning of an answer that has not all that was found."""
+    return ("results truncated due to limit",) if 0 < limit < len(found) else ()
+
+
+def failure(status: int, kind: str, message: str) -> HttpResponse:
+    """Return the answer that says why there is no data."""
+    clean = message.encode("utf-8", "replace").decode()
+    return json_response({"status": "error", "errorType": kind, "error": clean}, status=status)
+
+
+def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -> dict[str, Any]:
+    """Return a result of one moment. Its series are in the order of their labels, unless they have one already.
+
+    Otherwise tables and colours would change with the ingesters that answer.
+    """
+    time = time_ms / _MS_PER_SECOND
+    if isinstance(value, str):
+        return {"resultType": "string", "result": [time, value]}
+    if isinstance(value, np.ndarray):
+        return {"resultType": "scalar", "result": [time, number_text(value[0])]}
+    if isinstance(value, Series):
+        return _matrix(value.labels, _lines(value.floats()), _histogram_lines(value))
+    rows = np.flatnonzero(value.present[:, 0]).tolist()
+    if not are_ordered:
+        rows.sort(key=value.labels.__getitem__)
+    cells = value.is_histogram
+    histograms = dict(zip(np.flatnonzero(cells[:, 0]).tolist(), _histogram_texts(value.table_of(cells)), strict=True))
+    found = [
+        {"metric": dict(value.labels[row]), "histogram": [time, msgspec.Raw(histograms[row])]}
+        if row in histograms
+        else {"metric": dict(value.labels[row]), "value": [time, number_text(value.values[row, 0])]}
+        for row in rows
+    ]
+    return {"resultType": "vector", "result": found}
+
+
+def over_time(value: Value, when: Range) -> dict[str, Any]:
+    """Return a result at each step."""
+    assert not isinstance(value, str)
+    times, whole_line = _written_steps(when)
+    if isinstance(value, np.ndarray):
+        value = Vector([()], value[None, :], np.ones((1, len(times)), np.bool_))
+    floats = value.floats()
+    numbers = _number_texts(floats.values[floats.present])
+    lines: list[_Line] = []
+    first = 0
+    for row, count in enumerate(floats.present.sum(axis=1).tolist()):
+        own = numbers[first : first + count]
+        if count == len(times):
+            lines.append(msgspec.Raw(whole_line % tuple(own)))
+        else:
+            lines.append(_pairs(compress(times, floats.present[row].tolist()), own) if count else None)
+        first += count
+    if value.histograms is None:
+        return _matrix(value.labels, lines, [None] * len(lines))
+    cells = value.is_histogram
+    offsets, times_ms = offsets_of(cells.sum(axis=1)), np.broadcast_to(when.steps, cells.shape)[cells]
+    histograms = Series(value.labels, offsets, times_ms, value.values[cells], value.histograms_at(cells))
+    return _matrix(value.labels, lines, _histogram_lines(histograms))
+
+
+@lru_cache(16)  # all panels of a dashboard have one range
+def _written_steps(when: Range) -> tuple[list[bytes], bytes]:
+    """Return the time of each step, and the points of a line that has all of them, with a gap for each value."""
+    times = _written(when.steps / _MS_PER_SECOND).split(b",")
+    return times, b"[[" + b',"%b"],['.join(times) + b',"%b"]]'
+
+
+def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Sequence[_Line]) -> dict[str, Any]:
+    """Return the series that have points of either kind, by their labels."""
+    found = []
+    for row in sorted(range(len(labels)), key=labels.__getitem__):
+        kinds = {"values": floats[row], "histograms": histograms[row]}
+        if points := {name: line for name, line in kinds.items() if line is not None}:
+            found.append({"metric": dict(labels[row]), **points})
+    return {"resultType": "matrix", "result": found}
+
+
+def _lines(series: Series) -> list[_Line]:
+    times, numbers = _written(series.times_ms / _MS_PER_SECOND).split(b","), _number_texts(series.values)
+    bounds = pairwise(series.offsets.tolist())
+    return [_pairs(times[first:last], numbers[first:last]) if first < last else None for first, last in bounds]
+
+
+def _histogram_lines(series: Series) -> list[_Line]:
+    if (placed := series.histograms) is None:
+        return [None] * len(series.labels)
+    times = _written(series.times_ms[placed.flags] / _MS_PER_SECOND).split(b",")
+    points = list(map(b",".join, zip(times, _histogram_texts(placed.table), strict=True)))
+    return [
+        msgspec.Raw(b"[[" + b"],[".join(points[first:last]) + b"]]") if first < last else None
+        for first, last in pairwise(offsets_of(placed.flags)[series.offsets].tolist())
+    ]
+
+
+def _histogram_texts(table: Histograms) -> list[bytes]:
+    """Return each histogram as an object of JSON."""
+    if not len(table):
+        return []
+    rows, lower, upper, counts = table.buckets()
+    is_custom = table.is_custom[rows]
+    has_lower, has_upper = np.where(is_custom, np.isneginf(lower), lower <= 0), is_custom | (upper >= 0)
+    # Which bounds belong to a bucket: 0 the upper one, 1 the lower one, 3 both.
+    rules = pa.array([b"0", b"1", b"3"], _TEXTS).take(has_lower.astype(np.int8) * (1 + has_upper))
+    buckets = _joined(b"[", rules, b',"', _column(lower), b'","', _column(upper), b'","', _column(counts), b'"]')
+    offsets = np.searchsorted(rows, np.arange(len(table) + 1))
+    lists = pc.binary_join(pa.LargeListArray.from_arrays(offsets, buckets), pa.scalar(b",", _TEXTS))
+    ends = pc.if_else(np.diff(offsets) > 0, _joined(b'","buckets":[', lists, b"]}"), pa.scalar(b'"}', _TEXTS))
+    counted, summed = (_column(table.heads[:, column]) for column in (COUNT, SUM))
+    found: list[bytes] = _joined(b'{"count":"', counted, b'","sum":"', summed, ends).to_pylist()
+    return found
+
+
+def _column(numbers: F64) -> Any:
+    """Return the text of each number of histograms, where very small and very large ones have an exponent."""
+    bits, places = np.unique(numbers.view(np.uint64), return_inverse=True)
+    distinct = bits.view(np.float64)
+    texts, sizes = _number_texts(distinct), np.abs(distinct)
+    for place in np.flatnonzero(((sizes > 0) & (sizes < 1e-6)) | ((sizes >= 1e21) & (sizes < np.inf))).tolist():
+        texts[place] = repr(float(distinct[place])).encode()
+    return pa.array(texts, _TEXTS).take(places)
+
+
+def _joined(*parts: Any) -> Any:
+    """Return columns of texts, and texts that are the same for all, side by side."""
+    return pc.binary_join_element_wise(
+        *(pa.scalar(one, _TEXTS) if isinstance(one, bytes) else one for one in (*parts, b""))
+    )
+
+
+def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str]]]) -> dict[str, Any]:
+    """Return the exemplars of a series, each with time, value and labels of its own."""
+    shown = [
+        {"labels": own, "value": number_text(value), "timestamp": time_ms / _MS_PER_SECOND}
+        for time_ms, value, own in found
+    ]
+    return {"seriesLabels": dict(series), "exemplars": shown}
+
+
+def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
+    """Return the points of a line, written already: an answer may have a million."""
+    return msgspec.Raw(b"[[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]]')
+
+
+def _number_texts(values: F64) -> list[bytes]:
+    """Return the text of each value, as :func:`number_text` does: mostly as in JSON, but for a zero at the end."""
+    written = _written(values)
+    texts = (written + b",").replace(b".0,", b",").split(b",")
+    if b"e" in written or b"n" in written:  # an exponent, or null for what is no number in JSON
+        for place in [place for place, text in enumerate(texts) if b"e" in text or b"n" in text]:
+            texts[place] = number_text(values[place]).encode()
+    return texts
+
+
+def _written(numbers: F64) -> bytes:
+    """Return numbers in JSON, with commas between them."""
+    return msgspec.json.encode(numbers.tolist())[1:-1]

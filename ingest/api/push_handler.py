@@ -1,0 +1,112 @@
+"""Hands pushes of every endpoint to the distributor, so that all are counted and recorded in the same way."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+import structlog
+
+from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
+from ingest.distributor.types import Outcome, PushResult, RawSeries
+from ingest.metrics.sent_samples import SentSamples
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.wiring import processes
+from ingest.wiring.inbox import get_inbox_buffer
+
+log = structlog.get_logger(__name__)
+
+#: Characters of a sentence that reach the log: senders choose parts of it, label names for instance.
+_MAX_MESSAGE_CHARS = 300
+
+
+class Endpoint(StrEnum):
+    """Endpoints for pushes."""
+
+    PUSH = "push"  #: push.v1.PusherService
+    REST = "rest"  #: /api/v1/profiles
+    INGEST = "ingest"  #: /ingest
+    OTLP = "otlp"  #: OpenTelemetry profiles and metrics
+    WRITE = "write"  #: remote write of Prometheus
+    DATADOG = "datadog"  #: /profiling/v1/input
+
+
+#: What the push inbox calls metrics, where a profile has its name.
+_METRICS = (RawSeries((("__name__", "metrics"),), ()),)
+
+
+class PushOrigin(NamedTuple):
+    """Tenant, endpoint and client of a push."""
+
+    tenant: str
+    endpoint: Endpoint
+    user_agent: str = ""  #: as sent, unchecked
+    body_bytes: int = 0  #: of the request as it came; 0 when it is not known
+
+
+def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
+    """Store a push; returns once every profile has its quorum or its refusal, or at the deadline."""
+    result = processes.get_distributor().push(origin.tenant, series, os.urandom(16).hex())
+    observe_push(origin.tenant, result)
+    if result.request_rejection is not None:
+        raw = [len(profile) for one in series for profile in one.profiles]
+        observe_rejected(origin.tenant, result.request_rejection.reason, max(1, len(raw)), sum(raw))
+    if not result.ok:
+        log_push(origin.tenant, result)
+    get_inbox_buffer().note(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, series, result)
+    return result
+
+
+def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], SentSamples | Rejection]) -> PushResult:
+    """Store the metrics of a request that ``read`` understands; returns as :func:`store` does."""
+    result = processes.get_distributor().samples.push(origin.tenant, message, os.urandom(16).hex(), read)
+    if result.request_rejection is not None:
+        reject_unread(origin, result.request_rejection)
+        return result
+    observe_samples(origin.tenant, result)
+    if not result.ok:
+        log_push(origin.tenant, result)
+    get_inbox_buffer().note(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, _METRICS, result)
+    return result
+
+
+def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:
+    """Record a push that was refused before its profiles were read."""
+    observe_discarded(origin.tenant, rejection.reason, 1, origin.body_bytes)
+    log_unread_push(origin.tenant, rejection)
+    get_inbox_buffer().note_unread(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, rejection)
+
+
+def log_push(tenant: str, result: PushResult) -> None:
+    """Log what went wrong in a push, under the identifier that its sender was told, with the first reason."""
+    if result.request_rejection is not None:
+        log_unread_push(tenant, result.request_rejection, result.push_id)
+        return
+    bad = [item for item in result.items if item.outcome in (Outcome.REJECTED, Outcome.FAILED)]
+    failed = [item for item in bad if item.outcome is Outcome.FAILED]
+    first = failed[0] if failed else bad[0]
+    # Refusals are the sender's to mend; failures are ours, so they stand out.
+    say = log.warning if failed else log.info
+    say(
+        "push_failed" if failed else "push_refused",
+        tenant=tenant,
+        push_id=result.push_id,
+        reason=(first.reason or Reason.UNKNOWN).value,
+        message=first.message[:_MAX_MESSAGE_CHARS],
+        profiles=len(result.items),
+        refused=len(bad) - len(failed),
+        failed=len(failed),
+    )
+
+
+def log_unread_push(tenant: str, rejection: Rejection, push_id: str = "") -> None:
+    """Log a push that was refused as a whole; without an identifier when it was refused before it was read."""
+    log.info(
+        "push_refused",
+        tenant=tenant,
+        push_id=push_id,
+        reason=rejection.reason.value,
+        message=rejection.message[:_MAX_MESSAGE_CHARS],
+    )

@@ -1,0 +1,40 @@
+"""Answers with the verdict of health."""
+
+from __future__ import annotations
+
+from rest_framework import serializers
+
+from ingest.administration.health_status import HealthState
+
+_EXTENTS = ["all", "some", "none"]
+
+
+class CauseResponse(serializers.Serializer):
+    """One problem."""
+
+    kind = serializers.CharField()
+    text = serializers.CharField(help_text="What it is.")
+    advice = serializers.CharField(help_text="What to do, with a command or a page.")
+    ingesters = serializers.ListField(child=serializers.CharField(), help_text="The affected ingesters.")
+    passes = serializers.BooleanField(help_text="Whether it is expected to end by itself, as a start does.")
+
+
+class VerdictResponse(serializers.Serializer):
+    """State of pushes and queries, with the causes of problems."""
+
+    state = serializers.ChoiceField(
+        choices=[state.value for state in HealthState],
+        help_text=(
+            "`down`: all pushes or all queries fail; `degraded`: a component is unavailable; `starting`: "
+            "components are still starting."
+        ),
+    )
+    pushes = serializers.ChoiceField(choices=_EXTENTS, help_text="Which pushes are accepted.")
+    queries = serializers.ChoiceField(choices=_EXTENTS, help_text="Which queries succeed.")
+    title = serializers.CharField(help_text="The state in a word or two.")
+    summary = serializers.CharField()
+    causes = CauseResponse(many=True)
+    since_ms = serializers.IntegerField(
+        allow_null=True, help_text="Unix time at which this state began; null if healthy or unknown."
+    )
+    lines = serializers.ListField(child=serializers.CharField(), help_text="A human-readable summary.")

@@ -1,0 +1,73 @@
+"""Parameters of an uploaded file: the names of ``/ingest`` are accepted too, which would otherwise become labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ingest.profiles.formats.app_name import parse_app_name
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.text.token_text import TOKEN
+
+_APP_NAME, _FROM, _SAMPLE_RATE = "name", "from", "sample_rate"
+_SPELLINGS = {
+    "sampleRate": _SAMPLE_RATE,
+    "samplerate": _SAMPLE_RATE,
+    "sample-rate": _SAMPLE_RATE,
+    "service.name": LABEL_SERVICE_NAME,
+    "serviceName": LABEL_SERVICE_NAME,
+    "service-name": LABEL_SERVICE_NAME,
+    "spyName": "pyroscope_spy",
+    _FROM: "time",
+}
+_PARAMETERS = frozenset({_SAMPLE_RATE, "time", "type", "format"})
+#: Agents say these to ``/ingest``, where they choose nothing either.
+_WITHOUT_MEANING = frozenset({"until", "units", "aggregationType"})
+#: Names under which other services take credentials in addresses, without their case and punctuation.
+_CREDENTIALS = frozenset(
+    {"accesstoken", "apikey", "apitoken", "authorization", "authtoken", "ddapikey", "password", "token"}
+)
+
+
+def understood(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
+    """Return parameters and labels by their own names, without blanks around them.
+
+    The application of ``name=shop{region=eu}`` is the service, and what stands in its braces are labels; what is said
+    by itself comes first.
+    """
+    found: dict[str, str] = {}
+    app_text = ""
+    for written, value in said:
+        name = written.strip()
+        if _is_credential(name, value):
+            message = (
+                f"{name} would be stored as a label that all users can read. Send credentials in the "
+                "Authorization header."
+            )
+            return Rejection(Reason.BAD_REQUEST, message)
+        if name == _APP_NAME:
+            app_text = value
+        if name in _WITHOUT_MEANING or name == _APP_NAME:
+            continue
+        known = _SPELLINGS.get(name, name)
+        if found.setdefault(known, value.strip()) != value.strip():
+            reason = Reason.BAD_REQUEST if known in _PARAMETERS else Reason.DUPLICATE_LABEL_NAMES
+            return Rejection(reason, f"{known} is given twice, as {found[known]!r} and {value.strip()!r}.")
+    if not app_text.strip():
+        return found
+    app = parse_app_name(app_text)
+    if isinstance(app, Rejection):
+        return app
+    return {LABEL_SERVICE_NAME: app.app, **app.labels, **found}
+
+
+def _is_credential(name: str, value: str) -> bool:
+    return TOKEN.search(value) is not None or "".join(filter(str.isalnum, name)).lower() in _CREDENTIALS
+
+
+def labels_beside_pprof(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
+    """Return the labels that are said beside a pprof profile, which has its own time and rate."""
+    found = understood((name, value) for name, value in said if name.strip() != _FROM)
+    if not isinstance(found, Rejection):
+        found.pop(_SAMPLE_RATE, None)
+    return found

@@ -1,0 +1,299 @@
+"""``phlare query``, ``top``, ``diff`` and ``export``: asking for profiles."""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import wraps
+from pathlib import Path
+from typing import Any
+
+import click
+
+from ingest.cli.context import Context, server_options
+from ingest.cli.output import amount, print_json, printable, share, table
+from ingest.cli.server import Server
+from ingest.cli.typed_options import COUNT, PERCENTAGE
+from ingest.profiles.notices import APPROXIMATE_NOTICE
+from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
+
+FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
+#: Taken when the selector names no profile type and there are several: what most people look for first.
+_PREFERRED = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+#: A selector that is one word: the name of series, or of a service by mistake.
+_WORD = re.compile(r"[\w.-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class QueryOptions:
+    """Selection of a query, as the user wrote it."""
+
+    selector: str
+    profile_type: str
+    start: str
+    until: str
+
+    def parameters(self, server: Server) -> list[tuple[str, str]]:
+        """Return the parameters of a query; without a profile type the one there is, or the CPU's, is taken."""
+        profile_type = self.profile_type
+        if not profile_type and ":" not in self.selector.partition("{")[0]:
+            profile_type = _type_of(server, self)
+        given = {"query": self.selector, "from": self.start, "until": self.until, "profile_type": profile_type}
+        return [(name, value) for name, value in given.items() if value]
+
+
+def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the range of time."""
+    until = click.option("--until", default="now", show_default=True, help="End of the time range.")
+    start = click.option(
+        "--from", "start", default="now-1h", show_default=True, help="Start: now-30m, 2h ago, a date or Unix time."
+    )
+    return start(until(command))
+
+
+def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options that select profiles; the command gets them as ``chosen``."""
+
+    @wraps(command)
+    def run(selector: str, profile_type: str, start: str, until: str, **more: Any) -> Any:
+        return command(chosen=QueryOptions(selector, profile_type, start, until), **more)
+
+    kind = click.option("--type", "profile_type", default="", help="Profile type; `phlare types` lists them.")
+    return click.argument("selector", default="{}")(kind(range_options(run)))
+
+
+@click.command()
+@range_options
+@server_options
+def types(context: Context, start: str, until: str) -> None:
+    """List the profile types with data in the range."""
+    answer = context.server().get("/api/v1/profile-types", [("from", start), ("until", until)])
+    if context.as_json:
+        print_json(answer)
+        return
+    for one in answer["profile_types"]:
+        click.echo(printable(one["id"]))
+    _warn_if_incomplete(answer)
+
+
+@click.command()
+@click.option("--depth", type=COUNT, default=40, show_default=True, help="Maximum depth to print.")
+@click.option("--least", type=PERCENTAGE, default=1.0, show_default=True, help="Minimum percentage to print.")
+@selection_options
+@server_options
+def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> None:
+    """Print the merged call tree of the profiles that match SELECTOR.
+
+    SELECTOR uses Prometheus syntax: {service_name="checkout", region!="eu"}, optionally with the profile type in front.
+    """
+    server = context.server()
+    answer = server.get("/api/v1/flamegraph", chosen.parameters(server))
+    if context.as_json:
+        print_json(answer)
+        return
+    for line in call_tree(answer, depth, least / 100):
+        click.echo(line)
+    _warn_if_empty(server, chosen, answer["profiles"])
+    _warn_if_incomplete(answer)
+
+
+@click.command()
+@click.option("--limit", type=COUNT, default=20, show_default=True, help="Number of functions to list.")
+@selection_options
+@server_options
+def top(context: Context, chosen: QueryOptions, limit: int) -> None:
+    """List the functions with the highest self value."""
+    server = context.server()
+    parameters = [*chosen.parameters(server), ("limit", str(limit))]
+    answer = server.get("/api/v1/top", parameters)
+    if context.as_json:
+        print_json(answer)
+        return
+    whole, unit = answer["total"], answer["unit"]
+    rows = [
+        [amount(one["self"], unit), share(one["self"], whole), amount(one["total"], unit), share(one["total"], whole),
+         one["name"]]
+        for one in answer["functions"]
+    ]  # fmt: skip
+    held = "in use on average, from" if answer.get("in_use") else "in"
+    profiles = counted(answer["profiles"], "profile")
+    click.echo(f"{amount(whole, unit)} {held} {profiles}, {counted(answer['count'], 'function')}")
+    click.echo(table(["self", "", "total", "", "function"], rows, right=(0, 1, 2, 3)))
+    _warn_if_empty(server, chosen, answer["profiles"])
+    _warn_if_incomplete(answer)
+
+
+@click.command()
+@click.option("--limit", type=COUNT, default=20, show_default=True, help="Number of functions to list.")
+@click.option("--against", default="", help="Selector of the baseline; default: the same.")
+@click.option("--before", default="", help="Use a baseline that lies this much earlier, such as 1h or 1d.")
+@click.option("--against-from", default="", help="Start of the baseline's time range.")
+@click.option("--against-until", default="", help="End of the baseline's time range.")
+@selection_options
+@server_options
+def diff(
+    context: Context, chosen: QueryOptions, against: str, before: str, against_from: str, against_until: str, limit: int
+) -> None:
+    """List the functions that changed most between a baseline and SELECTOR.
+
+    The baseline is another selector (--against '{version="1.4"}'), another time (--before 1d), or both. Shares are
+    compared, in percentage points, so that more traffic alone changes nothing.
+    """
+    if not (against or before or against_from or against_until):
+        raise click.UsageError("Choose a baseline: --against, --before, or --against-from and --against-until.")
+    if before and (against_from or against_until):
+        raise click.UsageError("--before cannot be combined with --against-from or --against-until.")
+    server = context.server()
+    right = dict(chosen.parameters(server))
+    left = {
+        "query": against or chosen.selector,
+        "from": earlier(chosen.start, before) if before else against_from or chosen.start,
+        "until": earlier(chosen.until, before) if before else against_until or chosen.until,
+    }
+    parameters = [("profile_type", right["profile_type"])] if "profile_type" in right else []
+    parameters += [(f"left_{name}", value) for name, value in left.items()]
+    parameters += [(f"right_{name}", right[name]) for name in left]
+    answer = server.get("/api/v1/diff/top", [*parameters, ("limit", str(limit))])
+    if context.as_json:
+        print_json(answer)
+        return
+    _show_diff(answer)
+
+
+@click.command()
+@click.option("--format", "format_name", type=click.Choice(FORMATS), default="pprof", show_default=True)
+@click.option(
+    "-o",
+    "--output",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Output file; default: the name suggested by the server, - for standard output.",
+)
+@selection_options
+@server_options
+def export(context: Context, chosen: QueryOptions, format_name: str, output: Path | None) -> None:
+    """Export the profiles that match SELECTOR to a file for pprof, speedscope, a browser or DuckDB."""
+    server = context.server()
+    parameters = [*chosen.parameters(server), ("format", format_name)]
+    answer = server.get_bytes("/api/v1/export", parameters)
+    if output == Path("-"):
+        sys.stdout.buffer.write(answer.body)
+        return
+    path = output or Path(_file_name(answer.headers.get("content-disposition", ""), f"profile.{format_name}"))
+    path.write_bytes(answer.body)
+    if context.as_json:
+        print_json(
+            {"file": str(path), "bytes": len(answer.body), "profiles": int(answer.headers.get("phlare-profiles", 0))}
+        )
+    else:
+        click.echo(
+            f"{path}: {amount(len(answer.body), 'bytes')} of {answer.headers.get('phlare-profiles', '?')} profiles"
+        )
+    if answer.headers.get("phlare-complete") == "false":
+        click.echo("The result is incomplete: a source did not respond.", err=True)
+
+
+def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
+    """Return a flame graph as lines: total, share, and the name indented by its depth. ``least`` is a share."""
+    names, whole, unit = graph["names"], graph["total"], graph["unit"]
+    starts: dict[int, list[tuple[int, int, int, int]]] = {}
+    for level, numbers in enumerate(graph["levels"]):
+        at = 0
+        for offset, total, _, name in zip(*[iter(numbers)] * 4, strict=True):
+            at += offset
+            starts.setdefault(level, []).append((at, at + total, total, name))
+            at += total
+    lines = []
+    waiting = [(0, node) for node in starts.get(0, [])]
+    while waiting:
+        level, (start, end, total, name) = waiting.pop()
+        lines.append(f"{amount(total, unit):>10} {share(total, whole):>8}  {'  ' * level}{printable(names[name])}")
+        below = [node for node in starts.get(level + 1, []) if start <= node[0] and node[1] <= end]
+        kept = [node for node in below if whole and node[2] >= least * whole and level < depth]
+        waiting.extend((level + 1, node) for node in sorted(kept, key=lambda node: node[2]))
+    return lines
+
+
+def earlier(moment: str, by: str) -> str:
+    """Return a moment of a command line, so much earlier; one that counts from now still does.
+
+    Raises click.UsageError for what is no moment or no duration.
+    """
+    seconds = parse_period(by)
+    if seconds is None:
+        raise click.UsageError(no_duration(by))
+    now_ns = time.time_ns()
+    timestamp_ns, later_ns = parse_time_ns(moment, now_ns), parse_time_ns(moment, now_ns + 1)
+    if timestamp_ns is None or later_ns is None:
+        raise click.UsageError(no_time(moment))
+    if later_ns == timestamp_ns:
+        return str(timestamp_ns // 1_000_000 - round(1000 * seconds))
+    return f"now-{format_duration((now_ns - timestamp_ns) // 1_000_000 / 1000 + seconds)}"
+
+
+def _type_of(server: Server, chosen: QueryOptions) -> str:
+    """Return the profile type of what matches: the CPU's where there is one, else the only one."""
+    known = _types_of(server, chosen)
+    if _PREFERRED in known:
+        return _PREFERRED
+    if len(known) == 1:
+        return known[0]
+    if known:
+        raise click.UsageError("Choose a profile type with --type: " + ", ".join(printable(one) for one in known))
+    range_text = f"from {chosen.start} until {chosen.until}"
+    if _WORD.fullmatch(chosen.selector):
+        raise click.UsageError(
+            f"Nothing is named {chosen.selector} {range_text}. For a service write "
+            f"'{{service_name=\"{chosen.selector}\"}}'."
+        )
+    if chosen.selector.strip() == "{}":
+        raise click.ClickException(f"There is no data {range_text}: run `phlare doctor` to find out why.")
+    raise click.ClickException(f"No profile matches {printable(chosen.selector)} {range_text}.")
+
+
+def _types_of(server: Server, chosen: QueryOptions) -> list[str]:
+    asked = [("query", chosen.selector), ("from", chosen.start), ("until", chosen.until)]
+    answer = server.get("/api/v1/series", [*asked, ("labels", "__profile_type__")])
+    return sorted({one["__profile_type__"] for one in answer["series"] if "__profile_type__" in one})
+
+
+def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:
+    """List the existing profile types if the chosen one has no profiles."""
+    if profiles or not chosen.profile_type:
+        return
+    known = _types_of(server, chosen)
+    if known and chosen.profile_type not in known:
+        listed = ", ".join(printable(one) for one in known)
+        click.echo(f"Nothing is of the type {printable(chosen.profile_type)}. There are: {listed}", err=True)
+
+
+def _show_diff(answer: dict[str, Any]) -> None:
+    unit, left, right = answer["unit"], answer["left_total"], answer["right_total"]
+
+    def shares(one: dict[str, Any], part: str) -> list[str]:
+        before, after = one[f"left_{part}"], one[f"right_{part}"]
+        points = 100 * (after / (right or 1) - before / (left or 1))
+        return [share(before, left), share(after, right), f"{points:+.1f}"]
+
+    rows = [[*shares(one, "total"), *shares(one, "self"), one["name"]] for one in answer["functions"]]
+    click.echo(f"baseline {amount(left, unit)}, compared {amount(right, unit)}, {answer['profiles']} profiles")
+    head = ["total before", "after", "points", "self before", "after", "points", "function"]
+    click.echo(table(head, rows, right=(0, 1, 2, 3, 4, 5)))
+    _warn_if_incomplete(answer)
+
+
+def _file_name(disposition: str, default: str) -> str:
+    """Return the file name of a header, without any folder in it."""
+    name = disposition.partition('filename="')[2].partition('"')[0]
+    return Path(name).name or default
+
+
+def _warn_if_incomplete(answer: dict[str, Any]) -> None:
+    sources = answer.get("sources", {})
+    if not sources.get("complete", True):
+        away = ", ".join(printable(str(one["name"])) for one in sources.get("missing", []))
+        click.echo(f"The result is incomplete: {away} did not respond.", err=True)
+    if sources.get("approximate"):
+        click.echo(APPROXIMATE_NOTICE, err=True)

@@ -1,0 +1,181 @@
+"""``phlare run``: starts an uploader, then replaces itself with the program.
+
+The program therefore has the pid, the signals and the exit status that it would have without the profiler. This command
+uses the standard library only, so that it starts quickly and works in any environment.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from importlib import import_module
+from typing import NoReturn
+
+from ingest.text.token_text import clean_token, header_problem
+from phlareweb.agent import injected
+from phlareweb.agent.delivery import protocol
+from phlareweb.agent.delivery.program_name import is_python, program_name, unwrap
+from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_label, parse_labels
+
+SUMMARY = "Run a Python program and profile it and all it starts: phlare run -- python app.py"
+_DETAILS = (
+    "COMMAND may be a script, a server, a worker, a test or a notebook: phlare run -- gunicorn shop.wsgi. At exit, a "
+    "terminal shows the top functions and a link to this run. Without a server the profile is saved to a file."
+)
+
+
+def run(arguments: Sequence[str]) -> NoReturn:
+    """Run the command in ``arguments`` with the profiler."""
+    parser = _parser()
+    options = parser.parse_args(arguments)
+    command = options.command[1:] if options.command[:1] == ["--"] else options.command
+    if not command:
+        parser.error("COMMAND is missing")
+    service = options.service or _default_service(command)
+    try:
+        settings = _settings(options, service)
+        output = _writable_path(options.output) if options.output else ""
+    except ValueError as error:
+        parser.error(str(error))
+    if (executable := _find_executable(command[0])) is None:
+        sys.exit(f"Error: {command[0]}: No such file or directory")
+    if flag := isolating_flag(command, _shebang(executable)):
+        _say(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
+    else:
+        _start_profiling(settings, service, output, is_wrapper=unwrap(command) != command)
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
+        signal.signal(number, signal.SIG_DFL)
+    try:
+        os.execvp(command[0], command)
+    except OSError as error:
+        sys.exit(f"Error: {command[0]}: {error.strerror}")
+
+
+def isolating_flag(command: Sequence[str], shebang: Sequence[str] = ()) -> str:
+    """Return the interpreter option, in the command or in its script's first line, that disables the injection."""
+    words = unwrap([*shebang, *command])
+    arguments = iter(words[1:] if is_python(words) else ())
+    for word in arguments:
+        if not word.startswith("-") or word == "-":
+            break
+        flags, option, value = (*re.split("([cmWX])", word, maxsplit=1), "", "")[:3]
+        if word.startswith("--"):
+            continue
+        if found := re.search("[IES]", flags):
+            return f"-{found[0]}"
+        if option in ("c", "m"):
+            break
+        if option and not value:
+            next(arguments, None)
+    return ""
+
+
+def _parser() -> argparse.ArgumentParser:
+    usage = "phlare run [OPTIONS] [--] COMMAND..."
+    parser = argparse.ArgumentParser("phlare run", usage, SUMMARY, _DETAILS, allow_abbrev=False)
+    add = parser.add_argument
+    add("--service", help="Service name. Default: OTEL_SERVICE_NAME, or the name of the program.")
+    add("-l", "--label", action="append", default=[], metavar="NAME=VALUE", help="Label of all profiles; repeatable.")
+    add("--memory", action="store_true", help="Also profile allocations and memory in use.")
+    add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
+    add("--url", help="URL of the server (PHLARE_URL). Default: the one that runs on this machine.")
+    add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
+    add("--tenant", help="Tenant id, if multi-tenancy is on (PHLARE_TENANT).")
+    add("--json", action="store_true", help=argparse.SUPPRESS)  # every command accepts it; the output is the program's
+    add("command", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
+    return parser
+
+
+def _default_service(command: Sequence[str]) -> str:
+    configured = _variable("PHLARE_AGENT_APPLICATION") or _variable("OTEL_SERVICE_NAME")
+    return configured or program_name(command, os.path.abspath(os.curdir))
+
+
+def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
+    """Return the variables that configure the profiler in the program. Raises ValueError, never with a secret."""
+    url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL") or _local_url()
+    if not is_server_url(url):
+        raise ValueError("--url is not valid. Write http://host:4040, and percent-encode / ? # in a password.")
+    token = clean_token(options.token or _variable("PHLARE_TOKEN"))
+    tenant = (options.tenant or _variable("PHLARE_TENANT")).strip()
+    if problem := header_problem(token, "token") or header_problem(tenant, "tenant id"):
+        raise ValueError(problem)
+    labels = parse_labels(_variable("PHLARE_AGENT_LABELS")) | dict(map(parse_label, options.label))
+    settings = {
+        "PHLARE_AGENT_URL": url.rstrip("/"),
+        "PHLARE_AGENT_APPLICATION": service,
+        "PHLARE_AGENT_TOKEN": token,
+        "PHLARE_AGENT_TENANT": tenant,
+        "PHLARE_AGENT_MEMORY": "1" if options.memory else "",
+        "PHLARE_AGENT_LABELS": format_labels(labels),
+    }
+    return {name: value for name, value in settings.items() if value}
+
+
+def _local_url() -> str:
+    local_servers = import_module("phlareweb.local_servers")  # its imports are slow, and not needed with a URL
+    try:
+        return str(local_servers.server_url())
+    except local_servers.SeveralServers as error:
+        raise ValueError(str(error)) from error
+
+
+def _writable_path(output: str) -> str:
+    """Return the absolute path. Raises ValueError now rather than after a long run."""
+    path = os.path.abspath(output)
+    if os.path.isdir(path) or not os.access(path if os.path.exists(path) else os.path.dirname(path), os.W_OK):
+        raise ValueError(f"cannot write to {output}")
+    return path
+
+
+def _find_executable(name: str) -> str | None:
+    candidates = [name] if os.sep in name else [os.path.join(folder, name) for folder in os.get_exec_path()]
+    return next((path for path in candidates if os.path.isfile(path)), None)
+
+
+def _shebang(path: str) -> list[str]:
+    with suppress(OSError), open(path, "rb") as file:
+        if file.read(2) == b"#!":
+            return os.fsdecode(file.readline(256)).split()
+    return []
+
+
+def _start_profiling(settings: dict[str, str], service: str, output: str, is_wrapper: bool) -> None:
+    """Start the uploader and prepare the environment; if that fails, the program runs without the profiler."""
+    address = protocol.ADDRESS_PREFIX + os.urandom(8).hex()
+    secret = os.urandom(protocol.SECRET_BYTES // 2).hex()
+    run_options = {"pid": os.getpid(), "service": service, "start_ns": time.time_ns()}
+    run_options |= {"output": output, "is_wrapper": is_wrapper}
+    # Through a fork, so that the program neither waits for the uploader's interpreter nor becomes its parent.
+    if (child := os.fork()) == 0:
+        try:
+            os.environ[protocol.UPLOADER_VARIABLE] = f"{address} {secret}"
+            protocol.spawn_uploader(address, json.dumps(run_options))
+            os._exit(0)
+        except Exception as error:
+            _say(f"not profiled: cannot start the uploader process, which needs Linux: {error}")
+        finally:
+            os._exit(1)
+    with suppress(ChildProcessError):  # SIGCHLD is ignored
+        if os.waitpid(child, 0)[1]:
+            return
+    if "PHLARE_AGENT_TOKEN" in settings:
+        os.environ.pop("PHLARE_AGENT_TOKEN_FILE", None)
+    os.environ.update(settings)
+    os.environ[protocol.UPLOADER_VARIABLE] = f"{address} {secret}"
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [*injected.__path__, os.environ.get("PYTHONPATH")]))
+
+
+def _variable(name: str) -> str:
+    return os.environ.get(name, "").strip()
+
+
+def _say(text: str) -> None:
+    print(f"phlare: {text}", file=sys.stderr, flush=True)

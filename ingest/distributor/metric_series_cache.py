@@ -1,0 +1,181 @@
+"""The distributor's cache of metric series. Senders repeat the same labels in every request."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
+from typing import Final, Generic, NamedTuple
+
+import numpy as np
+
+from ingest.distributor.ha_tracker import HATracker, Replica
+from ingest.distributor.metric_placement import metric_token
+from ingest.profiles.limits import Limits
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
+from ingest.profiles.stacks.columns import I64
+from ingest.storage.metrics.samples import Flags, V, left_of
+
+#: Memory of a series besides its key and identity: one object and one row of the columns.
+_SERIES_BYTES: Final = 100
+_LEAST_ROWS: Final = 64
+#: Limit of a process's cache over all tenants, at about 600 bytes per series. Above it the cache is cleared.
+MAX_KNOWN_BYTES: Final = 128 << 20
+#: Columns: whether the series is valid; its ring token; the number of the HA replica that sends it, or ``_NO_REPLICA``;
+#: the generation in which the series registry counted it (:meth:`ingest.distributor.series.SeriesLimiter.era`).
+_IS_GOOD, _TOKEN, _REPLICA, _GENERATION = range(4)
+_NO_REPLICA: Final = -1
+
+
+class IdentifiedSeries(NamedTuple):
+    """A valid series."""
+
+    identity: bytes  #: see :mod:`ingest.storage.metrics.samples`
+    replica: Replica | None = None  #: the HA replica that sends it, if any
+
+
+@dataclass(frozen=True, slots=True)
+class NumberedSamples(Generic[V]):
+    """Samples whose series are identified by their numbers in a :class:`TenantMetricCache`."""
+
+    numbers: I64  #: int64[series]
+    offsets: I64  #: int64[series + 1]: where the samples of each begin
+    times_ms: I64
+    values: V
+    periods: I64 | None = None  #: per sample: 0, or for a delta an identifier of its period
+
+    def __len__(self) -> int:
+        return len(self.times_ms)
+
+    @property
+    def counts(self) -> I64:
+        """int64[series], the number of samples per series."""
+        return np.diff(self.offsets)
+
+    def where(self, mask: Flags) -> NumberedSamples[V]:
+        """Return the samples selected by the mask, without the series that become empty."""
+        if mask.all() and self.counts.all():
+            return self
+        rows, offsets = left_of(self.offsets, mask)
+        periods = None if self.periods is None else self.periods[mask]
+        return NumberedSamples(self.numbers[rows], offsets, self.times_ms[mask], self.values[mask], periods)
+
+    def of_series(self, mask: Flags) -> NumberedSamples[V]:
+        """Return the samples of the series selected by the mask."""
+        return self if mask.all() else self.where(np.repeat(mask, self.counts))
+
+
+class TenantMetricCache:
+    """One tenant's series, with everything that depends only on their labels computed once. Thread-safe."""
+
+    def __init__(
+        self, tenant: str, identify: Callable[[bytes], IdentifiedSeries | Rejection], hash_seed: int = 0
+    ) -> None:
+        """``identify`` returns the series of a key, or why it is rejected."""
+        self._tenant = tenant
+        self._identify = identify
+        self._lock = threading.Lock()
+        self._keys = Numbering(hash_seed)
+        self._identities: list[bytes] = []  # empty if rejected
+        self._identities_bytes = 0
+        self._columns = np.zeros((4, _LEAST_ROWS), np.int64)
+        self._rejections: dict[int, Rejection] = {}
+        self._replicas: dict[Replica, int] = {}
+
+    @property
+    def memory_bytes(self) -> int:
+        """Approximate memory in use."""
+        return self._keys.memory_bytes + self._identities_bytes + _SERIES_BYTES * len(self._identities)
+
+    def numbers(self, keys: Sequence[bytes]) -> I64:
+        """Return the series number of each key, adding new series."""
+        with self._lock:
+            numbers = self._keys.numbers(ByteStrings.of(keys))
+            while len(self._identities) < len(self._keys):
+                self._add(len(self._identities))
+            return numbers
+
+    def is_good(self, numbers: I64) -> Flags:
+        """Return a mask of the valid series."""
+        is_good: Flags = self._columns[_IS_GOOD][numbers] > 0
+        return is_good
+
+    def refusal(self, number: int) -> Rejection:
+        """Return why a series is invalid."""
+        return self._rejections[number]
+
+    def identities(self, numbers: I64) -> list[bytes]:
+        """Return the identities of these series."""
+        return list(map(self._identities.__getitem__, numbers.tolist()))
+
+    def tokens(self, numbers: I64) -> I64:
+        """Return the ring tokens of these series."""
+        tokens: I64 = self._columns[_TOKEN][numbers]
+        return tokens
+
+    def heard(self, samples: NumberedSamples[V], elections: HATracker) -> NumberedSamples[V]:
+        """Return the samples that come from an elected HA replica, or from a sender without a replica label."""
+        whose = self._columns[_REPLICA][samples.numbers]
+        present = np.unique(whose[whose != _NO_REPLICA]).tolist()
+        if not present:
+            return samples
+        replicas = list(self._replicas)
+        elected = elections.elect(self._tenant, sorted(replicas[number] for number in present))
+        unelected = [number for number in present if replicas[number] not in elected]
+        return samples.of_series(~np.isin(whose, unelected))
+
+    def uncounted(self, numbers: I64, generation: int) -> I64:
+        """Return the indexes into ``numbers`` of the series that were not counted in this generation."""
+        return np.flatnonzero((self._columns[_GENERATION][numbers] != generation) | (generation == 0))
+
+    def count(self, numbers: I64, generation: int) -> None:
+        """Record that these series were counted in this generation."""
+        with self._lock:
+            self._columns[_GENERATION][numbers] = generation
+
+    def _add(self, number: int) -> None:
+        found = self._identify(self._keys[number])
+        if number == self._columns.shape[1]:
+            self._columns = np.concatenate((self._columns, np.zeros_like(self._columns)), axis=1)
+        if isinstance(found, Rejection):
+            self._rejections[number] = found
+            identity, replica = b"", _NO_REPLICA
+        else:
+            identity = found.identity
+            replica = (
+                _NO_REPLICA if found.replica is None else self._replicas.setdefault(found.replica, len(self._replicas))
+            )
+        self._columns[:, number] = bool(identity), metric_token(self._tenant, identity), replica, 0
+        self._identities_bytes += len(identity)
+        self._identities.append(identity)  # last, so that a failed addition is retried
+
+
+class MetricSeriesCache:
+    """The series caches of all tenants in one process. Thread-safe: a race only causes recomputation."""
+
+    def __init__(self, hash_seed: int, max_bytes: int = MAX_KNOWN_BYTES) -> None:
+        self._hash_seed = hash_seed
+        self._max_bytes = max_bytes
+        #: (tenant, key format) -> (limits used for validation, cache, bytes accounted)
+        self._known: dict[tuple[str, Hashable], tuple[Limits, TenantMetricCache, int]] = {}
+        self._held_bytes = 0
+
+    def series(
+        self, tenant: str, form: Hashable, limits: Limits, identify: Callable[[bytes], IdentifiedSeries | Rejection]
+    ) -> TenantMetricCache:
+        """Return the cache of a tenant for keys of this format. It is reset when the limits change.
+
+        The memory that a request adds is accounted for at the next request.
+        """
+        since, known, counted_bytes = self._known.get((tenant, form), (None, None, 0))
+        if known is None or since is not limits:
+            known = TenantMetricCache(tenant, identify, self._hash_seed)
+        size_bytes = known.memory_bytes
+        self._held_bytes += size_bytes - counted_bytes
+        if self._held_bytes > self._max_bytes:
+            self._known, self._held_bytes = {}, size_bytes
+            if size_bytes > self._max_bytes // 2:  # this cache caused the overflow, so reset it too
+                return self.series(tenant, form, limits, identify)
+        self._known[tenant, form] = limits, known, size_bytes
+        return known

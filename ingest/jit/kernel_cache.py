@@ -1,0 +1,187 @@
+"""Finds the cached and the missing kernels without loading the compiler: that alone takes a second.
+
+Each kernel module has a folder named by the content of its file, of every project file it imports, directly or not, and
+by the versions of the compiler. What is stale is out of reach then, and nothing else ever has to be compiled again: not
+after a change elsewhere, nor for another checkout that shares the cache.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.metadata
+import os
+import platform
+import re
+import shutil
+import sys
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+
+_ROOT = Path(__file__).resolve().parents[2]
+_PACKAGES = ("ingest", "ring")
+_LATER = ("ingest.promql.", "ingest.metrics.", "ingest.profiles.formats.", "ingest.storage.merge.")
+_COMPILER = ("numba", "llvmlite", "numpy")
+#: ``from a.b import (c, d)`` and ``import a.b``. Parsing the files would take a second in every process.
+_IMPORT = re.compile(r"^[ \t]*(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
+_COMMENT = re.compile(r"#.*")
+#: What /proc/cpuinfo says of a processor that decides for which instructions code is compiled.
+_PROCESSOR = re.compile(r"^(?:cpu family|model|flags|Features|CPU \w+)\s*:.*", re.MULTILINE)
+_PROCESSOR_BYTES = 16 * 1024
+#: A cache folder that no warm-up touched for this long is removed by the next one.
+_FORGET_AFTER_SECONDS = 30 * 24 * 3600
+
+
+def kernel_modules() -> list[str]:
+    """Return the dotted names of all modules of the project that hold kernels, sorted."""
+    files = (path for package in _PACKAGES for path in (_ROOT / package).rglob("*kernels.py"))
+    return sorted(".".join(path.relative_to(_ROOT).with_suffix("").parts) for path in files)
+
+
+def core_kernel_modules() -> list[str]:
+    """Return the kernel modules that every push and query needs.
+
+    The others read a format that some clients send, merge blocks or evaluate PromQL: a third of the compiler's work,
+    and nothing that an ingester runs.
+    """
+    return [name for name in kernel_modules() if not name.startswith(_LATER)]
+
+
+def needs(modules: Iterable[str]) -> dict[str, set[str]]:
+    """Return the other kernel modules that each of these imports, directly or through others."""
+    names = {source_file(name): name for name in modules}
+    return {name: {names[path] for path in _dependencies(file) & names.keys()} - {name} for file, name in names.items()}
+
+
+def source_file(module: str) -> Path:
+    """Return the file of a module of the project."""
+    return _ROOT.joinpath(*module.split(".")).with_suffix(".py")
+
+
+@cache
+def root() -> Path | None:
+    """Return the folder of all caches: ``NUMBA_CACHE_DIR``, else next to this file, else the user's; None = no cache.
+
+    Never a folder that others may write: what is cached is run.
+    """
+    own = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser(), "phlareweb", "kernels")
+    configured = os.environ.get("NUMBA_CACHE_DIR")
+    wanted = [Path(configured)] if configured else []
+    return next(filter(_is_writable, [*wanted, Path(__file__).resolve().parent / "__pycache__" / "kernels", own]), None)
+
+
+def folder(file: Path) -> Path | None:
+    """Return the cache folder for the kernels of a file, or None when nothing can be cached."""
+    top = root()
+    return None if top is None else top / content_key(file)
+
+
+def missing(modules: Iterable[str]) -> list[str]:
+    """Return the kernel modules that have not been compiled for this interpreter and processor."""
+    return [name for name in modules if (mark := _mark(name)) is None or not mark.exists()]
+
+
+def mark_compiled(module: str) -> None:
+    """Store that all kernels of a module are in the cache."""
+    if (mark := _mark(module)) is not None:
+        mark.parent.mkdir(parents=True, exist_ok=True)
+        mark.touch()
+
+
+def remove_forgotten() -> None:
+    """Mark the caches of this version of the code as used; remove those that were not used for a month before that."""
+    top = root()
+    if top is None:
+        return
+    in_use = {content_key(source_file(name)) for name in kernel_modules()}
+    folders = [path for path in top.glob("?" * 16) if path.is_dir()]
+    try:
+        for path in folders:
+            if path.name in in_use:
+                path.touch()
+        used = {path: path.stat().st_mtime for path in folders}
+    except OSError:
+        return  # another process was quicker
+    for path, last_use in used.items():
+        if last_use < max(used.values()) - _FORGET_AFTER_SECONDS:
+            shutil.rmtree(path, ignore_errors=True)
+
+
+@cache
+def content_key(file: Path) -> str:
+    """Return a name for the content of ``file``, of the project files it depends on, and of the compiler."""
+    digest = hashlib.sha256(_compiler().encode())
+    for path in sorted(_dependencies(file)):
+        digest.update(path.relative_to(_ROOT).as_posix().encode() + b"\0" + _source(path) + b"\0")
+    return digest.hexdigest()[:16]
+
+
+def _is_writable(path: Path) -> bool:
+    """Return whether files can be written in a folder, which is created."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError:
+        return False
+    return os.access(path, os.W_OK | os.X_OK)
+
+
+def _mark(module: str) -> Path | None:
+    place = folder(source_file(module))
+    return None if place is None else place / f"compiled.{_target()}"
+
+
+@cache
+def _target() -> str:
+    """Return a name for what code is compiled for; numba tells it apart inside a folder as well."""
+    chosen = [os.environ.get(name, "") for name in ("NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES")]
+    words = [sys.implementation.cache_tag, platform.system(), platform.machine(), *chosen]
+    if not chosen[0]:
+        words += _processor()
+    return hashlib.sha256("\0".join(map(str, words)).encode()).hexdigest()[:16]
+
+
+def _processor() -> list[str]:
+    try:
+        with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
+            first, _, _ = file.read(_PROCESSOR_BYTES).partition("\n\n")
+    except OSError:
+        return []  # not Linux; the kind of machine has to do
+    return _PROCESSOR.findall(first)
+
+
+@cache
+def _compiler() -> str:
+    return " ".join(f"{package} {importlib.metadata.version(package)}" for package in _COMPILER)
+
+
+def _dependencies(file: Path) -> set[Path]:
+    """Return ``file`` and every project file it imports, directly or through others."""
+    found: set[Path] = set()
+    waiting = [file]
+    while waiting:
+        path = waiting.pop()
+        if path not in found:
+            found.add(path)
+            waiting.extend(imported_files(path))
+    return found
+
+
+@cache
+def _source(file: Path) -> bytes:
+    return file.read_bytes()
+
+
+@cache
+def imported_files(file: Path) -> frozenset[Path]:
+    """Return the project files that the import statements of ``file`` name."""
+    names: list[str] = []
+    for package, imported, modules in _IMPORT.findall(_COMMENT.sub("", _source(file).decode())):
+        if package:
+            names += [
+                package,
+                *(f"{package}.{part.split()[0]}" for part in imported.strip("() ").split(",") if part.strip()),
+            ]
+        else:
+            names += [part.split()[0] for part in modules.split(",") if part.strip()]
+    paths = (source_file(name) for name in names if name.split(".")[0] in _PACKAGES)
+    return frozenset(path for path in paths if path.is_file())

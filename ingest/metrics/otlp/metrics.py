@@ -1,0 +1,422 @@
+"""Metrics of OpenTelemetry as samples of series, as Prometheus' own OTLP receiver makes them.
+
+Fields have the numbers of ``opentelemetry/proto/metrics/v1/metrics.proto``. A key of a series is, with 0xff between
+them: its kind of metric, its name, ``job``, ``instance``, one more label such as ``le=0.5``, and the
+attributes as they came.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from ingest.metrics.otlp.exponential import read_exponential
+from ingest.metrics.otlp.metric_names import label_name, metric_name
+from ingest.metrics.sent_histograms import checked
+from ingest.metrics.sent_samples import MOST_EXEMPLARS, STALE, Exemplar, Metadata, SentHistograms, SentSamples
+from ingest.profiles.budget import MAX_SERIES, too_many_items
+from ingest.profiles.formats.message_fields import (
+    Fields,
+    MalformedMessageError,
+    TooManyFieldsError,
+    ranges,
+    walk,
+    words,
+)
+from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.profiles.stacks.columns import I64, Labels
+
+F64 = NDArray[np.float64]
+
+_GAUGE, _SUM, _HISTOGRAM, _EXPONENTIAL, _SUMMARY = 5, 7, 9, 10, 11  # of a Metric
+_ATTRIBUTES: Final = {_GAUGE: 7, _SUM: 7, _HISTOGRAM: 9, _EXPONENTIAL: 1, _SUMMARY: 7}  # of their points
+_FLAGS: Final = {_GAUGE: 8, _SUM: 8, _HISTOGRAM: 10, _EXPONENTIAL: 10, _SUMMARY: 8}
+_TYPES: Final = {_GAUGE: "gauge", _HISTOGRAM: "histogram", _EXPONENTIAL: "histogram", _SUMMARY: "summary"}
+_ATTRIBUTES_OF_RESOURCE: Final = 1
+#: In the key of ``target_info``, in the place of a kind of metric.
+_RESOURCE: Final = 0
+_DELTA, _CUMULATIVE = 1, 2
+_NS_PER_MS: Final = 1_000_000
+#: Attributes of a resource that become ``job`` and ``instance``; its others are labels of ``target_info``.
+_NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
+_MOST_NESTED: Final = 16
+#: Memory for all keys together, some 200 bytes each: a short request may have a million buckets with long attributes.
+_MAX_KEYS_BYTES: Final = 128 << 20
+_KEY_BYTES: Final = 64
+_NOT_SUMMED: Final = Rejection(
+    Reason.BAD_REQUEST,
+    "Values have to be cumulative, or deltas of what only grows: set "
+    "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative for the SDK.",
+)
+
+
+def read_metrics(message: bytes) -> SentSamples | Rejection:
+    """Return the series of an ``ExportMetricsServiceRequest``."""
+    try:
+        return _Conversion(message).samples()
+    except TooManyFieldsError as error:
+        return too_many_items("series, metrics or attributes", error.limit)
+    except MalformedMessageError:
+        return Rejection(Reason.BAD_REQUEST, "The body is not an ExportMetricsServiceRequest of OpenTelemetry.")
+
+
+class _Metric(NamedTuple):
+    name: str
+    owner: bytes  #: what all its series have in their keys
+    told: Metadata
+
+    @property
+    def owner_bytes(self) -> int:
+        """Length of name and owner together."""
+        return len(self.name) + len(self.owner)
+
+
+@dataclass(frozen=True, slots=True)
+class _Points:
+    """Points of metrics of one kind."""
+
+    kind: int
+    metrics: Sequence[_Metric]  #: of each point
+    fields: Fields
+    attributes: Sequence[bytes]
+    key_bytes: I64  #: about what the key of a series of each takes in memory
+    times_ms: I64
+    is_stale: NDArray[np.bool_]
+    deltas: I64  #: see :class:`SentSamples`
+
+    def __len__(self) -> int:
+        return len(self.metrics)
+
+
+class _Conversion:
+    """The series of one request."""
+
+    def __init__(self, message: bytes) -> None:
+        self._message = message
+        self._keys: list[bytes] = []
+        self._keys_bytes = 0
+        self._times_ms: list[I64] = [np.zeros(0, np.int64)]
+        self._values: list[F64] = [np.zeros(0)]
+        self._deltas: list[I64] = [np.zeros(0, np.int64)]
+        self._refused: list[tuple[Rejection, int]] = []
+        self._metadata: list[Metadata] = []
+        self._exemplars: list[Exemplar] = []
+
+    def samples(self) -> SentSamples:
+        """Read the request. Raises MalformedMessageError."""
+        resources = Fields.of_message(self._message, MAX_SERIES).of(1)
+        inner = resources.inner(MAX_SERIES)
+        scopes = inner.of(2)
+        metrics = scopes.inner(MAX_SERIES).of(2)
+        of_resource = scopes.message[metrics.message]
+        described = inner.of(1)
+        targets = dict(zip(described.message.tolist(), map(_Target, described.texts()), strict=True))
+        nobody = _Target(b"")
+        owners = [targets.get(row, nobody) for row in of_resource.tolist()]
+        newest_ms = np.zeros(len(resources), np.int64)
+        fields = metrics.inner()
+        texts = [_by_message(fields.of(number), len(metrics)) for number in (1, 2, 3)]
+
+        def points_of(kind: int) -> _Points:
+            data = fields.of(kind)
+            points, rows = self._points(kind, data, texts, owners)
+            np.maximum.at(newest_ms, of_resource[data.message[rows]], points.times_ms)
+            return points
+
+        for kind, add in (
+            (_GAUGE, self._add_numbers),
+            (_SUM, self._add_numbers),
+            (_HISTOGRAM, self._add_histograms),
+            (_SUMMARY, self._add_summaries),
+        ):
+            add(points_of(kind))
+        exponential = points_of(_EXPONENTIAL)
+        self._add_targets(targets, newest_ms)
+        times_ms = np.concatenate(self._times_ms)
+        histograms = self._add_exponential(exponential) if len(exponential) else None
+        deltas = np.concatenate(self._deltas)
+        return SentSamples(
+            self._keys,
+            _labels_of,
+            np.minimum(np.arange(len(self._keys) + 1), len(times_ms)),
+            times_ms,
+            np.concatenate(self._values),
+            self._refused,
+            self._metadata,
+            self._exemplars,
+            histograms,
+            deltas if deltas.any() else None,
+        )
+
+    def _points(
+        self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
+    ) -> tuple[_Points, I64]:
+        """Return the points of one kind that can be stored, and the row in ``data`` of each."""
+        inner = data.inner(2 * MAX_SERIES)
+        is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
+        metrics = [
+            _metric(kind, bool(counts), owners[row], *(column[row] for column in texts))
+            for row, counts in zip(data.message.tolist(), is_counter.tolist(), strict=True)
+        ]
+        points = inner.of(1)
+        self._check_series(len(points))
+        is_delta = np.zeros(len(data), np.bool_)
+        if kind not in (_GAUGE, _SUMMARY):
+            temporality = inner.of(2, VARINT).numbers(len(data))
+            # The sum of a level's deltas is wrong for ever once its beginning, or one of them, is missing.
+            is_delta = (temporality == _DELTA) & (is_counter | (kind != _SUM))
+            is_taken = (is_delta | (temporality == _CUMULATIVE))[points.message]
+            self._refused.append((_NOT_SUMMED, int((~is_taken).sum())))
+            points = points.at(np.flatnonzero(is_taken))
+        fields, count = points.inner(), len(points)
+        is_stale = (fields.of(_FLAGS[kind], VARINT).numbers(count) & 1).astype(np.bool_)
+        begins_ns, ends_ns = (fields.of(number, FIXED64).bits(count) for number in (2, 3))
+        periods = ((ends_ns << 1) ^ (begins_ns << 32) | 1).view(np.int64)
+        used = dict.fromkeys(points.message.tolist())
+        self._metadata += [metrics[row].told for row in used]
+        of_points = [metrics[row] for row in points.message.tolist()]
+        attributes = fields.of(_ATTRIBUTES[kind]).runs(count, self._message)
+        sizes = [len(run) + metric.owner_bytes for run, metric in zip(attributes, of_points, strict=True)]
+        found = _Points(
+            kind,
+            of_points,
+            fields,
+            attributes,
+            np.array(sizes, np.int64) + _KEY_BYTES,
+            (ends_ns // _NS_PER_MS).astype(np.int64),
+            is_stale,
+            np.where(is_delta[points.message] & ~is_stale, periods, 0),
+        )
+        return found, points.message
+
+    def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
+        """Add a series with a float for each of these points; ``more`` is a further label of each."""
+        self._add_series(points, rows, ending, more)
+        self._times_ms.append(points.times_ms[rows])
+        self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
+
+    def _check_series(self, count: int) -> None:
+        """Raise TooManyFieldsError if ``count`` more series are too many, before anything is built for them."""
+        if len(self._keys) + count > MAX_SERIES:
+            raise TooManyFieldsError(MAX_SERIES)
+
+    def _add_series(self, points: _Points, rows: I64, ending: str = "", more: Sequence[bytes] = ()) -> None:
+        self._check_series(len(rows))
+        self._keys_bytes += int(points.key_bytes[rows].sum())
+        if self._keys_bytes > _MAX_KEYS_BYTES:
+            raise MalformedMessageError
+        places = rows.tolist()
+        field, end = b"%d\xff" % points.kind, ending.encode() + b"\xff"
+        found = [points.metrics[row] for row in places]
+        labels = more or [b""] * len(places)
+        self._keys += [
+            b"".join((field, metric.name.encode(), end, metric.owner, label, b"\xff", points.attributes[row]))
+            for metric, label, row in zip(found, labels, places, strict=True)
+        ]
+        self._deltas.append(points.deltas[rows])
+
+    def _add_exponential(self, points: _Points) -> SentHistograms:
+        """Add the last series of the request, and return their native histograms."""
+        first, every = len(self._keys), np.arange(len(points))
+        self._add_exemplars(points.fields.of(11), lambda row, value: first + row)
+        self._add_series(points, every)
+        draft = read_exponential(points.fields, first + every, points.times_ms, points.is_stale)
+        histograms, refused = checked(draft, len(self._keys))
+        self._refused += refused
+        return histograms
+
+    def _add_numbers(self, points: _Points) -> None:
+        values = points.fields.of(4, FIXED64).bits(len(points)).view(np.float64)
+        whole = points.fields.of(6, FIXED64)
+        values[whole.message] = words(whole.raw, whole.first).view(np.int64)
+        first = len(self._keys)
+        self._add_exemplars(points.fields.of(5), lambda row, value: first + row)
+        self._add(points, np.arange(len(points)), values)
+
+    def _add_histograms(self, points: _Points) -> None:
+        every = np.arange(len(points))
+        counts = self._add_sums(points)
+        (buckets, size), (bounds, limit) = (_lists(points.fields.of(number), len(points)) for number in (6, 7))
+        size = np.minimum(size, limit)
+        self._check_series(int(size.sum()))
+        rows = np.repeat(every, size)
+        within = ranges(np.zeros(len(points), np.int64), size)
+        raw = points.fields.raw
+        added = np.cumsum(words(raw, buckets[rows] + 8 * within))
+        starts = np.cumsum(size) - size
+        before = np.concatenate((np.zeros(1, np.uint64), added))[starts]
+        limits = words(raw, bounds[rows] + 8 * within).view(np.float64)
+        first = len(self._keys)
+
+        def bucket_of(row: int, value: float) -> int:
+            place = int(np.searchsorted(limits[starts[row] : starts[row] + size[row]], value))
+            return first + (int(starts[row]) + place if place < size[row] else len(limits) + row)
+
+        self._add_exemplars(points.fields.of(8), bucket_of)
+        self._add(points, rows, (added - before[rows]).astype(np.float64), "_bucket", _with_numbers(b"le=", limits))
+        self._add(points, every, counts, "_bucket", [b"le=+Inf"] * len(points))
+
+    def _add_summaries(self, points: _Points) -> None:
+        self._add_sums(points)
+        quantiles = points.fields.of(6)
+        self._check_series(len(quantiles))
+        fields, count = quantiles.inner(), len(quantiles)
+        parts, values = (fields.of(number, FIXED64).bits(count).view(np.float64) for number in (1, 2))
+        self._add(points, quantiles.message, values, more=_with_numbers(b"quantile=", parts))
+
+    def _add_sums(self, points: _Points) -> F64:
+        """Add the series that histograms and summaries have in common; return the number of values of each point."""
+        every = np.arange(len(points))
+        counts = points.fields.of(4, FIXED64).bits(len(points)).astype(np.float64)
+        self._add(points, every, counts, "_count")
+        sums = points.fields.of(5, FIXED64)
+        with_sum = every if points.kind == _SUMMARY else np.unique(sums.message)  # a histogram may have none
+        self._add(points, with_sum, sums.bits(len(points)).view(np.float64)[with_sum], "_sum")
+        return counts
+
+    def _add_exemplars(self, found: Fields, series_of: Callable[[int, float], int]) -> None:
+        """Add some of the exemplars that have a trace; ``series_of`` has the series for a point and a value."""
+        some = found.some(MOST_EXEMPLARS)
+        for row, data in zip(some.message.tolist(), some.texts(), strict=True):
+            fields = walk(data, 0, len(data))
+            parts = {(field, kind): data[start:end] for field, kind, start, end in fields if kind != VARINT}
+            if trace := parts.get((5, BYTES)):
+                whole, part = parts.get((6, FIXED64)), parts.get((3, FIXED64), bytes(8))
+                value = float(int.from_bytes(whole, "little", signed=True) if whole else np.frombuffer(part, "<f8")[0])
+                ids = {"span_id": parts.get((4, BYTES), b"").hex(), "trace_id": trace.hex()}
+                time_ms = int.from_bytes(parts.get((2, FIXED64), b""), "little") // _NS_PER_MS
+                own = tuple((name, text) for name, text in ids.items() if text)
+                self._exemplars.append(Exemplar(series_of(row, value), own, time_ms, value))
+
+    def _add_targets(self, targets: dict[int, _Target], newest_ms: I64) -> None:
+        """Add the remaining attributes of the resources, as ``target_info``."""
+        rows = [row for row, target in targets.items() if newest_ms[row] and target.is_told]
+        start = b"%d\xfftarget_info\xff" % _RESOURCE
+        self._keys += [b"".join((start, targets[row].owner, b"\xff", targets[row].attributes)) for row in rows]
+        self._times_ms.append(newest_ms[rows])
+        self._values.append(np.ones(len(rows)))
+        self._deltas.append(np.zeros(len(rows), np.int64))
+
+
+class _Target:
+    """The resource that metrics are of."""
+
+    def __init__(self, attributes: bytes) -> None:
+        self.attributes = attributes
+        found = dict(_attributes(attributes, _ATTRIBUTES_OF_RESOURCE))
+        namespace, service, instance = (_text(found.pop(name, "")) for name in _NAMING)
+        job = f"{namespace}/{service}" if namespace and service else service
+        self.owner = b"".join(text.encode("utf-8", "replace") + b"\xff" for text in (job, instance))
+        self.is_told = bool(found and (job or instance))
+
+
+def _metric(kind: int, is_counter: bool, owner: _Target, name: str, told: str, unit: str) -> _Metric:
+    word = _TYPES.get(kind, "counter" if is_counter else "")
+    full = metric_name(name, unit, word)
+    return _Metric(full, owner.owner, Metadata(full, word or "gauge", told, unit))
+
+
+def _by_message(fields: Fields, messages: int) -> list[str]:
+    """Return the text of each message; one that is no UTF-8 is mended."""
+    found = [""] * messages
+    for row, text in zip(fields.message.tolist(), fields.texts(), strict=True):
+        found[row] = text.decode("utf-8", "replace")
+    return found
+
+
+def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
+    """Return the start and length of each message's packed numbers of 8 bytes."""
+    starts, sizes = np.zeros((2, messages), np.int64)
+    starts[fields.message], sizes[fields.message] = fields.first, (fields.end - fields.first) // 8
+    return starts, sizes
+
+
+def _with_numbers(start: bytes, numbers: F64) -> list[bytes]:
+    """Return ``start`` with each number behind it. Most come many times."""
+    distinct, places = np.unique(numbers, return_inverse=True)
+    texts = [start + _number(one).encode() for one in distinct.tolist()]
+    return [texts[place] for place in places.tolist()]
+
+
+def _number(value: float) -> str:
+    """Return a number as labels have it, without exponent."""
+    if value in (float("inf"), float("-inf")):
+        return "+Inf" if value > 0 else "-Inf"
+    return np.format_float_positional(value, trim="-")
+
+
+def _labels_of(key: bytes) -> Labels:
+    """Return the labels that a key stands for. Attributes that have one name in Prometheus share a label."""
+    kind, name, job, instance, more, attributes = key.split(b"\xff", 5)
+    field = _ATTRIBUTES.get(int(kind), _ATTRIBUTES_OF_RESOURCE)
+    labels: dict[str, str] = {}
+    for attribute, value in sorted(_attributes(attributes, field), key=lambda pair: pair[0]):
+        if int(kind) != _RESOURCE or attribute not in _NAMING:
+            called = label_name(attribute)
+            labels[called] = f"{labels[called]};{_text(value)}" if called in labels else _text(value)
+    extra, _, value = more.decode().partition("=")
+    given = {"job": job.decode(), "instance": instance.decode(), extra: value, "__name__": name.decode()}
+    labels |= {called: value for called, value in given.items() if value}
+    return tuple(sorted((called, value) for called, value in labels.items() if value))
+
+
+def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:
+    """Yield the attributes in the field ``wanted`` of a message, or in a run of its fields. Raises
+    MalformedMessageError.
+    """
+    for field, kind, start, end in walk(data, 0, len(data)):
+        if (field, kind) == (wanted, BYTES):
+            yield _pair(data, start, end, 0)
+
+
+def _pair(data: bytes, start: int, end: int, depth: int) -> tuple[str, Any]:
+    """Return a ``KeyValue``."""
+    key, value = "", None
+    for field, _, first, last in walk(data, start, end):
+        if field == 1:
+            key = data[first:last].decode("utf-8", "replace")
+        elif field == 2:
+            value = _value(data, first, last, depth + 1)
+    return key, value
+
+
+def _value(data: bytes, start: int, end: int, depth: int) -> Any:
+    """Return an ``AnyValue``. Raises MalformedMessageError."""
+    if depth > _MOST_NESTED:
+        raise MalformedMessageError
+    value: Any = None
+    for field, kind, first, last in walk(data, start, end):
+        match field, kind:
+            case 1, 2:
+                value = data[first:last].decode("utf-8", "replace")
+            case 2, 0:
+                value = first != 0
+            case 3, 0:
+                value = first - (1 << 64) if first >> 63 else first
+            case 4, 1:
+                value = float(np.frombuffer(data, "<f8", 1, first)[0])
+            case 5, 2:
+                inner = walk(data, first, last)
+                value = [_value(data, begin, stop, depth + 1) for number, _, begin, stop in inner if number == 1]
+            case 6, 2:
+                inner = walk(data, first, last)
+                value = dict(_pair(data, begin, stop, depth + 1) for number, _, begin, stop in inner if number == 1)
+            case 7, 2:
+                value = base64.b64encode(data[first:last]).decode()
+    return value
+
+
+def _text(value: Any) -> str:
+    """Return a value as that of a label: lists and maps as JSON."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, float):
+        return _number(value)
+    return "" if value is None else msgspec.json.encode(value).decode()

@@ -1,0 +1,251 @@
+"""Prometheus' remote write: a body in snappy, in it series with their labels and samples.
+
+https://prometheus.io/docs/specs/prw/remote_write_spec/ and remote_write_spec_2_0/. The times at which counters
+began are passed over.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from itertools import pairwise
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from ingest.metrics.remote_histograms import read_histograms
+from ingest.metrics.sent_samples import MOST_EXEMPLARS, Exemplar, Metadata, SentSamples
+from ingest.metrics.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
+from ingest.profiles.budget import MAX_SERIES, too_many_items
+from ingest.profiles.decompression import decompress
+from ingest.profiles.formats.field_kernels import TABLE_ROWS
+from ingest.profiles.formats.message_fields import MAX_FIELDS, Fields, MalformedMessageError, TooManyFieldsError, walk
+from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
+from ingest.profiles.reasons import Reason, Rejection
+from ingest.profiles.stacks.byte_strings import ByteStrings
+from ingest.profiles.stacks.columns import I64, Labels
+
+_SNAPPY: Final = pa.Codec("snappy")
+#: A copy of 64 bytes takes 3: no valid data grows by more.
+_MOST_GROWTH: Final = 22
+#: Bytes of the length that precedes the data, a varint of 32 bits.
+_LENGTH_BYTES: Final = 5
+#: Bytes of the labels of all series together: a short request may name a long text a million times.
+_MAX_LABELS_BYTES: Final = 128 << 20
+#: By their numbers in the protocol.
+_TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
+#: Types whose metric is several series, and the endings that tell these apart.
+_FAMILIES: Final = frozenset({"histogram", "gaugehistogram", "summary"})
+_MEMBER: Final = re.compile("_(bucket|sum|count)$")
+
+
+def unpack_snappy(body: bytes, max_bytes: int) -> bytes | Rejection:
+    """Return the content of a snappy block. A block that declares more than ``max_bytes`` is not decompressed."""
+    return decompress(body, _decode_snappy, max_bytes, max_ratio=max_bytes)  # the format itself bounds the ratio
+
+
+def _decode_snappy(body: bytes, bound: int) -> tuple[int, bytes | Rejection]:
+    size_bytes = 0
+    for index, byte in enumerate(body[:_LENGTH_BYTES]):
+        size_bytes |= (byte & 0x7F) << (7 * index)
+        if byte < 0x80:
+            break
+    else:
+        return 0, Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy.")
+    if size_bytes > bound:
+        return size_bytes, b""
+    with suppress(OSError, ValueError):
+        if size_bytes <= _MOST_GROWTH * len(body):
+            return size_bytes, _SNAPPY.decompress(body, size_bytes, asbytes=True)
+    return 0, Rejection(Reason.BAD_REQUEST, "The body is not compressed with snappy, or it is damaged.")
+
+
+def read_version_1(message: bytes) -> SentSamples | Rejection:
+    """Return the series of a ``prometheus.WriteRequest``."""
+    return _read(_version_1, message, "a WriteRequest of Prometheus' remote write 1.0")
+
+
+def read_version_2(message: bytes) -> SentSamples | Rejection:
+    """Return the series of an ``io.prometheus.write.v2.Request``."""
+    return _read(_version_2, message, "a Request of Prometheus' remote write 2.0")
+
+
+def _read(reader: Callable[[bytes], SentSamples], message: bytes, expected: str) -> SentSamples | Rejection:
+    try:
+        return reader(message)
+    except TooManyFieldsError as error:
+        return too_many_items("series, strings or samples", error.limit)
+    except MalformedMessageError:
+        return Rejection(Reason.BAD_REQUEST, f"The body is not {expected}.")
+
+
+def _version_1(message: bytes) -> SentSamples:
+    fields = Fields.of_message(message, MAX_SERIES)
+    keys, offsets, times_ms, values, others = _series(fields.of(1))
+    histograms, refused = read_histograms(others.of(4), len(keys))
+    return SentSamples(
+        keys,
+        _labels_of_messages,
+        offsets,
+        times_ms,
+        values,
+        histograms=histograms,
+        refused=refused,
+        metadata=[_metadata(one) for one in fields.of(3).texts()],
+        exemplars=_exemplars(others.of(3), lambda labels, count: map(_labels_of_messages, labels.runs(count, message))),
+    )
+
+
+def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], Fields]:
+    """Return the keys of these series, where the samples of each begin, their times and values, and other fields."""
+    offsets = np.zeros((2, len(found) + 1), np.int64)  # of keys and of samples
+    room = np.array([len(found), len(found.raw), 0])  # most series come with one sample and nothing else
+    while True:
+        counts = np.zeros(3, np.int64)
+        times_ms, values = np.empty(room[SAMPLES], np.int64), np.empty(room[SAMPLES], np.uint64)
+        keys, others = np.empty(room[KEY_BYTES], np.uint8), np.empty((TABLE_ROWS, room[OTHERS]), np.int64)
+        status = read_series(
+            found.raw, found.first, found.end, counts, keys, offsets[0, 1:], offsets[1, 1:], times_ms, values, others
+        )
+        if status < 0:
+            raise MalformedMessageError
+        if max(counts[SAMPLES], counts[OTHERS]) > MAX_FIELDS:
+            raise TooManyFieldsError(MAX_FIELDS)
+        if (counts <= room).all():
+            break
+        room = counts
+    here = slice(int(counts[SAMPLES]))
+    return (
+        ByteStrings(keys, offsets[0]),
+        offsets[1],
+        times_ms[here],
+        values[here].view(np.float64),
+        Fields(found.raw, others[:, : counts[OTHERS]]),
+    )
+
+
+def _version_2(message: bytes) -> SentSamples:
+    fields = Fields.of_message(message, 2 * MAX_SERIES)  # and their strings
+    texts, series = fields.of(4).texts(), fields.of(5)
+    inner = series.inner()
+    labels, samples = inner.of(1), inner.of(2)
+    names, bounds = _numbered(texts, labels, len(series))
+    histograms, refused = read_histograms(inner.of(3), len(series))
+    return SentSamples(
+        _joined(texts, names, bounds),
+        _labels_of_texts,
+        samples.offsets(len(series)),
+        *_points(samples),
+        histograms=histograms,
+        refused=refused,
+        metadata=list(_described(texts, names, bounds, inner.of(5))),
+        exemplars=_exemplars(
+            inner.of(4),
+            lambda labels, count: map(_labels_of_texts, _joined(texts, *_numbered(texts, labels, count))),
+        ),
+    )
+
+
+def _points(samples: Fields) -> tuple[I64, NDArray[np.float64]]:
+    """Return times and values of samples."""
+    fields = samples.inner()
+    times_ms = fields.of(2, VARINT).numbers(len(samples))
+    return times_ms, fields.of(1, FIXED64).bits(len(samples)).view(np.float64)
+
+
+def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels]]) -> list[Exemplar]:
+    """Return some of the exemplars that these are; ``labels_of`` reads the field with the labels of so many."""
+    if not len(found):
+        return []
+    some = found.some(MOST_EXEMPLARS)
+    fields, count = some.inner(), len(some)
+    times_ms, values = fields.of(3, VARINT).numbers(count), fields.of(2, FIXED64).bits(count).view(np.float64)
+    own = [tuple((_mended(name), _mended(value)) for name, value in one) for one in labels_of(fields.of(1), count)]
+    return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist()))
+
+
+def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I64]:
+    """Return the numbers of the texts that are labels, and where those of each of so many messages begin."""
+    names, bounds = labels.lists(messages)
+    if (np.diff(bounds) % 2).any() or (names.view(np.uint64) >= len(texts)).any():
+        raise MalformedMessageError
+    return names, bounds
+
+
+def _joined(texts: list[bytes], names: I64, bounds: I64) -> list[bytes]:
+    """Return the texts that ``names`` are the numbers of, those of each series as one, with 0xff behind each."""
+    closed = [text + b"\xff" for text in texts]
+    sizes = np.array([len(text) for text in closed], np.int64)
+    if sizes[names].sum() > _MAX_LABELS_BYTES or b"".join(closed).count(b"\xff") != len(closed):
+        raise MalformedMessageError  # too much, or a text that is no UTF-8
+    numbers = names.tolist()
+    return [b"".join([closed[name] for name in numbers[begin:end]]) for begin, end in pairwise(bounds.tolist())]
+
+
+def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) -> Iterator[Metadata]:
+    """Yield type, description and unit of the metrics of a request, which each of their series repeats."""
+    fields, count = metadata.inner(), len(metadata)
+    about = [fields.of(number, VARINT).numbers(count) for number in (1, 3, 4)]
+    named = np.concatenate(about[1:])
+    if not count or b"__name__" not in texts or named.min() < 0 or named.max() >= len(texts):
+        return
+    is_name = names[::2] == texts.index(b"__name__")
+    metrics = np.zeros(len(bounds) - 1, np.int64)
+    metrics[np.repeat(np.arange(len(metrics)), np.diff(bounds) // 2)[is_name]] = names[1::2][is_name]
+    columns = [one.tolist() for one in (metrics[metadata.message], *about)]
+    for metric, kind, told, unit in dict.fromkeys(zip(*columns, strict=True)):
+        if kind or told or unit:
+            yield _family(texts[metric], kind, texts[told], texts[unit])
+
+
+@lru_cache(10_000)
+def _family(metric: bytes, kind: int, told: bytes, unit: bytes) -> Metadata:
+    """Return the metadata of one of the series of a metric."""
+    name, word = _shown(metric), _word(kind)
+    return Metadata(_MEMBER.sub("", name) if word in _FAMILIES else name, word, _shown(told), _shown(unit))
+
+
+def _metadata(message: bytes) -> Metadata:
+    """Return the metadata of a metric. Prometheus sends it apart from samples, once a minute."""
+    found = {field: (start, message[start:end]) for field, _, start, end in walk(message, 0, len(message))}
+    name, told, unit = (_shown(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
+    return Metadata(name, _word(found.get(1, (0, b""))[0]), told, unit)
+
+
+def _shown(raw: bytes) -> str:
+    return raw.decode("utf-8", "replace")
+
+
+def _word(kind: int) -> str:
+    return _TYPES[kind] if 0 <= kind < len(_TYPES) else _TYPES[0]
+
+
+def _labels_of_messages(key: bytes) -> Labels:
+    """Return the labels in a run of fields of a ``TimeSeries``."""
+    pairs = []
+    for field, kind, start, end in walk(key, 0, len(key)):
+        if (field, kind) == (1, BYTES):
+            texts = {number: key[first:last] for number, wire, first, last in walk(key, start, end) if wire == BYTES}
+            pairs.append((texts.get(1, b""), texts.get(2, b"")))
+    return _sorted(pairs)
+
+
+def _labels_of_texts(key: bytes) -> Labels:
+    texts = key.split(b"\xff")
+    return _sorted(list(zip(texts[:-1:2], texts[1::2], strict=True)))
+
+
+def _sorted(pairs: list[tuple[bytes, bytes]]) -> Labels:
+    return tuple(sorted((_text(name), _text(value)) for name, value in pairs if value))
+
+
+def _mended(text: str) -> str:
+    return _shown(text.encode("utf-8", "surrogateescape"))
+
+
+def _text(raw: bytes) -> str:
+    return raw.decode("utf-8", "surrogateescape")

@@ -1,0 +1,437 @@
+"""Compiled loops over the files of a TSDB block of Prometheus: checksums, entries of the index, chunks.
+
+Kernels that go through several things return ``(status, number of the one at fault)``.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import numpy as np
+
+from ingest.jit.decorators import checked_kernel, inlined_kernel
+from ingest.metrics.histograms import COUNT, CUSTOM, HEAD_NUMBERS, SCHEMA, SUM, THRESHOLD, ZERO
+from ingest.metrics.sent_samples import STALE
+
+OK, CUT_OFF, CHECKSUM, MALFORMED = range(4)
+#: What a number of a histogram is: the count of a bucket on one side of zero, or the bound of a custom one.
+POSITIVE, NEGATIVE, BOUND = range(3)
+
+_CASTAGNOLI: Final = 0x82F63B78
+_CHECKSUM_BYTES: Final = 4
+_STALE: Final = int(STALE)
+#: The order of the numbers of a histogram in a chunk.
+_COUNT_AT, _ZERO_AT, _SUM_AT, _BUCKETS_AT = range(4)
+#: Of the histograms of one chunk, empty ones included; and as many custom bounds.
+_MAX_BUCKETS: Final = 1 << 16
+#: Bits of a number in a chunk of histograms, by how many ones precede them.
+_VARBIT_SIZES: Final = np.array([0, 3, 6, 9, 12, 18, 25, 56, 64], np.int64)
+#: Bits of the change of the time step in an XOR2 chunk, by the ones of a sample's prefix.
+_XOR2_STEP_SIZES: Final = np.array([0, 0, 13, 20, 64, 0], np.int64)
+#: How an XOR2 value differs from the baseline, by the ones of its prefix.
+_UNCHANGED, _SAME_WINDOW, _NEW_WINDOW, _IS_STALE = range(4)
+
+
+def _checksum_table() -> Any:
+    table = np.arange(256, dtype=np.int64)
+    for _ in range(8):
+        table = (table >> 1) ^ (table & 1) * _CASTAGNOLI
+    return table
+
+
+_TABLE: Final = _checksum_table()
+
+
+@checked_kernel
+def has_checksum(data: Any, start: int, end: int) -> bool:
+    """Return whether the bytes from ``start`` to ``end`` are followed by their CRC-32C."""
+    crc, told = 0xFFFFFFFF, 0
+    for at in range(start, end):
+        crc = _TABLE[(crc ^ data[at]) & 0xFF] ^ (crc >> 8)
+    for at in range(end, end + _CHECKSUM_BYTES):
+        told = told << 8 | data[at]
+    return told == crc ^ 0xFFFFFFFF
+
+
+@inlined_kernel
+def _unsigned(data: Any, at: int, end: int) -> tuple[int, int]:
+    """Return a varint and the place behind it, which is beyond ``end`` if there is none."""
+    value = shift = 0
+    while at < end and shift < 64:
+        byte = int(data[at])
+        value |= (byte & 0x7F) << shift
+        at += 1
+        shift += 7
+        if byte < 0x80:
+            return value, at
+    return 0, end + 1
+
+
+@inlined_kernel
+def _signed(value: int) -> int:
+    """Undo the zigzag coding."""
+    return ((value >> 1) & 0x7FFF_FFFF_FFFF_FFFF) ^ -(value & 1)
+
+
+@checked_kernel
+def read_numbers(data: Any, at: int, end: int, numbers: Any) -> int:
+    """Read the varints from ``at`` to ``end``; return how many there are, -1 if the last one has no end."""
+    count = 0
+    while at < end:
+        value, at = _unsigned(data, at, end)
+        numbers[count] = value
+        count += 1
+    return count if at == end else -1
+
+
+@checked_kernel
+def find_symbols(data: Any, at: int, end: int, starts: Any, ends: Any) -> bool:
+    """Set where the texts of a symbol table lie; return whether all are there."""
+    for index in range(starts.shape[0]):
+        length, at = _unsigned(data, at, end)
+        if length < 0 or length > end - at:
+            return False
+        starts[index], ends[index] = at, at + length
+        at += length
+    return True
+
+
+@checked_kernel
+def find_entries(data: Any, places: Any, extra: int, starts: Any, ends: Any) -> tuple[int, int]:
+    """Set where the contents of entries lie: each is a length, ``extra`` bytes more than it says, and a checksum."""
+    size = data.shape[0] - _CHECKSUM_BYTES - extra
+    for index in range(places.shape[0]):
+        length, at = _unsigned(data, places[index], size)
+        if length < 0 or length > size - at:
+            return CUT_OFF, index
+        starts[index], ends[index] = at, at + extra + length
+        if not has_checksum(data, at, at + extra + length):
+            return CHECKSUM, index
+    return OK, 0
+
+
+@checked_kernel
+def read_series(
+    data: Any, starts: Any, ends: Any, symbols: Any, symbol_ends: Any, chunks: Any, chunk_ends: Any
+) -> tuple[int, int]:
+    """Read entries of series: the symbols of their labels, and the references of their chunks.
+
+    ``symbols`` and ``chunks`` have room for one number for each byte of the entries.
+    """
+    symbol = chunk = 0
+    for index in range(starts.shape[0]):
+        end = ends[index]
+        labels, at = _unsigned(data, starts[index], end)
+        if labels < 0 or labels > (end - at) // 2:
+            return MALFORMED, index
+        for _ in range(2 * labels):
+            value, at = _unsigned(data, at, end)
+            symbols[symbol] = value
+            symbol += 1
+        count, at = _unsigned(data, at, end)
+        if count < 0 or count > (end - at) // 3:
+            return MALFORMED, index
+        reference = 0
+        for number in range(count):
+            value, at = _unsigned(data, at, end)  # first and last time: the chunk has them too
+            value, at = _unsigned(data, at, end)
+            value, at = _unsigned(data, at, end)
+            reference += _signed(value) if number else value
+            chunks[chunk] = reference
+            chunk += 1
+        if at != end:
+            return MALFORMED, index
+        symbol_ends[index], chunk_ends[index] = symbol, chunk
+    return OK, 0
+
+
+@inlined_kernel
+def _bits(data: Any, bit: int, count: int, end: int) -> int:
+    """Return up to 64 bits from a place counted in bits; those behind the byte ``end`` are 0."""
+    value = 0
+    while count:
+        left = 8 - (bit & 7)
+        taken = min(left, count)
+        byte = int(data[bit >> 3]) if bit >> 3 < end else 0
+        value = value << taken | (byte >> (left - taken)) & ((1 << taken) - 1)
+        bit += taken
+        count -= taken
+    return value
+
+
+@checked_kernel
+def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tuple[int, int, int]:
+    """Return the same as :func:`_flipped`, behind its control bits; a new window is read first."""
+    if is_new:
+        width = _bits(data, bit + 5, 6, end) or 64
+        trailing = 64 - _bits(data, bit, 5, end) - width
+        if trailing < 0:
+            return 0, 8 * end + 1, window
+        bit, window = bit + 11, width << 8 | trailing
+    return _bits(data, bit, window >> 8, end) << (window & 0xFF), bit + (window >> 8), window
+
+
+@inlined_kernel
+def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]:
+    """Return the bits in which a float differs from the one before, the place behind them, and their window.
+
+    A window is the width of what differs, times 256, and the bits behind it. A malformed one leads beyond ``end``.
+    """
+    if not _bits(data, bit, 1, end):
+        return 0, bit + 1, window
+    return _in_window(data, bit + 2, end, window, _bits(data, bit + 1, 1, end) == 1)
+
+
+@checked_kernel
+def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
+    """Fill ``times`` and the bits of ``values`` from one chunk; return whether it has that many samples."""
+    time, at = _unsigned(data, at, end)
+    time, value = _signed(time), _bits(data, 8 * at, 64, end)
+    times[0], values[0] = time, value
+    bit = 8 * at + 64
+    step = window = 0
+    for sample in range(1, times.shape[0]):
+        if sample == 1:
+            step, at = _unsigned(data, bit >> 3, end)
+            bit = 8 * at
+        elif _bits(data, bit, 1, end):
+            prefix = _bits(data, bit + 1, 3, end)
+            size = 14 if prefix < 4 else 17 if prefix < 6 else 20 if prefix < 7 else 64
+            bit += 2 if prefix < 4 else 3 if prefix < 6 else 4
+            change = _bits(data, bit, size, end)
+            bit += size
+            step += change - (1 << size) if size < 64 and change > 1 << (size - 1) else change
+        else:
+            bit += 1
+        time += step
+        flipped, bit, window = _flipped(data, bit, end, window)
+        value ^= flipped
+        times[sample], values[sample] = time, value
+    return bit <= 8 * end
+
+
+@checked_kernel
+def _leading_ones(data: Any, bit: int, most: int, end: int) -> tuple[int, int]:
+    """Return the ones of a prefix that ends with a zero or after ``most`` ones, and the place behind it."""
+    prefix, ones = _bits(data, bit, most, end), 0
+    while ones < most and prefix >> (most - 1 - ones) & 1:
+        ones += 1
+    return ones, bit + min(ones + 1, most)
+
+
+@checked_kernel
+def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
+    """Return an integer of variable width, and the place behind it."""
+    ones, bit = _leading_ones(data, bit, len(_VARBIT_SIZES) - 1, end)
+    size = _VARBIT_SIZES[ones]
+    value = _bits(data, bit, size, end)
+    return value - (1 << size) if is_signed and 0 < size < 64 and value > 1 << (size - 1) else value, bit + size
+
+
+@checked_kernel
+def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) -> int:
+    """Return the place behind the start timestamp of a sample, if the chunk's ``header`` says that it has one.
+
+    The top bit says that the first sample has one, as a varint; the others give the sample from which on all have one.
+    """
+    if sample == 0 and header & 0x80:
+        while _bits(data, bit, 1, end):
+            bit += 8
+        return bit + 8
+    return _varbit(data, bit, end, True)[1] if 0 < header & 0x7F <= sample else bit
+
+
+@checked_kernel
+def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
+    """Like :func:`_read_chunk`, for XOR2: one prefix covers time and value; stale markers keep the baseline."""
+    header = _bits(data, 8 * at, 8, end)
+    time, at = _unsigned(data, at + 1, end)
+    time, value = _signed(time), _bits(data, 8 * at, 64, end)
+    times[0], values[0] = time, value
+    baseline = 0 if value == _STALE else value
+    bit = _skip_start_time(data, 8 * at + 64, end, header, 0)
+    step = window = 0
+    for sample in range(1, times.shape[0]):
+        if sample == 1:
+            step, at = _unsigned(data, bit >> 3, end)
+            change, bit = _leading_ones(data, 8 * at, _IS_STALE, end)
+        else:
+            control, bit = _leading_ones(data, bit, len(_XOR2_STEP_SIZES) - 1, end)
+            size = _XOR2_STEP_SIZES[control]
+            if size:
+                delta = _bits(data, bit, size, end)
+                step += delta - (1 << size) if size < 64 and delta >= 1 << (size - 1) else delta
+                change, bit = _leading_ones(data, bit + size, _IS_STALE, end)
+            elif control == 1:
+                change, bit = _SAME_WINDOW + _bits(data, bit, 1, end), bit + 1
+            else:
+                change = _IS_STALE if control else _UNCHANGED
+        if _UNCHANGED < change < _IS_STALE:
+            flipped, bit, window = _in_window(data, bit, end, window, change == _NEW_WINDOW)
+            baseline ^= flipped
+        time += step
+        times[sample], values[sample] = time, _STALE if change == _IS_STALE else baseline
+        bit = _skip_start_time(data, bit, end, header, sample)
+    return bit <= 8 * end
+
+
+@checked_kernel
+def read_chunks(
+    data: Any, starts: Any, ends: Any, are_xor2: Any, firsts: Any, counts: Any, times: Any, values: Any
+) -> tuple[int, int]:
+    """Read ``counts`` samples of each float chunk, which begin at ``starts``, to ``firsts`` of times and values."""
+    for index in range(starts.shape[0]):
+        first, stop = firsts[index], firsts[index] + counts[index]
+        if first == stop:
+            continue
+        if are_xor2[index]:
+            is_whole = _read_xor2_chunk(data, starts[index], ends[index], times[first:stop], values[first:stop])
+        else:
+            is_whole = _read_chunk(data, starts[index], ends[index], times[first:stop], values[first:stop])
+        if not is_whole:
+            return MALFORMED, index
+    return OK, 0
+
+
+@inlined_kernel
+def _bits_of(number: float) -> int:
+    return int(np.float64(number).view(np.int64))
+
+
+@checked_kernel
+def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[int, int]:
+    """Read what the histograms of a chunk have in common; return the rows that it fills, or -1, and the place behind.
+
+    ``layout`` gets the side and the index of each bucket, then BOUND and the bits of each custom bound.
+    """
+    exponent, bit, rows = _bits(data, 8 * at, 8, end), 8 * at + 8, 0
+    if exponent == 255:
+        head[THRESHOLD] = _bits(data, bit, 64, end)
+        bit += 64
+    else:
+        head[THRESHOLD] = _bits_of(2.0 ** (exponent - 244)) if exponent else 0
+    schema, bit = _varbit(data, bit, end, True)
+    head[SCHEMA] = _bits_of(schema)
+    for side in range(POSITIVE, NEGATIVE + 1):
+        spans, bit = _varbit(data, bit, end, False)
+        index = 0
+        for span in range(min(spans, _MAX_BUCKETS)):
+            length, bit = _varbit(data, bit, end, False)
+            gap, bit = _varbit(data, bit, end, True)
+            if length < 0 or length > _MAX_BUCKETS - rows or (span > 0 and gap < 0):
+                return -1, bit
+            index += gap
+            for _ in range(length):
+                layout[rows, 0], layout[rows, 1] = side, index
+                rows, index = rows + 1, index + 1
+    if schema == CUSTOM:
+        bounds, bit = _varbit(data, bit, end, False)
+        if bounds > _MAX_BUCKETS:
+            return -1, bit
+        for _ in range(bounds):
+            thousandths, bit = _varbit(data, bit, end, False)  # and one more; 0 stands before a float
+            layout[rows, 0] = BOUND
+            layout[rows, 1] = _bits_of((thousandths - 1) / 1000) if thousandths else _bits(data, bit, 64, end)
+            rows, bit = rows + 1, bit if thousandths else bit + 64
+    return rows if bit <= 8 * end else -1, bit
+
+
+@checked_kernel
+def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[int, int]:
+    """Set how many buckets and custom bounds the histograms of each chunk have."""
+    head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
+    for index in range(starts.shape[0]):
+        widths[index] = _read_layout(data, starts[index], ends[index], head, layout)[0]
+        if widths[index] < 0:
+            return MALFORMED, index
+    return OK, 0
+
+
+@checked_kernel
+def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: bool, numbers: Any, steps: Any) -> int:
+    """Turn count, zero count, sum and buckets of a histogram into those of the next; return the place behind it.
+
+    ``steps`` has the last change of each integer, and the window of each float.
+    """
+    for at in range(numbers.shape[0]):
+        if at == _BUCKETS_AT and numbers[_SUM_AT] == _STALE:  # it has no buckets
+            break
+        if not is_float and at != _SUM_AT:
+            change, bit = _varbit(data, bit, end, at >= _BUCKETS_AT or not is_first)
+            steps[at] = 0 if is_first else steps[at] + change
+            numbers[at] = change if is_first else numbers[at] + steps[at]
+        elif is_first:
+            numbers[at], steps[at] = _bits(data, bit, 64, end), 0
+            bit += 64
+        else:
+            flipped, bit, window = _flipped(data, bit, end, steps[at])
+            numbers[at], steps[at] = numbers[at] ^ flipped, window
+    return bit
+
+
+@checked_kernel
+def read_histograms(
+    data: Any,
+    starts: Any,
+    ends: Any,
+    counts: Any,
+    are_floats: Any,
+    start_headers: Any,
+    times: Any,
+    heads: Any,
+    cells: Any,
+) -> tuple[int, int]:
+    """Read ``counts`` histograms of each chunk, which :func:`measure_histograms` has passed.
+
+    ``heads`` gets the bits of their floats, but for the hint. ``cells`` gets a row for each bucket and bound of each:
+    POSITIVE, NEGATIVE or BOUND, the index, the bits of a float.
+    """
+    head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
+    numbers, steps = np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64), np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64)
+    row = cell = 0
+    for index in range(starts.shape[0]):
+        end, is_float = ends[index], are_floats[index]
+        width, bit = _read_layout(data, starts[index], end, head, layout)
+        buckets = time = step = 0
+        while buckets < width and layout[buckets, 0] != BOUND:
+            buckets += 1
+        for sample in range(counts[index]):
+            change, bit = _varbit(data, bit, end, True)
+            step = step + change if sample else 0
+            time = time + step if sample else change
+            bit = _read_histogram(data, bit, end, sample == 0, is_float, numbers[: _BUCKETS_AT + buckets], steps)
+            bit = _skip_start_time(data, bit, end, start_headers[index], sample)
+            if bit > 8 * end:
+                return MALFORMED, index
+            times[row], heads[row, THRESHOLD], heads[row, SCHEMA] = time, head[THRESHOLD], head[SCHEMA]
+            heads[row, COUNT] = numbers[_COUNT_AT] if is_float else _bits_of(numbers[_COUNT_AT])
+            heads[row, ZERO] = numbers[_ZERO_AT] if is_float else _bits_of(numbers[_ZERO_AT])
+            heads[row, SUM] = numbers[_SUM_AT]
+            count = 0
+            for at in range(width):
+                kind, place = layout[at, 0], layout[at, 1]
+                if kind == BOUND:
+                    value = place
+                elif is_float:
+                    value = numbers[_BUCKETS_AT + at]
+                else:  # integers say how much more a bucket has than the one before it on its side
+                    count = numbers[_BUCKETS_AT + at] + (count if at and layout[at - 1, 0] == kind else 0)
+                    value = _bits_of(count)
+                cells[cell, 0], cells[cell, 1], cells[cell, 2] = kind, place, value
+                cell += 1
+            row += 1
+    return OK, 0
+
+
+def warm_up() -> None:
+    """Compile every kernel of this file, for files that are mapped to be read."""
+    data, none = np.frombuffer(bytes(4), np.uint8), np.zeros(0, np.int64)
+    has_checksum(data, 0, 0)
+    read_numbers(data, 0, 0, none)
+    find_symbols(data, 0, 0, none, none)
+    find_entries(data, none, 0, none, none)
+    read_series(data, none, none, none, none, none, none)
+    read_chunks(data, none, none, np.zeros(0, np.bool_), none, none, none, none)
+    measure_histograms(data, none, none, none)
+    table = np.zeros((0, HEAD_NUMBERS), np.int64)
+    read_histograms(data, none, none, none, np.zeros(0, np.bool_), none, none, table, table)

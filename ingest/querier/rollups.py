@@ -1,0 +1,370 @@
+"""Flame graphs of long ranges, and costs, from the roll-ups of merged blocks, which also tell of deleted blocks.
+
+A roll-up stands in for the rows of a block where it is of exactly as many as are to be read: then none of these is
+deleted, in another place as well, or out of the range. All others are read, as everywhere.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from typing import Final, Protocol
+
+import numpy as np
+import structlog
+from pyarrow import ArrowException
+
+from ingest.profiles.cost_filter import CostFilter
+from ingest.profiles.coverage import Coverage
+from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher, matchers_from_json, select_labels
+from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
+from ingest.profiles.stacks.columns import Labels, StackProfile, empty_stack_profile
+from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.profiles.stacks.weighted_sum import merge_weighed
+from ingest.querier.plan import PartDigest, PartRead
+from ingest.querier.ports import BUCKET
+from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
+from ingest.querier.rollup_costs import CostsFile, weekly_costs
+from ingest.querier.time_weights import ProcessLayout
+from ingest.querier.types import MissingSource, SourceReport, UnavailableError
+from ingest.reading.messages import ReadReply, ReadRequest, decode_reply, encode_reply
+from ingest.storage.block.meta import COMPACTED
+from ingest.storage.block.result_cache import BlockResultCache
+from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.errors import ObjectNotFoundError, StorageError
+from ingest.storage.files.object_file import open_object
+from ingest.storage.parts.deletions import Deletion
+from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
+from ingest.storage.rollups.schema import DAY_NS, GAUGE_VERSION, HOUR_NS
+
+log = structlog.get_logger(__name__)
+
+#: What an answer calls them among its sources.
+ROLLUPS: Final = "rollups"
+#: Ranges up to this length are read from the profiles as long as these are there, down to the smallest frame.
+SHORT_NS: Final = 3 * DAY_NS
+_SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
+#: Files that are read at once: what takes long is the way to the bucket and back.
+_AT_ONCE: Final = 8
+#: What a process keeps of roll-ups that it read, since pages ask the same of a month again and again: some 450 trees.
+_KEPT_BYTES: Final = 16 << 20
+_EVER: Final = -(2**63), 2**63 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFlameGraphs:
+    """The flame graphs of one merged block."""
+
+    block: str  #: its ULID
+    key: str  #: in the bucket
+    size_bytes: int
+    has_block: bool  #: whether queries see the block
+    costs_key: str  #: of the file of costs beside it, which earlier versions did not write
+    times_ns: tuple[int, int]  #: of the oldest and the newest profile
+    deletions: tuple[Deletion, ...] = ()  #: in the range, of a block that is gone, which the file may not know
+
+
+class FlameGraphCatalogue(Protocol):
+    """List of the stored flame graphs. Raises UnavailableError."""
+
+    def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
+        """Return the flame graphs with profiles of ``start_ns <= time < end_ns``, but none of blocks that others
+        replaced.
+        """
+
+
+@dataclass(slots=True)
+class RollupResult:
+    """Answer of the roll-ups."""
+
+    blocks: set[str] = field(default_factory=set)  #: whose rows need not be read any more
+    rows: int = 0
+    has_hours: bool = False  #: whether some are of deleted blocks: then the hours at the ends of the range count whole
+    missing: list[MissingSource] = field(default_factory=list)
+    replies: tuple[ReadReply, ...] = ()
+    is_approximate: bool = False
+
+    def report(self, others: SourceReport) -> SourceReport:
+        """Return the report on all sources when ``others`` answered the rest."""
+        if not (self.replies or self.missing or self.is_approximate):
+            return others
+        asked, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
+        resolution_ms = HOUR_NS // 10**6 if self.has_hours else 0
+        return replace(
+            others, asked=asked, missing=missing, resolution_ms=resolution_ms, approximate=self.is_approximate
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _RollupQuery:
+    """Query for every file."""
+
+    request: ReadRequest
+    matchers: Sequence[Matcher]
+    interval_ns: int  #: usual interval between the profiles of a gauge, 0 if unknown
+
+
+@dataclass(frozen=True, slots=True)
+class _Sums:
+    """Answer of one file; the last two fields are for gauges."""
+
+    rows: int
+    tree: StackProfile
+    weight: float = 0.0
+    coverage: bytes = b""
+
+
+class RollupQuerier:
+    """Answers from roll-ups what they can answer. Thread-safe."""
+
+    def __init__(self, catalogue: FlameGraphCatalogue, bucket: Bucket, labels: Collection[str]) -> None:
+        """``labels``: those that roll-ups keep beside the service."""
+        self._catalogue = catalogue
+        self._bucket = bucket
+        self._labels = {*_SERVICE_LABELS, LABEL_PROFILE_TYPE, *labels}
+        self._kept = BlockResultCache(_KEPT_BYTES)
+
+    def answer(
+        self,
+        request: ReadRequest,
+        rows: Mapping[str, int],
+        blocks: Collection[str],
+        layout: ProcessLayout | None,
+        digests: Sequence[PartDigest],
+    ) -> RollupResult:
+        """Answer a MERGE request by name for deleted blocks, and for those of the visible ``blocks`` whose roll-up is
+        of as many ``rows`` as are to be read. Raises UnavailableError.
+
+        ``layout`` is that of the rows of a gauge. ``digests`` are those of all parts that the query counts.
+        """
+        found = RollupResult()
+        matchers = matchers_from_json(request.matchers)
+        if request.costs is not None:
+            return self._costs(request, request.costs, rows, blocks, digests)
+        if not self._labels.issuperset(matcher.name for matcher in matchers):
+            return found
+        if layout is not None:
+            self_contained = layout.self_contained(request.start_ns, request.end_ns)
+            rows = {block: count for block, count in rows.items() if block in self_contained}
+        is_long = request.end_ns - request.start_ns > SHORT_NS
+        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        wanted = [
+            one for one in stored if (is_long and one.block in rows) or not (one.has_block or one.block in blocks)
+        ]
+        found.is_approximate = self._is_approximate(request, stored, blocks, digests)
+        if wanted:
+            covered: list[Coverage] = []
+            interval_ns = 0 if layout is None else layout.usual_interval_ns
+            trees = self._trees(wanted, _RollupQuery(request, matchers, interval_ns), rows, found, covered)
+            merged, weight = _merged(chain(trees, ((empty_stack_profile(), 1.0),)), request.weighting is not None)
+            if found.rows:
+                there = Coverage.union(covered).to_bytes()
+                profile = encode_stack_profile(merged)
+                found.replies = (ReadReply(rows=found.rows, profile=profile, weight=weight, coverage=there),)
+        return found
+
+    def _costs(
+        self,
+        request: ReadRequest,
+        choice: CostFilter,
+        rows: Mapping[str, int],
+        blocks: Collection[str],
+        digests: Sequence[PartDigest],
+    ) -> RollupResult:
+        """Answer a request for costs. Their files leave nothing out, so they are good for short ranges too."""
+        found = RollupResult()
+        matchers = matchers_from_json(request.matchers)
+        if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
+            return found
+        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        found.is_approximate = self._is_approximate(request, stored, blocks, digests)
+        files, left_out = [], {}
+        for one in stored:
+            if one.block not in rows and (one.has_block or one.block in blocks):
+                continue
+            if not request.start_ns <= one.times_ns[0] <= one.times_ns[1] < request.end_ns:
+                left_out[one.block] = "has its costs as one sum, which reaches beyond the range"
+            elif one.block not in rows and one.deletions:
+                left_out[one.block] = "has costs of profiles that were deleted since"
+            else:
+                files.append(CostsFile(one.block, one.costs_key, one.times_ns[0], rows.get(one.block)))
+        for week in weekly_costs(self._bucket, self._kept, files, matchers, choice):
+            found.blocks.update(week.blocks)
+            left_out |= week.left_out
+            if week.costs is not None:
+                found.replies += (ReadReply(week.costs.rows, costs=[week.costs]),)
+        found.missing = [MissingSource(f"{ROLLUPS}/{one}", why) for one, why in left_out.items() if one not in rows]
+        return found
+
+    def _is_approximate(
+        self,
+        request: ReadRequest,
+        stored: Sequence[StoredFlameGraphs],
+        blocks: Collection[str],
+        digests: Sequence[PartDigest],
+    ) -> bool:
+        """See :mod:`ingest.querier.rollup_accuracy`."""
+        expired = {one.block for one in stored if not (one.has_block or one.block in blocks)}
+        if not expired:
+            return False
+        extents = [RollupExtent(one.block, *one.times_ns, one.block in expired, one.deletions) for one in stored]
+        uploads = [
+            (int(one.min_time_ns.min()), int(one.max_time_ns.max()))
+            for one in digests
+            if one.owner != COMPACTED and len(one.fingerprint)
+        ]
+        by_block = {one.block: one for one in stored}
+        return is_approximate(extents, uploads, lambda block: self._matching_hours(by_block[block], request))
+
+    def _matching_hours(self, one: StoredFlameGraphs, request: ReadRequest) -> list[HourKey]:
+        """Return the hourly sums of a file that a request selects; none if the file cannot be read."""
+        matchers = matchers_from_json(request.matchers)
+        profile_type = next((m.value for m in matchers if (m.name, m.op) == (LABEL_PROFILE_TYPE, "=")), None)
+        try:
+            file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
+            hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(HOUR_NS, profile_type, None)]
+        except (ArrowException, OSError, ValueError, StorageError):  # reading its sums reports that
+            return []
+        return [
+            (labels, start_ns)
+            for labels, start_ns in hours
+            if request.start_ns - HOUR_NS < start_ns < request.end_ns and select_labels(matchers, labels)
+        ]
+
+    def _trees(
+        self,
+        wanted: Sequence[StoredFlameGraphs],
+        question: _RollupQuery,
+        rows: Mapping[str, int],
+        found: RollupResult,
+        covered: list[Coverage],
+    ) -> Iterator[tuple[StackProfile, float]]:
+        """Yield the trees of the files that can be used, each with the weight of its values if it is of a gauge.
+
+        Records in ``found`` which files these are, and in ``covered`` the time that their profiles cover.
+        """
+        request = question.request
+
+        def read(one: StoredFlameGraphs) -> _Sums | str:
+            if one.block not in rows:
+                return self._read(one, question, (request.start_ns, request.end_ns), None)
+            name = f"{one.key} {rows[one.block]} {request.weighting is None} {request.matchers}".encode()
+            kept = self._kept.get(name)
+            if kept is not None:
+                reply = decode_reply(kept)
+                return _Sums(reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage)
+            answer = self._read(one, question, _EVER, rows[one.block])
+            if not isinstance(answer, str):
+                tree = encode_stack_profile(answer.tree)
+                reply = ReadReply(answer.rows, profile=tree, weight=answer.weight, coverage=answer.coverage)
+                self._kept.put(name, encode_reply(reply))
+            return answer
+
+        with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:
+            for one, answer in zip(wanted, pool.map(read, wanted), strict=True):
+                if not isinstance(answer, str):
+                    found.rows += answer.rows
+                    found.blocks.add(one.block)
+                    found.has_hours |= one.block not in rows and answer.rows > 0
+                    covered.append(Coverage.from_bytes(answer.coverage))
+                    yield answer.tree, answer.weight
+                elif one.block not in rows:
+                    found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", answer))
+
+    def _read(
+        self, one: StoredFlameGraphs, question: _RollupQuery, span: tuple[int, int], rows: int | None
+    ) -> _Sums | str:
+        """Return the number of matching rows in a file and their tree, or the reason why it cannot be used."""
+        try:
+            file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
+            cells = _chosen(file, question, span, one.deletions)
+            count = sum(cell.profiles for cell in cells)
+            if rows is not None and count != rows:
+                return f"has {count} rows of {rows}"
+            if question.request.weighting is None:
+                return _Sums(count, merge_profiles(file.trees(cells)))
+            if rows is not None and file.gauge_version < GAUGE_VERSION:
+                return "has the gauge weights of an earlier version"
+            known = [_with_times(cell, question.interval_ns) for cell in cells]
+            there = Coverage.union(cell.present for cell in known if cell.present is not None)
+            return _Sums(count, *merge_weighed(file.gauge_trees(known)), there.to_bytes())
+        except (ObjectNotFoundError, ArrowException, OSError, ValueError) as error:
+            log.warning("rollup_left_out", key=one.key, problem=str(error))
+            return str(error)
+        except StorageError as error:
+            if rows is None:
+                raise UnavailableError(f"The bucket cannot be read: {error}") from error
+            return str(error)
+
+
+def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> dict[str, int]:
+    """Return the number of rows to read of each block of the bucket, without blocks of which single rows are named."""
+    whole = {read.part_id: read.whole for read in reads if read.source == BUCKET and not len(read.row_fingerprint)}
+    return {
+        one.part_id: int(one.count[np.isin(one.fingerprint, whole[one.part_id])].sum())
+        for one in digests
+        if one.source == BUCKET and one.part_id in whole
+    }
+
+
+def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tuple[StackProfile, float]:
+    return merge_weighed(trees) if is_gauge else (merge_profiles(tree for tree, _ in trees), 0.0)
+
+
+def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
+    """Return the cell of a gauge with its weight and coverage.
+
+    The oldest roll-ups have neither. Their hours count as fully covered by profiles ``interval_ns`` apart, or by those
+    of one process if that is 0.
+    """
+    if cell.present is not None:
+        return cell
+    whole = Coverage.from_pairs([cell.start_ns, cell.start_ns + cell.step_ns])
+    return replace(cell, stands_ns=interval_ns or cell.step_ns // max(1, cell.profiles), present=whole)
+
+
+def _chosen(
+    file: FlameGraphFile, question: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
+) -> list[RollupCell]:
+    """Return the days that lie in a span, and of the other days the hours that touch it."""
+    matchers = question.matchers
+    equal = {matcher.name: matcher.value for matcher in matchers if matcher.op == "="}
+    service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)
+
+    def matching(step_ns: int) -> list[RollupCell]:
+        cells = file.cells(step_ns, equal.get(LABEL_PROFILE_TYPE), service)
+        return [cell for cell in cells if select_labels(matchers, _labels_of(cell))]
+
+    start_ns, end_ns = span
+    every_day = matching(DAY_NS)
+    if question.request.weighting is not None and any(cell.present is None for cell in every_day):
+        every_day = []  # only hours tell when there were profiles
+    days = [
+        cell
+        for cell in every_day
+        if start_ns <= cell.start_ns and cell.start_ns + DAY_NS <= end_ns and not _may_be_deleted(cell, deletions)
+    ]
+    if every_day and len(days) == len(every_day):
+        return days
+    whole = {(cell.service, cell.profile_type, cell.labels) for cell in days}
+    hours = [
+        cell
+        for cell in matching(HOUR_NS)
+        if (cell.service, cell.profile_type, cell.labels) not in whole
+        and cell.start_ns < end_ns
+        and cell.start_ns + HOUR_NS > start_ns
+        and not _may_be_deleted(cell, deletions)
+    ]
+    return days + hours
+
+
+def _labels_of(cell: RollupCell) -> Labels:
+    service = ((name, cell.service) for name in _SERVICE_LABELS)
+    return (*service, (LABEL_PROFILE_TYPE, cell.profile_type), *cell.labels)
+
+
+def _may_be_deleted(cell: RollupCell, deletions: Sequence[Deletion]) -> bool:
+    return any(one.may_affect(_labels_of(cell), cell.start_ns, cell.start_ns + cell.step_ns - 1) for one in deletions)

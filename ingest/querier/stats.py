@@ -1,0 +1,59 @@
+"""Extent of a tenant's data, and the cost of a query, without reading any profile."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import astuple
+
+from ingest.querier.fanout import FanoutResult
+from ingest.querier.ports import BlockTotals
+from ingest.querier.types import DataStats, Extent
+
+_NS_PER_MS = 1_000_000
+
+
+def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:
+    """Return when the data of ingesters and bucket begin and end, None without any."""
+    held = [part for reply in found.replies for part in reply.held if part.max_time_ns >= part.min_time_ns]
+    ranges = [(part.min_time_ns, part.max_time_ns) for part in held]
+    if stored.blocks:
+        ranges.append((stored.min_time_ns, stored.max_time_ns))
+    if not ranges:
+        return None
+    return Extent(min(first for first, _ in ranges) // _NS_PER_MS, max(last for _, last in ranges) // _NS_PER_MS)
+
+
+def held_by_ingesters(found: FanoutResult) -> DataStats:
+    """Return the rows and bytes that ingesters hold for a query; parts without a matching row are not counted."""
+    replies = [[part for part in reply.held if part.rows] for reply in found.replies]
+    held = [part for parts in replies for part in parts]
+    return DataStats(
+        sources=sum(1 for parts in replies if parts),
+        parts=len(held),
+        series=sum(part.series for part in held),
+        profiles=sum(part.rows for part in held),
+        samples=sum(part.samples for part in held),
+        size_bytes=sum(part.size_bytes for part in held),
+    )
+
+
+def held_by_bucket(stored: BlockTotals) -> DataStats:
+    """Return the rows and bytes of blocks in the bucket, whole ones: the catalogue knows no more."""
+    return DataStats(
+        sources=1 if stored.blocks else 0,
+        parts=stored.blocks,
+        series=stored.series,
+        profiles=stored.profiles,
+        samples=stored.samples,
+        size_bytes=stored.size_bytes,
+    )
+
+
+def owners_of(found: FanoutResult) -> set[str]:
+    """Return the ingesters that wrote the data on ingesters."""
+    return {part.owner for reply in found.replies for part in reply.held if part.rows}
+
+
+def added(holdings: Sequence[DataStats]) -> DataStats:
+    """Return the sum of holdings."""
+    return DataStats(*(sum(column) for column in zip(*(astuple(one) for one in holdings), strict=True)))

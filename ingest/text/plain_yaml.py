@@ -1,0 +1,52 @@
+"""YAML or JSON as rules are written in it: plain scalars are strings as typed, and there are no aliases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import yaml
+from yaml.constructor import SafeConstructor
+
+from ingest.text.bounded_yaml import MAX_NODES, BoundedComposer, YamlLimitError
+
+
+class InvalidYamlError(ValueError):
+    """The text cannot be parsed; the message says why."""
+
+
+class _RuleComposer(BoundedComposer):
+    """Resolves only null: 1.10, 0123, no and 12:30:15 are strings, as in Prometheus' rules."""
+
+    #: File, groups, rules, labels, and some spare levels so that the caller can name a misplaced value.
+    max_depth = 10
+    allows_aliases = False
+    allows_tags = True
+    yaml_implicit_resolvers = {
+        first: [(tag, pattern) for tag, pattern in resolvers if tag == "tag:yaml.org,2002:null"]
+        for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    }
+
+
+def load(text: str) -> Any:
+    """Return the value of a document; None if it is empty. Raises InvalidYamlError."""
+    node = compose(text)
+    with _explained():
+        return None if node is None else SafeConstructor().construct_document(node)
+
+
+def compose(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
+    """Return a document as nodes, which have line numbers; None if it is empty. Raises InvalidYamlError."""
+    with _explained():
+        return _RuleComposer(text, max_nodes).get_single_node()
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except YamlLimitError as error:
+        raise InvalidYamlError(f"The rules are rejected: {error}.") from error
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # as constructors of tags raise them
+        raise InvalidYamlError(f"The rules are neither YAML nor JSON: {' '.join(str(error).split())[:300]}.") from error

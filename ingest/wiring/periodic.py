@@ -1,0 +1,109 @@
+"""The composition root of periodic rounds."""
+
+from __future__ import annotations
+
+import time
+
+from django.conf import settings
+
+from ingest.adapters.redis.clocks import ClockWatch
+from ingest.administration.periodic import BackgroundRunner, PeriodicRunner
+from ingest.wiring import (
+    attention,
+    catalogue,
+    compaction,
+    debuginfo,
+    own_metrics,
+    processes,
+    queues,
+    release_watch,
+    reports,
+    retention,
+    rules,
+)
+from ingest.wiring.once import once
+
+#: Time between two looks of a worker at everything in the bucket.
+REPAIR_SECONDS = 3600.0
+#: Time between two checks while the bucket is missing or blocks are damaged, so that health follows a repair quickly.
+RECHECK_SECONDS = 2.0
+
+
+def watch_clock() -> None:
+    """Log a warning when the clock of this process differs from that of Redis."""
+    once("clock_watch", lambda: ClockWatch(processes.get_redis())).look()
+
+
+def tick() -> None:
+    """Have every ingester of the ring do its periodic work, and see to the queues of those that left it."""
+    once("ticks", lambda: PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
+
+
+def check_storage() -> None:
+    """Check the database against the bucket, on a thread of its own because the bucket may hang."""
+    once("storage_rounds", lambda: BackgroundRunner("storage", _check_storage)).start_round()
+
+
+def retain() -> None:
+    """Mark and delete blocks that are older than their tenants' retention periods, unless there is an incident."""
+    once("retentions", lambda: PeriodicRunner(settings.INGEST.retention_interval_seconds, time.monotonic)).run(_retain)
+
+
+def mend() -> None:
+    """Compare the bucket with the catalogue, at the start of a worker and then every hour."""
+    compare = catalogue.get_storage_maintenance().compare_with_catalogue
+    once("mendings", lambda: PeriodicRunner(REPAIR_SECONDS, time.monotonic)).run(compare)
+
+
+def compact() -> None:
+    """Plan compactions and send the jobs to workers, unless there is an incident."""
+    if catalogue.get_storage_maintenance().is_consistent:
+        interval_seconds = settings.INGEST.compaction_interval_seconds
+        once("compactions", lambda: PeriodicRunner(interval_seconds, time.monotonic)).run(compaction.plan)
+
+
+def watch_releases() -> None:
+    """Send messages about new releases, and the report of each week, to the operator's webhook."""
+    once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
+    once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
+        release_watch.look
+    )
+
+
+def evaluate_rules() -> None:
+    """Evaluate the rules that are due, and tell of alerts."""
+    rules.repeat_alerts()
+    once("rule_rounds", lambda: BackgroundRunner("rules", rules.evaluate_due)).start_round()
+
+
+def judge_attention() -> None:
+    """Look for what needs attention in the profiles of tenants."""
+    once("attention_rounds", lambda: BackgroundRunner("attention", attention.judge)).start_round()
+
+
+def _send_reports() -> None:
+    reports.send_weekly(time.time_ns() // 1_000_000)
+
+
+def _retain() -> None:
+    if catalogue.get_storage_maintenance().prepare_retention():
+        retention.retain()
+
+
+def _check_storage() -> float | None:
+    """Return the seconds until the next check; None to wait for the next tick."""
+    maintenance = catalogue.get_storage_maintenance()
+    needs_repair = maintenance.check()
+    if maintenance.is_consistent:
+        compaction.resume()
+    return RECHECK_SECONDS if needs_repair else None
+
+
+def _tick() -> None:
+    watch_clock()
+    processes.request_maintenance(flush=False)
+    queues.reroute_orphans()
+    queues.note_tick()
+    check_storage()
+    debuginfo.fetch_wanted()
+    own_metrics.store_own_metrics()

@@ -1,0 +1,48 @@
+"""Builds the objects that name native code in the answers of queries."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import structlog
+from django.conf import settings
+
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.files.orm_debuginfo import OrmDebugFiles
+from ingest.adapters.files.reader_processes import ReaderLimits, ReaderProcesses
+from ingest.adapters.files.symbol_reader import find_frames
+from ingest.debuginfo.symbol_cache import SymbolCache
+from ingest.wiring.once import once
+
+log = structlog.get_logger(__name__)
+
+#: Debug information of a browser takes a minute, and twice its size.
+_LIMITS = ReaderLimits(
+    processes=1,
+    file_seconds=300,
+    wait_seconds=60.0,
+    memory_bytes=4 << 30,
+    advice="upload a binary with less debug information, such as that of -g1",
+)
+
+
+def get_symbol_readers() -> ReaderProcesses:
+    """Return the process that reads debug information for this one."""
+    folder = Path(settings.BASE_DIR)
+    return once("symbol_readers", lambda: ReaderProcesses(folder, _LIMITS, "ingest.adapters.files.symbol_reader"))
+
+
+def get_native_names() -> SymbolCache:
+    """Return the names of native functions."""
+
+    def build() -> SymbolCache:
+        return SymbolCache(
+            OrmDebugFiles(),
+            blocks_bucket(),
+            lambda symbols, places: get_symbol_readers().call(find_frames, symbols, places),
+            lambda: time.time_ns() // 1_000_000,
+            lambda build_id, problem: log.warning("symbols_not_read", build_id=build_id, problem=problem),
+        )
+
+    return once("native_names", build)

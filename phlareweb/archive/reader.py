@@ -1,0 +1,221 @@
+"""``phlareweb.open``: what a database has stored, as tables for notebooks. Reads only, and needs no server."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from types import TracebackType
+from typing import Any
+
+from phlareweb.archive import views
+from phlareweb.archive.blocks import StoredBlock, find_blocks, overlapping
+from phlareweb.archive.errors import ArchiveError, library, utf8
+from phlareweb.archive.location import BucketLocation, find_place
+from phlareweb.archive.tables import BlockSlice, dataset, stack_range
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveFilter:
+    """Profiles that an archive shows. None is all; times are Unix nanoseconds, ``until_ns`` is exclusive."""
+
+    tenant: str | None = None
+    service: str | None = None
+    profile_type: str | None = None  #: whole, or the sample type in it, such as ``cpu``
+    since_ns: int | None = None
+    until_ns: int | None = None
+
+
+class Archive:
+    """Stored profiles as views of DuckDB: ``profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``, ``series``,
+    ``blocks`` and ``locations``; ``metrics`` and ``histograms`` have the samples of metrics. Replicas are deduplicated.
+    """
+
+    def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
+        duckdb = library("duckdb")
+        found = find_blocks(place)
+        self.left_out = found.left_out  #: a sentence for each block that cannot be read
+        self.duckdb = duckdb.connect()  #: the connection, for all else that DuckDB can do
+        try:
+            _create(self.duckdb, place, wanted, [block for block in found.blocks if _can_match(block, wanted)])
+        except BaseException as error:
+            self.duckdb.close()
+            if isinstance(error, (OSError, library("pyarrow").ArrowException, duckdb.Error)):
+                raise ArchiveError(f"A file cannot be read; `phlareweb verify` says what to do. {error}") from error
+            raise
+
+    def sql(self, query: str) -> Any:
+        """Run a query and return a relation of DuckDB, which prints itself and has ``fetchall()`` and more."""
+        return self.duckdb.sql(utf8(query))
+
+    def arrow(self, query: str) -> Any:
+        """Return a view or the result of a query as a table of Arrow."""
+        return self._relation(query).to_arrow_table()
+
+    def pandas(self, query: str) -> Any:
+        """Return a view or the result of a query as a data frame of pandas."""
+        library("pandas")
+        return self._relation(query).df()
+
+    def polars(self, query: str) -> Any:
+        """Return a view or the result of a query as a data frame of Polars."""
+        library("polars")
+        return self._relation(query).pl()
+
+    def close(self) -> None:
+        """Let go of files and memory."""
+        self.duckdb.close()
+
+    def __enter__(self) -> Archive:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
+
+    def _relation(self, query: str) -> Any:
+        return self.sql(f"FROM {query}" if query.isidentifier() else query)
+
+
+def open_archive(
+    address: str | os.PathLike[str],
+    *,
+    tenant: str | None = None,
+    service: str | None = None,
+    profile_type: str | None = None,
+    since: datetime | str | None = None,
+    until: datetime | str | None = None,
+) -> Archive:
+    """Open the profiles in a data directory, a folder that is a bucket, or ``s3://bucket/prefix``.
+
+    ``profile_type`` is whole or the sample type alone, such as ``cpu``. Times are dates or texts such as
+    ``2026-12-20 08:00``, in UTC unless they say otherwise; ``until`` is exclusive. Only files that can match are read.
+    Raises ArchiveError.
+    """
+    wanted = ArchiveFilter(
+        tenant,
+        service,
+        profile_type,
+        None if since is None else _time_ns(since),
+        None if until is None else _time_ns(until),
+    )
+    archive = Archive(find_place(address, os.environ), wanted)
+    for sentence in archive.left_out:
+        warnings.warn(sentence, stacklevel=2)
+    return archive
+
+
+def _time_ns(moment: datetime | str) -> int:
+    try:
+        read = datetime.fromisoformat(moment) if isinstance(moment, str) else moment
+    except ValueError as error:
+        raise ArchiveError(f"{moment!r} is not a time: write it as 2026-12-20 08:00.") from error
+    since_1970 = (read if read.tzinfo else read.replace(tzinfo=UTC)) - datetime(1970, 1, 1, tzinfo=UTC)
+    return ((since_1970.days * 86_400 + since_1970.seconds) * 10**6 + since_1970.microseconds) * 1000
+
+
+def _can_match(block: StoredBlock, wanted: ArchiveFilter) -> bool:
+    is_early = wanted.since_ns is not None and block.max_time_ns < wanted.since_ns
+    is_late = wanted.until_ns is not None and block.min_time_ns >= wanted.until_ns
+    return not is_early and not is_late and wanted.tenant in (None, block.tenant)
+
+
+def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, blocks: Sequence[StoredBlock]) -> None:
+    """Create the views over these blocks."""
+    parts = [BlockSlice(number, block) for number, block in enumerate(blocks)]
+    _create_blocks(connection, parts)
+    _create_metrics(connection, place, wanted, [part for part in parts if part.block.is_of_metrics])
+    parts = [part for part in parts if not part.block.is_of_metrics]
+    connection.register("series_file", dataset(place, "series", parts))
+    connection.execute(views.SERIES.format(chosen=_chosen(wanted)))
+    stacks = parts
+    if wanted.service is not None or wanted.profile_type is not None:
+        parts = _matching(connection, parts)
+        stacks = [_stacks_of(place, part) for part in parts]
+    whole = [BlockSlice(part.number, part.block) for part in parts]
+    connection.register("stack_nodes", dataset(place, "stacks", stacks))
+    for name in ("locations", "functions", "mappings"):
+        connection.register(name, dataset(place, name, whole))
+    has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
+    rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
+    connection.execute(views.PROFILES.format(rows=" UNION ALL ".join(rows).format(range=_in_range(wanted))))
+    connection.execute(views.SAMPLES)
+    connection.execute(views.GAUGES)
+    connection.execute(views.STACKS)
+
+
+def _register(
+    connection: Any, place: BucketLocation, table: str, parts: Sequence[BlockSlice], names: tuple[str, str]
+) -> bool:
+    """Make two tables of the files of blocks: of those that share no time with others, and of those that do. Returns
+    whether there are any of these.
+    """
+    shared = overlapping(part.block for part in parts)
+    for name, is_shared in zip(names, (False, True), strict=True):
+        some = [part for part in parts if (part.block.ulid in shared) == is_shared]
+        connection.register(name, dataset(place, table, some))
+    return bool(shared)
+
+
+def _create_metrics(connection: Any, place: BucketLocation, wanted: ArchiveFilter, parts: Sequence[BlockSlice]) -> None:
+    """Create the views of metrics, of which service and profile type choose none."""
+    inside = _in_range(wanted).replace("time_ns", "epoch_ns(time)")
+    for view, table, select, some in (
+        ("metrics", "samples", views.METRICS, parts),
+        ("histograms", "histograms", views.HISTOGRAMS, [part for part in parts if part.block.has_histograms]),
+    ):
+        rows = {f"alone_{view}": "", f"shared_{view}": "DISTINCT"}
+        _register(connection, place, table, some, (f"alone_{view}", f"shared_{view}"))
+        selects = (select.format(rows=name, distinct=distinct, range=inside) for name, distinct in rows.items())
+        connection.execute(f"CREATE VIEW {view} AS {' UNION ALL '.join(selects)}")
+
+
+def _create_blocks(connection: Any, parts: Sequence[BlockSlice]) -> None:
+    pa = library("pyarrow")
+    columns = ("ulid", "tenant", "level", "min_time_ns", "max_time_ns", "profiles", "samples", "size_bytes")
+    kinds = (pa.string(), pa.string(), *[pa.int64()] * 6)
+    table = pa.table(
+        {"block": pa.array([part.number for part in parts], pa.uint32())}
+        | {
+            name: pa.array([getattr(part.block, name) for part in parts], kind)
+            for name, kind in zip(columns, kinds, strict=True)
+        }
+    )
+    connection.register("blocks", table)
+
+
+def _in_range(wanted: ArchiveFilter) -> str:
+    """Return the condition on rows."""
+    since = "true" if wanted.since_ns is None else f"time_ns >= {wanted.since_ns}"
+    return since if wanted.until_ns is None else f"{since} AND time_ns < {wanted.until_ns}"
+
+
+def _chosen(wanted: ArchiveFilter) -> str:
+    """Return the condition on series."""
+    conditions = ["true"]
+    if wanted.service is not None:
+        conditions.append(f"service_name = {_quoted(wanted.service)}")
+    if wanted.profile_type is not None:
+        conditions.append(f"{_quoted(wanted.profile_type)} IN (profile_type, type)")
+    return " AND ".join(conditions)
+
+
+def _quoted(value: str) -> str:
+    return "'" + utf8(value).replace("'", "''") + "'"
+
+
+def _matching(connection: Any, parts: Sequence[BlockSlice]) -> list[BlockSlice]:
+    """Return the blocks that have chosen series, narrowed to the row groups of these."""
+    found = connection.execute("SELECT block, min(series_index), max(series_index) FROM series GROUP BY block")
+    ranges = {number: (first, last) for number, first, last in found.fetchall()}
+    return [
+        BlockSlice(part.number, part.block, "series_index", *ranges[part.number])
+        for part in parts
+        if part.number in ranges
+    ]
+
+
+def _stacks_of(place: BucketLocation, part: BlockSlice) -> BlockSlice:
+    bounds = stack_range(place, part)
+    return BlockSlice(part.number, part.block, "stack_id", *bounds) if bounds else BlockSlice(part.number, part.block)

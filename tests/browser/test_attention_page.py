@@ -1,0 +1,143 @@
+"""Five mornings: what is wrong is said on the first page, and a click or two lead to why, and to what to do."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from datetime import datetime
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from ingest.demo.client import PushClient
+from ingest.demo.library import load_recordings
+from ingest.demo.rules import GROUP, NAMESPACE
+from ingest.demo.schedule import ROLLOUT_SECONDS, SECOND_NS, schedule
+from ingest.demo.sender import PushTally, send_all
+from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
+from tests.support.browser.axe import violations
+from tests.support.browser.explore_page import has_state
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.marked_profiles import push
+from tests.support.cluster.nearly_full_disk import may_fill_up
+from tests.support.profiles.pprof import pprof
+
+#: Between two looks at the profiles is a hundred times what one takes.
+PATIENCE_SECONDS = 400
+MINUTES_NS = 60 * 10**9
+#: Memory of one pod grows by so much an hour, for a day.
+LEAK, DAY_MINUTES = 0.01, 25 * 60
+
+
+@pytest.fixture(scope="module")
+def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A database with the demo, in which a release got slower and an alert fires, and three more kinds of trouble."""
+    folder = tmp_path_factory.mktemp("troubled")
+    full = folder / "full"
+    made = Cluster(
+        folder / "data", environment={**OF_ANY_TIME, **may_fill_up(folder, full), "PHLARE_TICK_SECONDS": "2"}
+    )
+    made.start()
+    try:
+        made.wait_until_whole(3)
+        leak(made)
+        open_shop(made)
+        assert push(made, b"no profile", {"service_name": "billing"}) == 400
+        full.write_text("ingester-1")
+        kinds = {"server", "alert", "release", "memory", "refused"}
+        wait_for(lambda: kinds <= said(made), PATIENCE_SECONDS, f"the first page says {kinds}")
+        yield made
+    finally:
+        made.kill_everything()
+
+
+def open_shop(cluster: Cluster) -> None:
+    """Push an hour of the demo, moved so that its slower release began a quarter of an hour ago: younger ones are not
+    judged.
+    """
+    now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * SECOND_NS
+    end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * SECOND_NS + 15 * MINUTES_NS
+    pushes = [
+        replace(one, time_ns=one.time_ns + now_ns - end_ns)
+        for one in schedule(load_recordings(), end_ns - 58 * MINUTES_NS, end_ns, 60)
+    ]
+    stop, tally = threading.Event(), PushTally()
+    with closing(PushClient(f"http://127.0.0.1:{cluster.port}", "", stop.wait, "")) as client:
+        send_all(pushes, client.push, 8, stop, tally.add)
+        assert client.add_rules(NAMESPACE, GROUP) == ""
+    assert tally.stored.total() == len(pushes)
+
+
+def leak(cluster: Cluster) -> None:
+    """Store the memory of two pods over a day, of which one grows."""
+    now_ns = time.time_ns()
+    for minutes in range(DAY_MINUTES, 0, -15):
+        for pod, by_hour in (("sessions-a", LEAK), ("sessions-b", 0.0)):
+            held = round((200 << 20) * by_hour * (DAY_MINUTES - minutes) / 60)
+            stacks = {("main", "load_config"): 200 << 20, ("main", "remember_session"): held + 1}
+            profile = pprof(stacks, now_ns - minutes * MINUTES_NS, (("inuse_space", "bytes"),), ("space", "bytes"))
+            labels = {"__name__": "memory", "service_name": "sessions", "pod": pod}
+            assert push(cluster, profile, labels) == 200
+
+
+def said(cluster: Cluster) -> set[str]:
+    return {one["kind"] for one in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"]}
+
+
+@pytest.fixture
+def first_page(open_page: OpenPage, troubled: Cluster) -> Page:
+    page = open_page(port=troubled.port)
+    page.goto("/")
+    return page
+
+
+def test_a_slower_release_leads_to_the_line_of_source(first_page: Page) -> None:
+    first_page.get_by_role("link", name="checkout 1.5.0 got slower: load_tax_rate is new").click()
+    expect(first_page.locator("#lines")).to_contain_text("python_checkout/app.py")
+    expect(first_page.locator("#lines").get_by_text("Line 78")).to_be_visible()
+
+
+def test_a_leaking_pod_leads_to_the_allocating_function_on_a_phone(open_page: OpenPage, troubled: Cluster) -> None:
+    page = open_page(size=PHONE, port=troubled.port)
+    page.goto("/")
+    assert fits_its_width(page)
+    page.get_by_role("link", name="Memory of sessions-a (sessions) only grows").click()
+    expect(page.locator(".sandwich-heading")).to_contain_text("remember_session")
+    expect(page.locator(".sandwich-heading")).to_be_visible()
+    has_state(page, query='pod="sessions-a"')
+    assert fits_its_width(page)
+
+
+def test_an_alert_leads_to_the_profiles_of_that_time(first_page: Page) -> None:
+    since = first_page.locator(".finding", has_text="SlowTaxes fires").locator("time").get_attribute("datetime")
+    fired = datetime.fromisoformat(since or "")
+    first_page.get_by_role("link", name="SlowTaxes fires").click()
+    expect(first_page.locator("#status")).to_have_attribute("data-state", "loaded")
+    expect(first_page.locator("#functions")).to_contain_text("load_tax_rate")
+    has_state(first_page, query='service_name="checkout"')
+    [start] = parse_qs(urlsplit(first_page.url).query)["from"]
+    assert int(start) <= fired.timestamp() * 1000
+
+
+def test_a_refused_sender_leads_to_its_cause(first_page: Page) -> None:
+    first_page.get_by_role("link", name="Profiles of billing are rejected").click()
+    expect(first_page.locator("#inbox tbody tr")).to_have_count(1)
+    expect(first_page.locator("#inbox")).to_contain_text("not a pprof message")
+
+
+def test_a_nearly_full_disk_leads_to_what_to_do(first_page: Page) -> None:
+    expect(first_page.locator(".finding").first).to_contain_text("Free space on that disk, or replace it")
+    first_page.get_by_role("link", name="ingester-1 stores no pushes").click()
+    expect(first_page.locator("main")).to_contain_text("Free space on that disk, or replace it")
+
+
+def test_it_looks_right_for_everybody_and_without_scripts(first_page: Page) -> None:
+    for name in screens(first_page):
+        assert fits_its_width(first_page)
+        assert violations(first_page) == []
+        picture(first_page, f"today-{name}")

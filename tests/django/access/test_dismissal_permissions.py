@@ -1,0 +1,35 @@
+"""Everybody puts aside for oneself, administrators of a tenant for all."""
+
+from __future__ import annotations
+
+from ingest.adapters.alerting import attention_records
+from ingest.attention.findings import Finding, FindingKind
+from ingest.attention.watch import AttentionState
+from tests.django.access.conftest import Site
+from tests.support.site.routes import Persona
+
+FORM = "application/x-www-form-urlencoded"
+ONE = Finding(kind=FindingKind.MEMORY, subject="shop", text="shop only grows", path="/explore", since_ms=1)
+
+
+def sees(site: Site, persona: Persona) -> bool:
+    found = site.call(persona, "GET", "/api/v1/attention").json()["findings"]
+    return not found[0]["is_aside"]
+
+
+def test_a_member_hides_from_itself_and_an_administrator_from_all(site: Site) -> None:
+    attention_records.write_state("ours", AttentionState(judged_ms=1, hourly=(ONE,)))
+    seen = f"finding={ONE.id}"
+    assert site.call(Persona.MEMBER, "POST", "/aside?tenant=ours", seen, FORM).status_code == 302
+    assert (sees(site, Persona.MEMBER), sees(site, Persona.ADMIN)) == (False, True)
+    assert site.call(Persona.MEMBER, "POST", "/aside?tenant=ours", f"{seen}&whom=all", FORM).status_code == 403
+    assert sees(site, Persona.QUERY_TOKEN)
+    assert site.call(Persona.ADMIN, "POST", "/aside?tenant=ours", f"{seen}&whom=all", FORM).status_code == 302
+    assert not sees(site, Persona.QUERY_TOKEN)
+
+
+def test_a_page_of_another_tenant_says_nothing_of_this_one(site: Site) -> None:
+    attention_records.write_state("ours", AttentionState(judged_ms=1, hourly=(ONE,)))
+    answer = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
+    assert "may not query tenant ours" in answer.content.decode()
+    assert ONE.text not in answer.content.decode()

@@ -1,0 +1,65 @@
+"""Queries in PromQL that go around most of the site get what it would have answered, and nothing more."""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+import pytest
+from django.core.handlers.wsgi import WSGIHandler
+from django.db import connection
+from django.test import RequestFactory
+
+from phlareweb.query_application import PATHS, QueryApplication
+from tests.django.access.conftest import Site
+from tests.support.site.routes import Persona
+
+#: Made anew for each answer, or for pages alone.
+MAY_DIFFER = {"X-Request-ID", "X-Frame-Options"}
+
+
+def answer(application: Any, method: str, path: str, query: str, **meta: str) -> tuple[str, dict[str, str], bytes]:
+    environ = getattr(RequestFactory(), method)(path, {"query": query, "time": 60, "start": 60, "end": 120}).environ
+    started = []
+    content = b"".join(application({**environ, **meta}, lambda *told: started.append(told)))
+    [(status, headers)] = started
+    assert "X-Request-ID" in dict(headers)
+    # The site looks for a session, and says so, where there is none.
+    return status, {name: text.replace(", Cookie", "") for name, text in headers if name not in MAY_DIFFER}, content
+
+
+def no_site(*_arguments: object) -> list[bytes]:
+    raise AssertionError("the request went through the site")
+
+
+@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("method", ["get", "post"])
+def test_status_headers_and_body_are_those_of_the_site(site: Site, settings: Any, method: str, path: str) -> None:
+    settings.ALLOWED_HOSTS = ["testserver"]
+    tokens = [{"HTTP_AUTHORIZATION": f"Bearer {token}"} for token in (*site.tokens.values(), "wrong")]
+    reader = {"HTTP_AUTHORIZATION": f"Bearer {site.tokens[Persona.QUERY_TOKEN]}"}
+    statuses = set()
+    for meta in [*tokens, {**reader, "HTTP_X_SCOPE_ORGID": "nobody"}]:
+        for query in ("1 + 1", "1 +"):
+            found = answer(QueryApplication(no_site), method, path, query, **meta)
+            assert found == answer(WSGIHandler(), method, path, query, **meta)
+            statuses.add(int(found[0].split()[0]))
+    assert statuses == {200, 400, 401, 403}
+    assert answer(QueryApplication(no_site), method, path, "1")[0].startswith("401")
+    assert answer(QueryApplication(no_site), method, path, "1", **reader, HTTP_HOST="other")[0].startswith("400")
+
+
+@pytest.mark.parametrize(
+    "meta", [{"HTTP_COOKIE": "sessionid=1"}, {"HTTP_AUTHORIZATION": f"Basic {base64.b64encode(b'a:b').decode()}"}]
+)
+def test_who_may_be_a_user_goes_through_the_site(meta: dict[str, str]) -> None:
+    with pytest.raises(AssertionError, match="through the site"):
+        answer(QueryApplication(no_site), "get", PATHS[0], "1", **meta)
+
+
+def test_a_connection_that_threads_share_is_given_back_after_each_query(monkeypatch: pytest.MonkeyPatch) -> None:
+    given_back = []
+    monkeypatch.setitem(connection.settings_dict, "MAX_CONNECTIONS", 1)
+    monkeypatch.setattr("ingest.adapters.db.database.renew", lambda: given_back.append(True))
+    answer(QueryApplication(no_site), "get", PATHS[0], "1")
+    assert given_back == [True]

@@ -1,0 +1,73 @@
+"""``GET /api/v1/function`` and ``/functions``: what each line took and its page, and where functions are."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from ingest.adapters.tenants.tenant_settings import TenantSettings
+from ingest.api.proto import profile_pb2
+from ingest.profiles.limits import DEFAULT_LIMITS
+from ingest.wiring import processes
+from tests.django.api.conftest import Site
+from tests.support.profiles.pprof import pprof
+from tests.support.site.fakes import NoTenants
+
+CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+
+
+def push(site: Site, *, time_ms: int, line: int, labels: str) -> None:
+    """Store a profile in which ``price`` of ``/app/cart.py`` works in one line."""
+    profile = profile_pb2.Profile.FromString(pprof({("main", "price"): 5}, time_ms * 1_000_000))
+    profile.string_table.append("/app/cart.py")
+    profile.function[1].filename = len(profile.string_table) - 1
+    profile.location[1].line[0].line = line
+    site.client.post(
+        f"/api/v1/profiles?{labels}", profile.SerializeToString(), content_type="application/octet-stream"
+    ).json()
+
+
+@pytest.fixture
+def two_releases(site: Site) -> Site:
+    at = "service_name=shop&service_repository=git@github.com:acme/shop.git&service_git_ref="
+    push(site, time_ms=site.now_ms - 60_000, line=14, labels=f"{at}new")
+    push(site, time_ms=site.now_ms - 600_000, line=12, labels=f"{at}old")
+    return site
+
+
+def test_lines_lead_to_the_revision_that_was_profiled_last(two_releases: Site) -> None:
+    answer = two_releases.get("function", profile_type=CPU, function="price").json()
+    assert (answer["self_value"], answer["total_value"], answer["whole"], answer["revision"]) == (10, 10, 10, "new")
+    page = "https://github.com/acme/shop/blob/new/cart.py"
+    assert answer["lines"] == [
+        {"file": "/app/cart.py", "line": line, "self_value": 5, "total_value": 5, "url": f"{page}#L{line}"}
+        for line in (12, 14)
+    ]
+
+
+def test_functions_of_several_repositories_have_no_links(two_releases: Site) -> None:
+    push(two_releases, time_ms=two_releases.now_ms - 1000, line=12, labels="service_name=other")
+    answer = two_releases.get("function", profile_type=CPU, function="price").json()
+    assert [line["url"] for line in answer["lines"]] == [None, None]
+    answer = two_releases.get("function", profile_type=CPU, function="price", query='{service_name="shop"}').json()
+    assert None not in [line["url"] for line in answer["lines"]]
+
+
+def test_the_setting_of_the_tenant_counts_where_profiles_say_nothing(site: Site) -> None:
+    push(site, time_ms=site.now_ms - 1000, line=12, labels="service_name=shop&env=prod")
+    limits = replace(DEFAULT_LIMITS, source_repositories='{env="prod"} https://gitlab.com/acme/shop')
+    settings = TenantSettings(limits, NoTenants(), notes_default=False)
+    with processes.override(tenant_settings=settings):
+        [line] = site.get("function", profile_type=CPU, function="price").json()["lines"]
+    assert line["url"] == "https://gitlab.com/acme/shop/-/blob/HEAD/cart.py#L12"
+
+
+def test_a_function_that_is_not_there_took_nothing(two_releases: Site) -> None:
+    answer = two_releases.get("function", profile_type=CPU, function="tax").json()
+    assert (answer["total_value"], answer["whole"], answer["lines"]) == (0, 10, [])
+
+
+def test_functions_are_listed_with_file_and_line(two_releases: Site) -> None:
+    answer = two_releases.get("functions", profile_type=CPU).json()
+    assert (answer["files"], answer["functions"]) == (["/app/cart.py"], [["price", 0, 12]])

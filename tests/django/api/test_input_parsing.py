@@ -1,0 +1,392 @@
+"""One grammar for what people write: what one place takes every other takes, and what is refused is so everywhere."""
+
+from __future__ import annotations
+
+import datetime
+import io
+import json
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+import pytest
+from django import forms
+from django.conf import settings
+from django.core.exceptions import ValidationError
+from django.core.management import CommandError, call_command
+from django.http import HttpResponse
+
+from ingest.admin_pages.limit_fields import LimitField
+from ingest.admin_pages.time_fields import SplitTimestampField, TimestampField
+from ingest.api.mcp.arguments import ToolArguments, ToolError, range_ms
+from ingest.api.mcp.toolbox import read_arguments
+from ingest.cli.query import earlier, query, top
+from ingest.cli.sql import sql
+from ingest.management.commands.ring import Command as Ring
+from ingest.models import ApiToken, ProfileDeletion, Tenant, limit_value
+from ingest.profiles.labels.relabel_text import parse_rules
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.retention_rules import parse_retention_rules
+from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
+from ingest.rules.groups import InvalidRulesError, parse_group
+from ingest.text.units import parse_period
+from phlareweb.env import Environment
+from tests.django.api.conftest import Site
+from tests.django.api.test_ingest import ingest
+from tests.support.profiles.pprof import pprof
+
+CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+MINUTE_MS = 60_000
+
+
+def written(moment_ms: int) -> dict[str, str]:
+    """A moment of whole minutes, an hour and a half ago, in every form."""
+    moment = datetime.datetime.fromtimestamp(moment_ms / 1000, datetime.UTC)
+    there = moment.astimezone(datetime.timezone(datetime.timedelta(hours=5, minutes=30)))
+    return {
+        "relative": "now-1h30m",
+        "in words": "90 min ago",
+        "a span": "90 min",
+        "ISO in UTC": f"{moment:%Y-%m-%dT%H:%MZ}",
+        "ISO without a zone": f"{moment:%Y-%m-%d %H:%M}",
+        "ISO of another zone": there.isoformat(),
+        "seconds": str(moment_ms // 1000),
+        "seconds with a fraction": f"{moment_ms // 1000}.000000001",
+        "milliseconds": str(moment_ms),
+        "microseconds": str(moment_ms * 1000),
+        "nanoseconds": str(moment_ms * 10**6),
+    }
+
+
+@pytest.mark.parametrize("form", list(written(0)))
+def test_a_moment_is_the_same_in_every_form_and_address(site: Site, form: str) -> None:
+    moment_ms = (site.now_ms - 90 * MINUTE_MS) // MINUTE_MS * MINUTE_MS
+    text = written(moment_ms)[form]
+    assert site.get("series", **{"from": text}).status_code == 200
+    assert site.client.get("/pyroscope/render", {"query": CPU + "{}", "from": text}).status_code == 200
+    starts = [asked[1].start_ms for asked in site.querier.asked if asked[0] in ("series", "merge_stacktraces")]
+    uploaded = site.client.post("/api/v1/upload", pprof(), content_type="x/y", query_params={"time": text})
+    assert uploaded.status_code == 200, uploaded.content
+    assert ingest(site, b"a;b 3\n", **{"from": text}).status_code == 200
+    starts += [row.time_ms for row in site.distributor.rows]
+    assert len(starts) == 4
+    assert all(abs(start - moment_ms) <= MINUTE_MS for start in starts), (text, starts)
+
+
+@pytest.mark.parametrize("text", ["yesterday", "now-1fortnight", "2026-02-30", "1e9", "01/02/2027", "now-1.000h"])
+def test_what_is_no_time_is_refused_by_name_in_every_address(site: Site, text: str) -> None:
+    refused: dict[str, HttpResponse] = {
+        "from": site.get("flamegraph", query=CPU + "{}", **{"from": text}),
+        "until": site.client.get("/pyroscope/render", {"query": CPU + "{}", "until": text}),
+        "time": site.client.post("/api/v1/upload", pprof(), content_type="x/y", query_params={"time": text}),
+        "from ": ingest(site, b"a;b 3\n", **{"from": text}),
+    }
+    for name, response in refused.items():
+        message = response.json()["message"]
+        assert (response.status_code, text in message, message.startswith(name.strip())) == (400, True, True), message
+    assert not site.distributor.rows
+
+
+Place = Callable[[Site, str], Any]
+
+
+def variable(reader: str, **options: Any) -> Place:
+    """A variable of the environment."""
+
+    def read(_site: Site, text: str) -> Any:
+        env = Environment({"PHLARE_X": text})
+        value = getattr(env, reader)("PHLARE_X", 0, **options)
+        return " ".join(problem.message for problem in env.problems) or value
+
+    return read
+
+
+def limit(column: str) -> Place:
+    """A limit in the forms of the admin."""
+
+    def read(_site: Site, text: str) -> Any:
+        try:
+            return limit_value(LimitField(BY_COLUMN[column], 0).clean(text))
+        except ValidationError as error:
+            return error.message
+
+    return read
+
+
+def set_limit(column: str) -> Place:
+    """The same by ``manage.py tenant set``."""
+    option = BY_COLUMN[column].option
+
+    def read(_site: Site, text: str) -> Any:
+        try:
+            call_command("tenant", "set", "team-a", option, text, stdout=io.StringIO())
+        except CommandError as error:
+            return str(error)
+        return Tenant.objects.get(name="team-a").own_limits()[BY_COLUMN[column].name]
+
+    return read
+
+
+def rest(path: str, parameter: str, at: int) -> Place:
+    """A parameter of a query; ``at`` is its place in what the database is asked."""
+
+    def read(site: Site, text: str) -> Any:
+        response = site.get(path, query=CPU + "{}", **{parameter: text})
+        return site.querier.asked[-1][at] if response.status_code == 200 else response.json()["message"]
+
+    return read
+
+
+def option(command: click.Command, name: str) -> Place:
+    """An option of ``phlare``."""
+
+    def read(_site: Site, text: str) -> Any:
+        try:
+            return command.make_context("phlare", [f"--{name}", text, "x"]).params[name]
+        except click.BadParameter as error:
+            return error.message
+
+    return read
+
+
+def history_limit(_site: Site, text: str) -> Any:
+    """An option of ``manage.py``."""
+    try:
+        return Ring().create_parser("manage.py", "ring").parse_args(["history", "--limit", text]).limit
+    except CommandError as error:
+        return str(error)
+
+
+def in_rules(field: str) -> Place:
+    """A field of a rule file."""
+
+    def read(_site: Site, text: str) -> Any:
+        rules = f"name: x\n{field}: {json.dumps(text)}\nrules: []"
+        try:
+            group = parse_group(rules)
+        except InvalidRulesError as error:
+            return str(error)
+        return group.limit if field == "limit" else group.interval_ms * 10**6
+
+    return read
+
+
+def modulus(_site: Site, text: str) -> Any:
+    """A number in the relabelling rules of a tenant."""
+    found = parse_rules(json.dumps([{"action": "hashmod", "target_label": "a", "modulus": text}]))
+    return found.message if isinstance(found, Rejection) else found[0].modulus
+
+
+def time_before(_site: Site, text: str) -> Any:
+    """How much earlier the baseline of ``phlare diff`` is."""
+    try:
+        return 1_769_846_400 * 10**9 - int(earlier("1769846400000", text)) * 10**6
+    except click.UsageError as error:
+        return error.message
+
+
+def token_lifetime(site: Site, text: str) -> Any:
+    """How long a token works, over REST."""
+    query = urlencode({"name": "x", "scopes": "push", "expires_in": text})
+    headers = {"Authorization": f"Bearer {settings.ADMIN_TOKEN}"}
+    answer = site.client.post(f"/api/v1/tokens?{query}", headers=headers).json()
+    if "message" in answer:
+        return answer["message"]
+    made, ends = (datetime.datetime.fromisoformat(answer[name]).timestamp() for name in ("created_at", "expires_at"))
+    return round((ends - made) / 60) * 60 * 10**9
+
+
+def token_command(_site: Site, text: str) -> Any:
+    """The same by ``manage.py tokens``."""
+    try:
+        create = ("tokens", "create", "ours", "--name", "x", "--scope", "push", "--expires-in", text)
+        call_command(*create, stdout=io.StringIO(), stderr=io.StringIO())
+    except CommandError as error:
+        return str(error)
+    token = ApiToken.objects.get(name="x")
+    return round((token.expires_at - token.created_at).total_seconds() / 60) * 60 * 10**9
+
+
+def retention_rule(_site: Site, text: str) -> Any:
+    """A period in the retention rules of a tenant."""
+    rules = limit("compactor_retention_rules")(_site, f'{{env="staging"}} {text.replace(" ", "")}')
+    found = parse_retention_rules(rules)
+    return rules if isinstance(found, Rejection) else found[0].period_ns
+
+
+def size_for_an_agent(_site: Site, text: str) -> Any:
+    """How long the answer of a tool for coding agents may be."""
+    try:
+        return read_arguments(ToolArguments, {"max_bytes": text}).max_bytes
+    except ToolError as error:
+        return str(error)
+
+
+COUNTS: dict[str, Place] = {
+    "max_bytes of a tool": size_for_an_agent,
+    "variable": variable("env_int", unit="things"),
+    "admin": limit("max_label_names_per_series"),
+    "manage.py tenant set": set_limit("max_label_names_per_series"),
+    "manage.py ring history --limit": history_limit,
+    "phlare top --limit": option(top, "limit"),
+    "phlare query --depth": option(query, "depth"),
+    "max_nodes": rest("flamegraph", "max_nodes", 2),
+    "limit": rest("timeline", "limit", 4),
+    "limit of a rule": in_rules("limit"),
+    "modulus of relabelling": modulus,
+}
+SIZES: dict[str, Place] = {
+    "variable": variable("env_bytes"),
+    "admin": limit("max_profile_size_bytes"),
+    "manage.py tenant set": set_limit("max_profile_size_bytes"),
+}
+#: Documented as seconds, or sent by programs: a number without a unit is seconds there.
+SECONDS: dict[str, Place] = {
+    "variable": lambda site, text: _ns(variable("env_duration")(site, text), 10**9),
+    "step": lambda site, text: _ns(rest("timeline", "step", 2)(site, text), 10**6),
+}
+LIMITS_OF_TIME: dict[str, Place] = {
+    "admin": limit("reject_older_than"),
+    "manage.py tenant set": set_limit("reject_older_than"),
+    "retention rules": retention_rule,
+    "interval of rules": in_rules("interval"),
+    "expires_in of a token": token_lifetime,
+    "manage.py tokens --expires-in": token_command,
+    "phlare diff --before": time_before,
+}
+PERCENTAGES: dict[str, Place] = {
+    "phlare query --least": option(query, "least"),
+    "smallest_change": lambda site, text: site.get(
+        "compare", left_query=CPU + "{}", right_query=CPU + "{}", smallest_change=text
+    ).json().get("smallest_change_points", "refused"),
+}  # fmt: skip
+
+
+def _ns(value: Any, unit_ns: int) -> Any:
+    number = value.timestamp() if isinstance(value, datetime.datetime) else value
+    return number if isinstance(number, str) else round(number * unit_ns)
+
+
+def rows(*tables: tuple[dict[str, Place], dict[str, Any]]) -> list[Any]:
+    """Return each place with each text and what is expected there."""
+    return [
+        pytest.param(place, text, expected, id=f"{name}: {text!a}")
+        for places, texts in tables
+        for name, place in places.items()
+        for text, expected in texts.items()
+    ]
+
+
+def cleaned(field: forms.Field, value: Any) -> Any:
+    """Return what a form field makes of a value."""
+    try:
+        return field.clean(value)
+    except ValidationError as error:
+        return error.message
+
+
+def sql_option(_site: Site, text: str) -> Any:
+    """An end of the range of ``phlare sql``."""
+    try:
+        return sql.make_context("sql", ["--from", text, "x"]).params["since_ns"]
+    except click.BadParameter as error:
+        return error.message
+
+
+def asked_by_an_agent(site: Site, text: str) -> Any:
+    """An argument of a tool for coding agents."""
+    try:
+        return range_ms(text, "now", site.now_ms * 10**6)[0] * 10**6
+    except ToolError as error:
+        return str(error)
+
+
+def prometheus(site: Site, text: str) -> Any:
+    """A time over the API of Prometheus."""
+    answer = site.client.get("/prometheus/api/v1/query", {"query": "time()", "time": text}).json()
+    return answer.get("error") or round(float(answer["data"]["result"][1]) * 10**9)
+
+
+def deletion(_site: Site, text: str) -> Any:
+    """A time of ``manage.py deletions create``."""
+    try:
+        call_command("deletions", "create", "team-a", "{}", "--from", text, stdout=io.StringIO())
+    except CommandError as error:
+        return str(error)
+    return ProfileDeletion.objects.get().start_ns
+
+
+#: The addresses of pushes and queries are tested above, the fields of pages in ``tests/page``.
+TIMES: dict[str, Place] = {
+    "deletion in the admin": lambda _, text: cleaned(TimestampField(), text),
+    "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),
+    "manage.py deletions --from": deletion,
+    "phlare sql --from": sql_option,
+    "coding agent": asked_by_an_agent,
+    "prometheus": prometheus,
+}
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    ("place", "text", "expected"),
+    rows(
+        (
+            COUNTS,
+            {
+                "12": 12, "\ufeff12\r\n": 12, "1 000": 1000, "1'000": 1000, "1\u202f000": 1000,
+                "1.000": "two readings: write 1 or 1000.", "1,000": "two readings: write 1000 or 1.",
+                "1e3": "write 1000.", "١٢": "write 12.", "1.5": "'1.5' is not a whole number: write digits only",
+            },
+        ),
+        (
+            SIZES,
+            {
+                "65536": 65_536, "1 024 KiB": 1 << 20, "2.5MiB": 5 << 19, "2,5 MiB": 5 << 19,
+                "300.000": "two readings: write 300 or 300000.", "1.250MiB": "two readings: write 1.25MiB or 1250MiB.",
+                "0.5": "is not a size: write 65536, 64KiB or 2GiB.",
+            },
+        ),
+        (
+            SECONDS | LIMITS_OF_TIME,
+            {
+                "90m": 5400 * 10**9, "1,5h": 5400 * 10**9, "1h 30 min": 5400 * 10**9,
+                "1.500h": "two readings: write 1.5h or 1500h.", "5M": "two readings: write 5mon or 5m.",
+                "soon": "'soon' is not a duration: write 90s, 30 min or 1h30m",
+            },
+        ),
+        (SECONDS, {"7": 7 * 10**9, "8.000": "two readings: write 8s or 8000s."}),
+        (LIMITS_OF_TIME, {"7": "'7' has no unit: write 7s, 7m, 7h or 7d"}),
+        (
+            TIMES,
+            {
+                "2026-01-31 08:00": 1_769_846_400 * 10**9, "2026-01-31T09:00+01:00": 1_769_846_400 * 10**9,
+                "1769846400000": 1_769_846_400 * 10**9,
+                "01/02/2027": "'01/02/2027' has two readings: write 2027-02-01 or 2027-01-02.",
+                "31.01.2026": "'31.01.2026' is not a time: write 2026-01-31.",
+                "now-1.000h": "two readings: write now-1h or now-1000h.",
+            },
+        ),
+        (PERCENTAGES, {"1.125": 1.125, "2,5": 2.5, "50": 50}),
+    ),
+)  # fmt: skip
+def test_a_value_has_one_reading_or_one_refusal_in_every_place(
+    site: Site, place: Place, text: str, expected: Any
+) -> None:
+    found = place(site, text)
+    if isinstance(expected, str):
+        assert expected.rstrip(".") in str(found)
+    else:
+        assert found == expected
+
+
+def test_a_step_of_prometheus_is_seconds_as_programs_print_them(site: Site) -> None:
+    """The one address with rules of its own: they are those of Prometheus."""
+    asked = {"query": "1", "start": "1769846400.000", "end": "1769846460.000", "step": "15.000"}
+    (line,) = site.client.get("/prometheus/api/v1/query_range", asked).json()["data"]["result"]
+    assert [moment for moment, _ in line["values"]] == [1_769_846_400 + 15 * number for number in range(5)]
+
+
+def test_a_period_in_seconds_is_read_as_programs_write_it() -> None:
+    assert [parse_period(text) for text in ("3600", "59", "59s", "0")] == [3600, None, 59, 0]

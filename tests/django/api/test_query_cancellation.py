@@ -1,0 +1,78 @@
+"""A page that does not wait any more says so, for a closed connection does not tell. Others hear how far it is."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.adapters.read_path import query_progress
+from ingest.querier.types import UnavailableError
+from ingest.reading.progress import current
+from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
+from ingest.wiring import processes
+from tests.django.api.conftest import Site
+
+QUERY = "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11"
+
+
+class Keys:
+    """The commands of Redis that this takes."""
+
+    def __init__(self) -> None:
+        self.kept: dict[str, bytes] = {}
+
+    def set(self, name: str, value: bytes, ex: int) -> None:
+        self.kept[name] = value
+
+    def get(self, name: str) -> bytes | None:
+        return self.kept.get(name)
+
+    def exists(self, name: str) -> int:
+        return name in self.kept
+
+
+def read_until_nobody_waits() -> None:
+    while True:
+        check_wanted()
+
+
+@pytest.fixture(autouse=True)
+def keys(site: Site):
+    with processes.override(redis=Keys()):
+        yield
+
+
+def test_the_query_with_this_name_ends(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def label_names(selection: object) -> object:
+        assert site.client.delete(f"/api/v1/queries/{QUERY}").status_code == 204
+        with pytest.raises(QueryCancelledError):
+            read_until_nobody_waits()
+        raise UnavailableError("The client has stopped waiting.")
+
+    monkeypatch.setattr(site.querier, "label_names", label_names)
+    answer = site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY})
+    assert (answer.status_code, answer.json()["message"]) == (503, "The client has stopped waiting.")
+
+
+def test_it_is_known_how_many_blocks_a_query_has_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def progress() -> object:
+        return site.client.get(f"/api/v1/queries/{QUERY}").json()
+
+    def label_names(selection: object) -> object:
+        current().begin(3)
+        assert progress() == {"blocks_read": 0, "blocks": 0}
+        current().add(2)
+        assert progress() == {"blocks_read": 2, "blocks": 3}
+        raise UnavailableError("Enough.")
+
+    monkeypatch.setattr(site.querier, "label_names", label_names)
+    monkeypatch.setattr(query_progress, "TELL_SECONDS", 0)
+    assert site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": QUERY}).json()["message"] == "Enough."
+
+
+@pytest.mark.parametrize("name", ["", "mine", QUERY])
+def test_a_name_alone_changes_nothing(site: Site, name: str) -> None:
+    assert site.client.get("/api/v1/labels", headers={"Phlare-Query-Id": name}).status_code == 200
+
+
+def test_only_an_id_can_be_given_up(site: Site) -> None:
+    assert site.client.delete("/api/v1/queries/mine").status_code == 404

@@ -1,0 +1,120 @@
+"""The webhook gets a week of a tenant once: from whichever worker comes first, and again only if it did not arrive."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from django.conf import settings as current
+
+from ingest.adapters.alerting.report_records import OrmLedger
+from ingest.models import BlockRecord
+from ingest.querier.types import UnavailableError
+from ingest.reports.report import Report
+from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
+from ingest.wiring import processes
+from ingest.wiring.reports import send_weekly
+from tests.support.clients.scripted_server import Answer, Script, serving
+from tests.support.comparing.fortnight import BOTH, END_MS, Fortnight
+from tests.support.site.fakes import MemoryQuerier, default_settings
+
+pytestmark = pytest.mark.django_db
+MONDAY_MS = END_MS + DELAY_MS
+TAKEN, AWAY, TOO_LARGE = Answer(200), Answer(503), Answer(413)
+
+
+class NoRecords:
+    """The state of receivers, which is away."""
+
+    def note(self, *_noted: object) -> None:
+        raise UnavailableError
+
+    record_rejection = note
+
+
+@contextmanager
+def chat(settings: Any, *answers: Answer, **more: object) -> Iterator[tuple[Script, MemoryQuerier]]:
+    """Two tenants with a fortnight of profiles, one without any, and the webhook."""
+    rows = [*Fortnight(tenant="a").release("shop", 58).rows, *Fortnight(tenant="b").run("mail", BOTH).rows]
+    for tenant in "abc":
+        sizes = dict.fromkeys(
+            ("min_time_ns", "series", "profiles", "rows", "samples", "size_bytes", "objects_count"), 1
+        )
+        BlockRecord.objects.create(
+            ulid=tenant, tenant=tenant, max_time_ns=END_MS * 1_000_000, created_at=datetime.now(UTC), **sizes
+        )
+    querier = MemoryQuerier(rows, END_MS)
+    parts = {"querier": querier, "tenant_settings": default_settings(), "receiver_records": NoRecords()}
+    with serving(*answers) as script, processes.override(**parts):
+        chosen = {"weekly_report": True, **more}
+        settings.INGEST = replace(current.INGEST, release_webhook=script.url, multitenancy_enabled=True, **chosen)
+        yield script, querier
+
+
+def told(script: Script) -> list[tuple[str, int]]:
+    return [(one["tenant"], one["until_ms"]) for one in (json.loads(body) for _, _, body in script.requests)]
+
+
+def test_on_monday_morning_each_tenant_is_told_once(settings: Any) -> None:
+    with chat(settings, TAKEN, site_url="https://profiles.example") as (script, _):
+        for now_ms in (MONDAY_MS - 60_000, MONDAY_MS, MONDAY_MS + 60_000, MONDAY_MS + WEEK_MS - 60_000):
+            send_weekly(now_ms)
+    before = END_MS - WEEK_MS
+    assert told(script) == [("a", before), ("b", before), ("a", END_MS), ("b", END_MS)]
+    assert json.loads(script.requests[2][2])["text"].splitlines() == [
+        "All services: a week, Mon 2024-01-01 00:00 to Mon 2024-01-08 00:00 UTC · tenant a",
+        "Cores: 3.31 (+65 % against the 7 days before)",
+        "• shop 1.5: load_tax_rate is new: 50 % of CPU, called from serve. At equal load that adds 2.00 cores. "
+        "See `load_tax_rate.py:78`.",
+        f"https://profiles.example/report?from={before}&until={END_MS}&tenant=a",
+    ]
+
+
+def test_what_did_not_arrive_is_sent_again_an_hour_later_and_what_was_refused_is_not(settings: Any) -> None:
+    with chat(settings, AWAY, TOO_LARGE, TAKEN) as (script, _):
+        for now_ms in (MONDAY_MS, MONDAY_MS + CLAIM_MS // 2):
+            send_weekly(now_ms)
+        assert len(script.requests) == 2
+        for now_ms in (MONDAY_MS + 2 * CLAIM_MS, MONDAY_MS + 4 * CLAIM_MS):
+            send_weekly(now_ms)
+    assert [tenant for tenant, _ in told(script)] == ["a", "b", "a"]
+
+
+def test_a_report_that_cannot_be_made_is_made_later(settings: Any) -> None:
+    with chat(settings, TAKEN) as (script, querier):
+        querier.refuse = UnavailableError("No ingester answers.")
+        send_weekly(MONDAY_MS)
+        querier.refuse = None
+        send_weekly(MONDAY_MS + 2 * CLAIM_MS)
+    assert told(script) == [("a", END_MS), ("b", END_MS)]
+
+
+def test_it_can_be_switched_off(settings: Any) -> None:
+    with chat(settings, TAKEN, weekly_report=False) as (script, _):
+        send_weekly(MONDAY_MS)
+    assert script.requests == []
+
+
+def test_while_one_worker_makes_a_report_another_does_not() -> None:
+    report, sent = Fortnight().run("shop", BOTH).report(), list[str]()
+
+    def worker(name: str, meanwhile: WeeklyReports | None = None) -> WeeklyReports:
+        def make(tenant: str, _week: Period) -> Report:
+            if meanwhile is not None:
+                meanwhile.look(tenant, MONDAY_MS + 1000)
+            return report
+
+        def send(_report: Report) -> bool:
+            sent.append(name)
+            return True
+
+        return WeeklyReports(OrmLedger(), make, send)
+
+    worker("first", meanwhile=worker("second")).look("a", MONDAY_MS)
+    assert sent == ["first"]

@@ -1,0 +1,168 @@
+"""Flame graphs of long ranges come from roll-ups, say the same as the profiles, and stay when these are deleted."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from copy import copy
+from typing import NamedTuple
+
+import pytest
+from django.apps import apps
+from django.db.models import Model
+
+from ingest.adapters.catalogue.deletion_records import new_deletion
+from ingest.compaction.plan import HOUR_NS
+from ingest.models import BlockRecord, RollupRecord
+from ingest.profiles.labels.selector import parse_selector
+from ingest.reading.messages import ReadOp
+from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
+from tests.django.rollups.conftest import DAY_NS, START_NS, TENANT, Scene, profile
+from tests.support.storage.pushes import read_names
+
+DAY = 24 * 60  #: minutes
+WEEK = 7 * DAY
+#: Some hours of each of six days, two profiles of each; one of them is worth 15.
+MINUTES = [day * DAY + hour * 60 + minute for day in range(6) for hour in (0, 1, 20) for minute in (10, 50)]
+
+
+class Merged(NamedTuple):
+    """All that stays of merged blocks."""
+
+    objects: dict[str, bytes]
+    rows: list[Model]
+    new_ulid: Callable[[], str]
+
+
+@pytest.fixture(scope="module")
+def merged() -> list[Merged]:
+    """Return a place for what the first test merges: the database is each test's own."""
+    return []
+
+
+@pytest.fixture
+def week(scene: Scene, merged: list[Merged]) -> Scene:
+    """Return the scene with six merged days, the profiles of one pod each, every second of another version."""
+    scene.now_ns = START_NS + 9 * DAY_NS
+    if merged:
+        [made] = merged
+        scene.bucket.objects, scene.new_ulid = dict(made.objects), made.new_ulid
+        for row in made.rows:
+            copy(row).save(force_insert=True)
+        return scene
+    for at in range(0, len(MINUTES), 6):
+        scene.upload(profile(minute, version="1.5" if minute % 60 == 10 else "1.6") for minute in MINUTES[at : at + 6])
+    assert set(scene.compact()) == {"done"}
+    rows = [row for model in apps.get_app_config("ingest").get_models() for row in model.objects.all()]
+    merged.append(Merged(dict(scene.bucket.objects), rows, scene.new_ulid))
+    return scene
+
+
+def merged_blocks(scene: Scene) -> int:
+    """Return from how many blocks rows were read since the last call."""
+    found = sum(blocks for op, blocks in scene.asked if op is ReadOp.MERGE)
+    scene.asked.clear()
+    return found
+
+
+def delete(scene: Scene, selector: str, first_minute: int, last_minute: int) -> None:
+    minute_ns = HOUR_NS // 60
+    times = (START_NS + minute * minute_ns for minute in (first_minute, last_minute + 1))
+    row = new_deletion(TENANT, parse_selector(selector), *times)
+    row.created_ms = scene.now_ns // 10**6
+    row.save()
+
+
+@pytest.mark.parametrize("selector", ["{}", '{service_name="shop", version="1.6"}', '{version!="1.6"}'])
+def test_they_equal_those_of_the_profiles_and_edges_are_read(week: Scene, selector: str) -> None:
+    first, last = 55, 5 * DAY + 90  # the first and the last day are cut
+    answer = week.flame_graph(first, last, selector)
+    assert "rollups" in answer.sources.asked
+    assert merged_blocks(week) == 2
+    raw = week.querier().merge_by_name(week.selection(first, last, selector), None)
+    assert merged_blocks(week) == 6
+    assert (answer.value.total, answer.profiles) == (sum(read_names(raw.value).values()), raw.profiles)
+    assert answer.value.names == ["total", "main", "work"]
+    assert answer.sources.resolution_ms == 0
+
+
+def test_a_process_reads_each_roll_up_once(week: Scene) -> None:
+    querier, selection = week.querier(), week.selection(0, WEEK)
+    first = querier.merge_stacktraces(selection, 0).value
+    for key in week.objects(f"{TENANT}/rollups"):
+        week.bucket.delete(key)
+    again = querier.merge_stacktraces(selection, 0).value
+    assert (again.total, again.names, merged_blocks(week)) == (first.total, first.names, 0)
+    assert [level.tolist() for level in again.levels] == [level.tolist() for level in first.levels]
+
+
+def test_what_roll_ups_cannot_tell_comes_from_the_profiles(week: Scene) -> None:
+    for selector, last in (('{pod="10"}', WEEK), ("{}", 2 * DAY)):
+        answer = week.flame_graph(0, last, selector)
+        assert "rollups" not in answer.sources.asked
+        assert answer.value.total == 15 * (1 if "pod" in selector else 12)
+
+
+def test_late_copies_and_late_profiles_count_once(week: Scene) -> None:
+    week.upload([profile(10), profile(11)])
+    querier = week.querier()
+    totals = [querier.merge_stacktraces(week.selection(0, WEEK), 0).value.total for _ in range(4)]
+    assert totals == [15 * (len(MINUTES) + 1)] * 4
+    assert merged_blocks(week) == 4 + 3, "the copy is read in place of the merged one, except once"
+
+
+def test_deleted_profiles_are_in_no_flame_graph_before_and_after_they_are_removed(week: Scene) -> None:
+    delete(week, '{pod="10"}', 0, DAY)
+    left = 15 * (len(MINUTES) - 1)
+    assert (week.flame_graph(0, WEEK).value.total, merged_blocks(week)) == (left, 1)
+    week.now_ns += HOUR_NS
+    assert week.compact() == ["done"]
+    assert (week.flame_graph(0, WEEK).value.total, merged_blocks(week)) == (left, 0)
+
+
+def test_hours_stay_when_the_profiles_go(week: Scene) -> None:
+    week.keep_blocks(days=30)
+    week.retain(days=40)
+    assert not BlockRecord.objects.exists()
+    whole = week.flame_graph(0, WEEK)
+    assert (whole.value.total, whole.profiles) == (15 * len(MINUTES), len(MINUTES))
+    assert whole.sources.resolution_ms == 3_600_000
+    assert week.flame_graph(20, 30).value.total == 30, "an hour counts whole"
+    assert week.flame_graph(90, DAY).value.total == 15 * 4
+    assert week.flame_graph(0, WEEK, '{pod="10"}').value.total == 0
+
+
+def test_of_deleted_blocks_hours_are_left_out_that_may_have_deleted_profiles(week: Scene) -> None:
+    week.keep_blocks(days=30)
+    delete(week, '{pod="none"}', 0, DAY)
+    week.now_ns += HOUR_NS
+    assert week.compact() == ["done"]
+    week.retain(days=40)
+    assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES), "a merge saw that none is deleted"
+    delete(week, '{version="1.7"}', 0, WEEK)
+    assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES)
+    delete(week, '{pod="10", version="1.5"}', 0, 30)
+    assert week.flame_graph(0, WEEK).value.total == 15 * (len(MINUTES) - 1)
+
+
+def test_a_lost_file_costs_nothing_while_there_are_profiles_and_is_named_later(week: Scene) -> None:
+    lost = RollupRecord.objects.filter(state="kept")[0].ulid
+    week.bucket.delete(f"{TENANT}/rollups/{lost}/{FLAMEGRAPHS_1H}")
+    assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES)
+    week.keep_blocks(days=30)
+    week.retain(days=40)
+    answer = week.flame_graph(0, WEEK)
+    assert answer.value.total == 15 * (len(MINUTES) - 6)
+    assert [one.name for one in answer.sources.missing] == [f"rollups/{lost}"]
+
+
+def test_a_flame_graph_asks_the_catalogue_with_queries_that_are_written_out(scene: Scene) -> None:
+    """Django takes longer to write one query than an ingester takes to answer a small question."""
+    called: set[str] = set()
+    sys.setprofile(lambda frame, event, _: called.add(frame.f_code.co_qualname))
+    try:
+        scene.flame_graph(0, 60)
+    finally:
+        sys.setprofile(None)
+    assert "OrmRollups.flamegraphs" in called
+    assert "SQLCompiler.as_sql" not in called

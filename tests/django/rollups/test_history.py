@@ -1,0 +1,182 @@
+"""Roll-ups say what merged blocks hold, each profile once, and go on saying it when these are deleted."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
+from ingest.administration.types import Actor
+from ingest.compaction.plan import HOUR_NS
+from ingest.models import BlockRecord, RollupRecord
+from ingest.profiles.labels.selector import Matcher, parse_selector
+from ingest.querier.history import HOUR_MS, HistoryPoint, Span
+from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.storage.files import object_file
+from ingest.storage.files.errors import BucketError
+from ingest.storage.parts.cancellation import reading_while
+from ingest.storage.rollups.schema import FUNCTIONS_1H
+from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TENANT, Scene, profile
+from tests.support.storage.memory_bucket import MemoryBucket
+
+
+def test_three_copies_count_once_and_the_answer_names_the_hours_that_may_lack_profiles(scene: Scene) -> None:
+    scene.upload(profile(minute) for minute in (0, 59, 60, 600))
+    assert (scene.history().lines, scene.missing()) == ((), [(0, 48)])
+    assert set(scene.compact()) == {"done"}
+    [line] = scene.history(group_by=("version",)).lines
+    assert line.labels == (("version", "1.5"),)
+    assert line.points == [
+        HistoryPoint(START_MS, 20, 20, 30, 2),
+        HistoryPoint(START_MS + HOUR_MS, 10, 10, 15, 1),
+        HistoryPoint(START_MS + 10 * HOUR_MS, 10, 10, 15, 1),
+    ]
+    assert scene.missing() == [(47, 48)], "the last hour may be on ingesters only"
+
+
+def test_merging_hours_into_days_changes_nothing(scene: Scene) -> None:
+    scene.upload(profile(minute) for minute in (0, 1, 60))
+    scene.upload([profile(1500)])  # a day with one hour alone keeps the block of that hour
+    scene.compact()
+    before = scene.history().lines
+    scene.now_ns += 3 * DAY_NS
+    assert set(scene.compact()) == {"done"}
+    assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {2, 3}
+    assert scene.history().lines == before
+    kept = RollupRecord.objects.filter(state="kept").values_list("ulid", flat=True)
+    assert set(kept) == set(BlockRecord.objects.filter(state="kept").values_list("ulid", flat=True))
+
+
+def test_late_profiles_are_added_and_said_to_be_missing_until_then(scene: Scene) -> None:
+    scene.upload(profile(minute) for minute in (0, 1, 2))
+    scene.compact()
+    scene.upload(profile(minute) for minute in (3, *range(60, 100)))
+    assert scene.missing() == [(0, 2), (47, 48)]
+    scene.compact()
+    assert (scene.totals(), scene.missing()) == ({0: 40, 1: 400}, [(47, 48)])
+
+
+def test_replicas_that_are_uploaded_late_count_once(scene: Scene) -> None:
+    scene.upload([profile(minute) for minute in (*range(30), 70)], owners="ab")
+    scene.compact()
+    scene.upload([profile(7)], owners="c")
+    assert scene.compact() == ["done"]
+    assert (scene.totals(), scene.history().repeated) == ({0: 300, 1: 10}, ())
+    scene.upload([profile(8), profile(45)], owners="c")
+    scene.compact()
+    assert scene.totals() == {0: 310, 1: 10}
+
+
+def test_a_late_replica_stays_if_the_compacted_block_is_damaged(scene: Scene) -> None:
+    scene.upload([profile(minute) for minute in range(30)], owners="ab")
+    scene.compact()
+    [compacted] = BlockRecord.objects.filter(level=2)
+    scene.bucket.put(f"{compacted.prefix}/{compacted.ulid}/profiles.parquet", b"damaged")
+    scene.upload([profile(7)], owners="c")
+    assert scene.compact() == ["done"]
+    assert BlockRecord.objects.filter(level=2, min_time_ns=profile(7).time_ns).count() == 1
+    assert scene.history().repeated == (Span(START_MS, START_MS + HOUR_MS),)
+
+
+def test_deleted_profiles_leave_the_history_at_once(scene: Scene) -> None:
+    scene.upload([profile(0), profile(1), profile(70), profile(2, version="1.6")])
+    scene.compact()
+    deletion = new_deletion(TENANT, parse_selector('{pod="1",version="1.5"}'), START_NS, START_NS + HOUR_NS)
+    save_deletion(deletion, Actor("admin", "test"))
+    assert (scene.totals(), scene.missing()) == ({0: 10, 1: 10}, [(0, 1), (47, 48)])
+    scene.now_ns = deletion.created_ms * 10**6 + HOUR_NS
+    scene.compact()
+    assert (scene.totals(), scene.missing()) == ({0: 20, 1: 10}, [])
+
+
+def test_what_a_worker_of_an_earlier_version_merged_counts_once(scene: Scene) -> None:
+    scene.upload([profile(0)])
+    scene.compact()
+    scene.upload([profile(0), profile(1)])
+    scene.compact(make_rollups=lambda blocks, folder: None)
+    RollupRecord.objects.update(state="kept")  # which such a worker leaves as it is
+    scene.upload([profile(60)])
+    scene.compact()
+    assert (scene.totals(), scene.missing()) == ({1: 10}, [(0, 1), (47, 48)])
+
+
+def test_a_damaged_or_lost_rollup_costs_its_hours_alone(scene: Scene) -> None:
+    scene.upload(profile(minute) for minute in (0, 60, 120))
+    scene.compact()
+    first, second, _ = (key for key in scene.objects("team-a/rollups") if key.endswith(FUNCTIONS_1H))
+    scene.bucket.put(first, b"damaged")
+    scene.bucket.delete(second)
+    assert (sum(scene.totals().values()), len(scene.missing())) == (10, 2)
+
+
+@pytest.mark.parametrize("small_bytes", [0, 1 << 20], ids=["read in parts", "read whole"])
+def test_a_bucket_that_is_away_is_no_damage(scene: Scene, small_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(operation: str, key: str) -> None:
+        if operation in ("get", "read") and is_away:
+            raise BucketError("away", transient=True)
+
+    is_away = False
+    scene.bucket = MemoryBucket(before=fail)
+    scene.upload([profile(0)])
+    scene.compact()
+    monkeypatch.setattr(object_file, "SMALL_BYTES", small_bytes)
+    assert scene.totals() == {0: 10}
+    is_away = True
+    with pytest.raises(UnavailableError, match="away"):
+        scene.history()
+
+
+def test_a_history_that_was_given_up_ends(scene: Scene) -> None:
+    scene.upload([profile(0)])
+    scene.compact()
+    with reading_while(lambda: False), pytest.raises(UnavailableError, match="stopped waiting"):
+        scene.history()
+
+
+def test_the_history_stays_when_the_profiles_go_and_goes_after_its_own_time(scene: Scene) -> None:
+    scene.keep_blocks(days=30)
+    scene.upload(profile(minute) for minute in (0, 30))
+    scene.compact()
+    scene.retain(days=40)
+    assert not BlockRecord.objects.exists()
+    assert scene.totals() == {0: 20}
+    assert len(scene.objects("")) == 3
+    scene.retain(days=340)
+    assert scene.totals() == {}
+    assert (scene.objects(""), RollupRecord.objects.count()) == ([], 0)
+
+
+def test_a_tenant_that_keeps_its_blocks_for_ever_keeps_the_history(scene: Scene) -> None:
+    scene.upload([profile(0)])
+    scene.compact()
+    scene.retain(days=4000)
+    assert scene.totals() == {0: 10}
+
+
+@pytest.mark.parametrize("is_stored", [False, True], ids=["refused", "stored, but the answer is lost"])
+def test_a_block_without_its_rollup_is_not_published_and_what_was_left_is_deleted(
+    scene: Scene, is_stored: bool
+) -> None:
+    broken = [True]
+
+    def fail(operation: str, key: str) -> None:
+        if broken[0] and operation == "put" and "/rollups/" in key:
+            raise BucketError("away", transient=True)
+
+    scene.bucket = MemoryBucket(after=fail) if is_stored else MemoryBucket(before=fail)
+    scene.upload([profile(0)])
+    assert scene.compact() == ["failed"]
+    assert set(BlockRecord.objects.filter(state="kept").values_list("level", flat=True)) == {1}
+    assert scene.totals() == {}
+    assert len(scene.objects("team-a/rollups")) == is_stored
+    broken[0] = False
+    scene.now_ns += DAY_NS
+    assert scene.compact() == ["done"]
+    RollupRecord.objects.filter(state="pending").update(state_since_ms=START_MS)  # by the clock of the scene
+    scene.retain(days=1)
+    assert scene.totals() == {0: 10}
+    assert (len(scene.objects("team-a/rollups")), RollupRecord.objects.count()) == (3, 1)
+
+
+def test_a_label_that_is_not_kept_is_refused_by_name(scene: Scene) -> None:
+    with pytest.raises(QueryRejectedError, match=r"label pod\. It keeps: service_name, version\."):
+        scene.history(matchers=(Matcher("pod", "=", "1"),))

@@ -1,0 +1,83 @@
+"""The history of a function over REST and for coding agents."""
+
+from __future__ import annotations
+
+from django.test import Client
+
+from ingest.api.mcp.arguments import Caller
+from ingest.api.mcp.toolbox import Tools
+from ingest.models import BlockRecord, RollupRecord
+from ingest.querier.history import HOUR_MS
+from ingest.wiring import processes
+from tests.django.rollups.conftest import DAY_NS, START_MS, TENANT, TYPE, Scene, profile
+from tests.support.reading.memory_sources import MemorySources
+from tests.support.site.fakes import MemoryQuerier, default_settings
+
+
+def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> None:
+    scene.upload([profile(0)])
+    scene.upload([profile(1500)])
+    scene.now_ns += DAY_NS
+    scene.compact()
+    asked = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * HOUR_MS}
+    with processes.override(history=scene.service()):
+        before = Client().get("/api/v1/history", asked)
+        RollupRecord.objects.update(tenant="anonymous")
+        BlockRecord.objects.update(tenant="anonymous")
+        found = Client().get("/api/v1/history", {**asked, "query": '{service_name="shop"}', "step": "1d"})
+        other = Client().get("/api/v1/history", {**asked, "query": '{service_name="other"}'})
+    assert (before.status_code, before.json()["series"]) == (200, []), "these are another tenant's"
+    assert found.status_code == 200, found.content
+    point = {"self_value": 10, "total_value": 10, "whole": 15, "profiles": 1}
+    days = [{"timestamp_ms": START_MS + day * 24 * HOUR_MS, **point} for day in (0, 1)]
+    assert found.json() == {
+        "unit": "nanoseconds",
+        "in_use": False,
+        "step_ms": 24 * HOUR_MS,
+        "from_ms": START_MS,
+        "until_ms": START_MS + 49 * HOUR_MS,
+        "missing": [],
+        "repeated": [],
+        "series": [{"labels": {}, "points": days}],
+    }
+    assert other.json()["series"] == []
+
+
+def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
+    """The profiles themselves are not there: nothing else could have told."""
+    scene.upload([profile(minute, version=version) for minute, version in ((0, "1.4"), (900, "1.4"), (1200, "1.5"))])
+    scene.now_ns += DAY_NS
+    scene.compact()
+    RollupRecord.objects.update(tenant="anonymous")
+    BlockRecord.objects.update(tenant="anonymous")
+    month = {"profile_type": TYPE, "from": START_MS, "until": START_MS + 4 * 24 * HOUR_MS}
+    parts = {"history": scene.service(), "querier": MemorySources().querier(), "tenant_settings": default_settings()}
+    with processes.override(**parts):
+        found = Client().get("/api/v1/releases", {**month, "query": '{service_name="shop"}'}).json()
+    assert found["label"] == "version"
+    assert found["releases"] == [
+        {"service_name": "shop", "value": "1.5", "first_seen_ms": START_MS + 20 * HOUR_MS, "before": "1.4"}
+    ]
+
+
+def test_a_range_of_weeks_is_answered_from_sums(scene: Scene) -> None:
+    scene.upload([profile(0)])
+    scene.upload([profile(1500)])
+    scene.now_ns += DAY_NS
+    scene.compact()
+    tools = Tools(Caller((TENANT,), True, "http://here", scene.now_ns), "1")
+    asked = {"service": "shop", "from": START_MS, "until": START_MS + 49 * 3_600_000}
+    with processes.override(history=scene.service(), querier=MemoryQuerier([], 0)):
+        found = tools.call("function_history", {**asked, "function": "work"})
+        unknown = tools.call("function_history", {**asked, "function": "wor"})
+    assert found is not None
+    lines = found["content"][0]["text"].splitlines()
+    assert lines[1:5] == [
+        "Its total share stays between 66.7% and 66.7%.",
+        "Start of the step (UTC), self, total:",
+        "2024-10-04 00:00  66.7%  66.7%",
+        "2024-10-05 01:00  66.7%  66.7%",
+    ]
+    assert lines[-1].endswith("tenant=team-a")
+    assert unknown is not None
+    assert "Give its full name" in unknown["content"][0]["text"]

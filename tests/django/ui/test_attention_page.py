@@ -1,0 +1,95 @@
+"""The first page: sentences without scripts, links that go on working, and what was seen put aside."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+import pytest
+from django.test import Client
+
+from ingest.adapters.alerting import attention_records
+from ingest.attention.findings import Finding, FindingKind, Sparkline
+from ingest.attention.watch import AttentionState
+from ingest.wiring import processes
+from tests.support.site.fakes import FixedInbox
+
+pytestmark = pytest.mark.django_db
+HOSTILE = "<script>alert(1)</script>"
+
+
+@pytest.fixture
+def inbox() -> Iterator[FixedInbox]:
+    made = FixedInbox()
+    with processes.override(inbox=made):
+        yield made
+
+
+def judged(size: float = 10.0, text: str = "shop 1.5 got slower") -> Finding:
+    chart = Sparkline("share of tax", (None, 0.1, 0.4), "share")
+    found = Finding(
+        kind=FindingKind.RELEASE, subject="shop", text=text, path="/explore?q=a", since_ms=1000, size=size, chart=chart
+    )
+    attention_records.write_state("anonymous", AttentionState(judged_ms=time.time_ns() // 1_000_000, hourly=(found,)))
+    return found
+
+
+def page(client: Client) -> str:
+    answer = client.get("/")
+    assert answer.status_code == 200
+    return answer.content.decode()
+
+
+@pytest.mark.parametrize("query", ["query=%7Bservice_name%3D%22a%22%7D&from=now-1h", "type=x&tenant=t", "view=table"])
+def test_bookmarks_of_queries_lead_to_the_page_that_has_them(client: Client, query: str) -> None:
+    answer = client.get(f"/?{query}")
+    assert (answer.status_code, answer["Location"]) == (302, f"/explore?{query}")
+
+
+def test_before_the_first_profile_it_says_how_to_send_one(client: Client, inbox: FixedInbox) -> None:
+    found = client.get("/", headers={"Host": "profiles.example:4040"}).content.decode()
+    assert "phlareweb demo --url http://profiles.example:4040" in found
+    assert 'href="/start"' in found
+
+
+def test_nothing_to_say_is_one_line(client: Client, inbox: FixedInbox) -> None:
+    attention_records.write_state("anonymous", AttentionState(judged_ms=1))
+    assert "Nothing needs attention." in page(client)
+
+
+def test_a_sentence_is_a_link_with_a_chart_and_text_stays_text(client: Client, inbox: FixedInbox) -> None:
+    judged(text=HOSTILE)
+    found = page(client)
+    assert '<a class="sentence" href="/explore?q=a">&lt;script&gt;alert(1)&lt;/script&gt;</a>' in found
+    assert HOSTILE not in found
+    assert 'd="M60.0 23.5L120.0 1.0"' in found
+
+
+def test_what_is_put_aside_comes_back_when_it_is_clearly_worse_or_asked_for(client: Client, inbox: FixedInbox) -> None:
+    one = judged()
+    assert client.post("/aside", {"finding": one.id, "whom": "all"}).status_code == 302
+    assert "1 put aside" in page(client)
+    assert [found["is_aside"] for found in client.get("/api/v1/attention").json()["findings"]] == [True]
+    judged(size=15.0)
+    assert "put aside</summary>" not in page(client)
+    judged()
+    client.post("/aside", {"finding": one.id, "back": ""})
+    assert "put aside</summary>" not in page(client)
+
+
+def test_profiles_that_cannot_be_looked_at_are_not_called_fine(client: Client, inbox: FixedInbox) -> None:
+    attention_records.write_state(
+        "anonymous", AttentionState(judged_ms=1, problem="The limit max_query_length is 1 ms.")
+    )
+    found = page(client)
+    assert "The profiles cannot be analysed: The limit max_query_length is 1 ms." in found
+    assert "Nothing needs attention" not in found
+
+
+def test_without_redis_the_rest_is_said_and_what_is_missing_too(client: Client, inbox: FixedInbox) -> None:
+    judged()
+    inbox.is_away = True
+    found = page(client)
+    assert "shop 1.5 got slower" in found
+    assert "Redis cannot be reached" in found
+    assert "Nothing needs attention" not in found

@@ -1,0 +1,145 @@
+"""Three web processes and their cluster share 40 connections to a PgBouncer in transaction mode, and the tests of what
+is in the database pass there as they do on SQLite.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from http.cookiejar import CookieJar
+from pathlib import Path
+from urllib.parse import urlencode
+from urllib.request import HTTPCookieProcessor, build_opener
+
+import pytest
+
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.cluster.postgresql import MAX_CONNECTIONS, Databases, running, why_impossible
+from tests.support.cluster.sender import Sender
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+
+#: Sign-in, tenants, catalogue and retention.
+CORE = (
+    "access/test_sign_in.py",
+    "tenants/test_records.py",
+    "catalogue/test_catalogue.py",
+    "catalogue/test_rebuild.py",
+    "retention/test_retention.py",
+)
+#: More at once than there are connections.
+VISITORS, VISITS = 60, 600
+PASSWORD = "only for tests"
+
+#: A child that is forked while its parent has a connection to spare: prints whether it is one process of the server.
+FORK = """
+import os, django
+django.setup()
+from django.db import connection
+def server_process():
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_backend_pid()")
+        return cursor.fetchone()[0]
+ours = server_process()
+connection.close()
+assert server_process() == ours, "what was given back is used again"
+connection.close()
+if child := os.fork():
+    status = os.waitpid(child, 0)[1]
+    assert server_process() == ours, "the child left it alone"
+    print("apart" if status == 0 else "shared")
+else:
+    os._exit(server_process() == ours)
+"""
+
+
+@pytest.fixture(scope="module")
+def databases() -> Iterator[Databases]:
+    if reason := why_impossible():
+        pytest.skip(reason)
+    with running() as found:
+        yield found
+
+
+def run(arguments: list[str], url: str, folder: Path) -> str:
+    environment = {
+        **clean_environment(),
+        "DJANGO_SETTINGS_MODULE": "phlareweb.settings",
+        "PHLARE_DATABASE_URL": url,
+        "PHLARE_DATA_DIR": str(folder),
+    }
+    command = [sys.executable, *arguments]
+    ended = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=500)
+    assert ended.returncode == 0, (ended.stdout + ended.stderr)[-6000:]
+    return ended.stdout
+
+
+def test_what_is_in_the_database_works_there_as_anywhere(databases: Databases, tmp_path: Path) -> None:
+    # A database of tests could not be dropped: PgBouncer keeps connections to it.
+    tests = [f"tests/django/{name}" for name in CORE]
+    options = ["-q", "--ds=tests.settings", "--reuse-db", "-p", "no:xdist", "-p", "no:cacheprovider"]
+    said = run(["-m", "pytest", *options, *tests], databases.pooled, tmp_path)
+    assert "skipped" not in said
+
+
+def test_a_forked_process_has_connections_of_its_own(databases: Databases, tmp_path: Path) -> None:
+    assert run(["-c", FORK], databases.direct, tmp_path) == "apart\n"
+
+
+def signed_in(cluster: Cluster) -> Sender:
+    """Sign in as a browser does."""
+    cookies = CookieJar()
+    browser = build_opener(HTTPCookieProcessor(cookies))
+    page = f"http://127.0.0.1:{cluster.port}/accounts/login/"
+    browser.open(page, timeout=40).close()
+    form = {
+        "username": "member",
+        "password": PASSWORD,
+        "next": "/",
+        "csrfmiddlewaretoken": next(one.value for one in cookies if one.name == "csrftoken"),
+    }
+    browser.open(page, urlencode(form).encode(), timeout=40).close()
+    return Sender(cluster, {"Cookie": "; ".join(f"{one.name}={one.value}" for one in cookies)})
+
+
+@pytest.fixture
+def cluster(databases: Databases, tmp_path: Path) -> Iterator[Cluster]:
+    made = Cluster(
+        tmp_path / "data",
+        arguments=("--ingesters=1", "--zones=1", "--replication-factor=1", "--web-workers=3"),
+        environment={
+            "PHLARE_DATABASE_URL": databases.pooled,
+            "PHLARE_ACCESS_ENABLED": "1",
+            "PHLARE_HEAD_MAX_AGE_SECONDS": "1",
+            "PHLARE_UPLOAD_INTERVAL_SECONDS": "0.5",
+            "PHLARE_LOCAL_RETENTION_SECONDS": "0",
+            "DJANGO_SUPERUSER_PASSWORD": PASSWORD,
+        },
+    )
+    made.start()
+    try:
+        yield made
+    finally:
+        made.kill_everything()
+
+
+def test_three_web_processes_are_content_with_forty(cluster: Cluster, databases: Databases) -> None:
+    cluster.manage("createsuperuser", "--noinput", "--username=member", "--email=member@phlare.example")
+    token = cluster.manage("tokens", "create", "anonymous", "--name=test", "--scope=push", "--scope=query").strip()
+    agent = Sender(cluster, {"Authorization": f"Bearer {token}"})
+    wait_for(lambda: push(agent, marked_profile("mark-1"), {"service_name": "shop"}) == 200, 60, "the token works")
+    # Each request reads session, user and roles.
+    member = signed_in(cluster)
+    with ThreadPoolExecutor(VISITORS) as visitors:
+        asked = visitors.map(lambda _: member.request("GET", "/api/v1/whoami")[0], range(VISITS))
+        assert set(asked) == {200}
+    assert 0 < databases.clients() <= MAX_CONNECTIONS
+    # With the head written and the local copy gone, the catalogue alone leads to the profile.
+    blocks = "SELECT count(*) FROM ingest_blockrecord"
+    wait_for(lambda: databases.value(blocks) > 0, 60, "the block is in the catalogue")
+    now_ms = time.time_ns() // 1_000_000
+    assert counted_marks(agent, "shop", now_ms - 600_000, now_ms + 600_000) == ({"mark-1": 1}, True)

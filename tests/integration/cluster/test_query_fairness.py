@@ -1,0 +1,100 @@
+"""A real cluster whose one worker has more to read for one tenant than it can in the time of this test."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import msgspec
+import pytest
+
+from ingest.adapters.read_path.redis_sources import RedisSources
+from ingest.adapters.redis.keys import BLOCKS_QUEUE
+from ingest.querier.ports import BUCKET
+from ingest.querier.types import UnavailableError
+from ingest.reading.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
+from ingest.reading.slices import SLICE_BYTES
+from ingest.storage.parts.cancellation import reading_while
+from tests.support.cluster.asking import client_of
+from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(500)]
+
+#: Slices of a question that takes much longer than this test looks at it.
+SLICES = 500
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    made = Cluster(
+        tmp_path_factory.mktemp("long") / "data",
+        arguments=("--ingesters=1", "--replication-factor=1"),
+        environment=OF_TENANTS,
+    )
+    made.start()
+    try:
+        made.pids("worker")
+        yield made
+    finally:
+        made.kill_everything()
+
+
+@pytest.fixture(scope="module")
+def blocks(cluster: Cluster) -> dict[str, BlockRef]:
+    return {tenant: put_hours(cluster, tenant, 1)[0] for tenant in ("large", "small")}
+
+
+class Asker:
+    """Somebody who asks for the merged profiles of a block, many times in one question, until he is told to leave."""
+
+    def __init__(self, cluster: Cluster, block: BlockRef) -> None:
+        self.leave = threading.Event()
+        self._sources = RedisSources(client_of(cluster))
+        # So large that each is a slice of its own.
+        self._block = BlockRef(block.part_id, block.tenant, block.prefix, SLICE_BYTES)
+
+    def ask(self, slices: int) -> ReadReply:
+        """Return the answer; raises UnavailableError when he left before."""
+        request = ReadRequest(ReadOp.DIGESTS, self._block.tenant, "[]", 0, 2**62, blocks=[self._block])
+        (digest,) = self._answer(request).digests
+        parts = [PartSelection(digest.part_id, whole=digest.fingerprint)]
+        merge = msgspec.structs.replace(request, op=ReadOp.MERGE, parts=parts, blocks=[self._block] * slices)
+        return self._answer(merge)
+
+    def _answer(self, request: ReadRequest) -> ReadReply:
+        with reading_while(lambda: not self.leave.is_set()):
+            reply = self._sources.ask({BUCKET: request}, 300.0, lambda silent: False)[BUCKET]
+        assert isinstance(reply, ReadReply), reply
+        return reply
+
+
+def reads(cluster: Cluster) -> float:
+    """Return how many slices the worker has answered."""
+    found = re.search(r'^phlare_bucket_reads_total\{outcome="answered"\} (\S+)', metrics(cluster), re.MULTILINE)
+    return 0.0 if found is None else float(found[1])
+
+
+def metrics(cluster: Cluster) -> str:
+    return cluster.request("GET", "/metrics")[1].decode()
+
+
+def test_others_are_answered_meanwhile_and_nobody_works_for_those_who_left(
+    cluster: Cluster, blocks: dict[str, BlockRef]
+) -> None:
+    before = reads(cluster)
+    askers = [Asker(cluster, blocks["large"]) for _ in range(3)]
+    with ThreadPoolExecutor(len(askers)) as pool:
+        long = [pool.submit(one.ask, SLICES) for one in askers]
+        try:
+            wait_for(lambda: reads(cluster) > before + len(askers), 120, "the long questions are worked on")
+            assert Asker(cluster, blocks["small"]).ask(1).rows > 0
+            assert not any(one.done() for one in long)
+        finally:
+            for one in askers:
+                one.leave.set()
+        assert all(isinstance(one.exception(), UnavailableError) for one in long)
+    wait_for(lambda: not client_of(cluster).llen(BLOCKS_QUEUE), 120, "no message is left")
+    assert reads(cluster) - before < len(askers) * SLICES / 2

@@ -1,0 +1,139 @@
+"""A cluster with the queues of two zones on a Redis each, and those of the third on the main one."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import Any
+
+import pytest
+
+from ingest.adapters.redis.keys import acks_key, new_name, payload_key, write_queue
+from ingest.adapters.write_path.redis_memory import RedisMemory
+from ingest.adapters.write_path.redis_publisher import RedisPublisher
+from ingest.distributor.ports import Batch
+from tests.support.cluster import launcher
+from tests.support.cluster.asking import client_of, held_by, push_numbered
+from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.harm import QUICK
+from tests.support.cluster.launcher import clean_environment, manage
+from tests.support.cluster.pushers import Book, Pushers, audit
+from tests.support.cluster.queue_redis import PASSWORD, QueueRedis
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+
+PATIENCE_SECONDS = 90
+
+
+@pytest.fixture(scope="module")
+def servers() -> Iterator[dict[str, QueueRedis]]:
+    with ExitStack() as stack:
+        yield {zone: stack.enter_context(QueueRedis()) for zone in ("zone-a", "zone-b")}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory, servers: dict[str, QueueRedis]) -> Iterator[Cluster]:
+    urls = ",".join(f"{zone}={server.url}" for zone, server in servers.items())
+    made = Cluster(tmp_path_factory.mktemp("redises") / "data", environment={**QUICK, "PHLARE_QUEUE_REDIS_URLS": urls})
+    made.start()
+    made.wait_until_whole(3)
+    yield made
+    made.kill_everything()
+
+
+def asked(cluster: Cluster, name: str) -> dict[str, Any]:
+    return dict(json.loads(cluster.request("GET", f"/api/v1/{name}")[1]))
+
+
+def wait_until_well(cluster: Cluster) -> None:
+    wait_for(lambda: asked(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "all is well")
+
+
+def command(cluster: Cluster, *arguments: str, **more: str) -> tuple[int, str]:
+    variables = {**clean_environment(), **cluster.environment, "PHLARE_DATA_DIR": str(cluster.data_dir), **more}
+    done = manage(arguments, variables)
+    return done.returncode, done.stdout + done.stderr
+
+
+def test_kill_nine_of_one_refuses_loses_and_doubles_nothing_and_all_tell_of_it(
+    cluster: Cluster, servers: dict[str, QueueRedis]
+) -> None:
+    wait_until_well(cluster)
+    assert "redis zone-a" in {one["name"] for one in asked(cluster, "status")["components"]}
+    book, started_ms = Book(), time.time_ns() // 1_000_000 - 1000
+    words = "Redis zone-a does not respond, so no pushes reach ingester-0."
+    with Pushers(cluster, book, "counted", pushers=8) as pushers:
+        pushers.wait_for_more(20, PATIENCE_SECONDS)
+        with servers["zone-a"].lost():
+            pushers.wait_for_more(20, PATIENCE_SECONDS)
+            wait_for(lambda: words in " ".join(asked(cluster, "health")["lines"]), PATIENCE_SECONDS, "it is noticed")
+            wait_for(lambda: asked(cluster, "ring")["instances"][0]["status"]["why_not_ready"], 30, "it says so itself")
+            shown = {name: asked(cluster, name) for name in ("health", "status", "ring")}
+            settings = cluster.request("GET", "/api/v1/status/config")[1].decode()
+            told = [command(cluster, *one) for one in (["ring", "ready"], ["ring", "ready", "ingester-0"], ["queues"])]
+            url = {"PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
+            doctor = launcher.run(["-m", "ingest.cli", "doctor", "--json"], {**clean_environment(), **url}).stdout
+        wait_until_well(cluster)
+        pushers.wait_for_more(20, PATIENCE_SECONDS)
+    found = audit(cluster, book, started_ms)
+    print(
+        f"{len(book.acknowledged)} acknowledged, {book.refused} refused, {found}", *(text for _, text in told), sep="\n"
+    )
+    assert (found.is_clean, book.refused) == (True, 0)
+
+    assert [shown["health"][key] for key in ("state", "pushes", "queries")] == ["degraded", "all", "all"]
+    down = {one["name"] for one in shown["status"]["components"] if one["health"] == "down"}
+    assert down >= {"redis zone-a", "ingester-0"}
+    assert down.isdisjoint({"redis", "redis zone-b"})
+    members = [(one["queue_redis"], one["queue_depth"] is None) for one in shown["ring"]["instances"]]
+    assert members == [("zone-a", True), ("zone-b", False), ("main", False)]
+    assert [code for code, _ in told] == [0, 1, 1]
+    assert words in told[0][1]
+    assert "Its queue on Redis zone-a cannot be read" in told[1][1]
+    assert "Redis zone-a is unavailable" in told[2][1]
+    assert [line.split()[-1] for line in told[2][1].splitlines() if line.startswith("ingester-1")][-1] == "zone-b"
+    assert "PHLARE_QUEUE_REDIS_URLS" in settings
+    assert words in doctor
+    assert "2 of 3 ingesters accept writes" in doctor
+    with client_of(cluster) as client:
+        ring = client.hgetall("phlare:ring:ingesters")
+        assert PASSWORD not in f"{shown} {settings} {told} {doctor} {ring} {cluster.log()}"
+        stored = push_numbered(cluster, "afterwards", range(3))
+        wait_for(lambda: held_by(client, "ingester-0", "afterwards").keys() == stored, 30, "it gets pushes again")
+
+
+def test_pushes_go_on_while_the_main_one_hangs(cluster: Cluster) -> None:
+    wait_until_well(cluster)
+    with cluster.halted("redis"):
+        wait_for(lambda: asked(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "it is noticed")
+        assert (asked(cluster, "health")["pushes"], cluster.request("GET", "/ready")[0]) == ("all", 200)
+        assert len(push_numbered(cluster, "meanwhile", range(5))) == 5
+
+
+def test_queues_on_other_redis_than_the_ring_names_reach_the_ingester(
+    cluster: Cluster, servers: dict[str, QueueRedis]
+) -> None:
+    """On the main one from a process that knows no other, and on one from which the ingester has moved."""
+    wait_until_well(cluster)
+    with client_of(cluster) as main, servers["zone-a"].client() as own, servers["zone-b"].client() as former:
+        for client in (main, former):
+            service = f"through-{'main' if client is main else 'former'}"
+            # A real payload, which is taken from the Redis of ingester-0 before it can read it.
+            with cluster.halted("ingester-0"):
+                before = set(own.keys(payload_key("*")))
+                stored = push_numbered(cluster, service, [1])
+                wait_for(lambda before=before: not before.issuperset(own.keys(payload_key("*"))), 30, "it is sent")
+                [key] = set(own.keys(payload_key("*"))) - before
+                payload = own.getdel(key)
+            name = new_name()
+            publisher = RedisPublisher(client, acks_key(name), 600, 1000, RedisMemory(client, 1 << 30, tuple))
+            assert publisher.publish(Batch(name, {name: payload}, {"ingester-0": (name,)})) == {}
+
+            wait_for(lambda client=client: not client.llen(write_queue("ingester-0")), PATIENCE_SECONDS, "it is taken")
+            wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), 30, "it is stored")
+            assert held_by(main, "ingester-0", service).keys() == stored
+
+    code, told = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")
+    assert (code, "This process does not know Redis zone-a" in told) == (0, True)

@@ -1,0 +1,54 @@
+"""The exporters of the OpenTelemetry Collector, unmodified and in both releases of the protocol, over HTTP and gRPC.
+
+They take minutes to build: ``make collector`` runs these tests. What they send is recorded for all others.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.integration.otlp.conftest import Asked
+from tests.integration.otlp.test_recorded_requests import CPU, OFF_CPU, assert_all_came_back
+from tests.support.clients.toolchains import go_program
+from tests.support.cluster.cluster import Cluster
+
+pytestmark = [pytest.mark.integration, pytest.mark.collector, pytest.mark.timeout(1200)]
+
+HERE = Path(__file__).parent
+
+
+def export(cluster: Cluster, source: str, transport: str, tenant: str, *more: str) -> subprocess.CompletedProcess[str]:
+    endpoint = f"127.0.0.1:{cluster.grpc_port}" if transport == "grpc" else f"http://127.0.0.1:{cluster.port}"
+    command = [str(go_program(HERE / source)), transport, endpoint, tenant, "shop", *more]
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+
+@pytest.mark.parametrize("transport", ["grpc", "http"])
+@pytest.mark.parametrize("source", ["collector", "collector_previous"])
+def test_what_it_sends_comes_back(cluster: Cluster, source: str, transport: str) -> None:
+    tenant = f"{source}-{transport}"
+    done = export(cluster, source, transport, tenant)
+    assert done.returncode == 0, done.stderr
+    assert "Partial success" not in done.stdout
+    assert_all_came_back(Asked(cluster, tenant))
+
+
+@pytest.mark.parametrize("transport", ["grpc", "http"])
+def test_it_logs_what_was_refused(cluster: Cluster, transport: str) -> None:
+    done = export(cluster, "collector", transport, f"broken-{transport}", "broken")
+    assert done.returncode == 0, done.stderr
+    assert "Partial success" in done.stdout
+    assert "profile 2: malformed_profile" in done.stdout
+    assert Asked(cluster, f"broken-{transport}").values("__profile_type__") == {CPU, OFF_CPU}
+
+
+@pytest.mark.parametrize(
+    ("transport", "says"), [("grpc", "code = Unauthenticated desc = "), ("http", "HTTP Status Code 401")]
+)
+def test_it_is_told_why_nothing_was_taken(cluster: Cluster, transport: str, says: str) -> None:
+    done = export(cluster, "collector", transport, "")
+    assert (done.returncode, says in done.stderr) == (1, True), done.stderr
+    assert "X-Scope-OrgID" in done.stderr

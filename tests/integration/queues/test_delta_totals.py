@@ -1,0 +1,36 @@
+"""All distributors go on from the same total of a series, and none from an earlier one."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+
+from ingest.adapters.redis.keys import totals_key
+from ingest.adapters.write_path.redis_totals import RedisTotals
+from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
+
+pytestmark = pytest.mark.integration
+
+
+def test_a_total_is_replaced_only_by_who_read_it_last(client: redis.Redis) -> None:
+    one, other = RedisTotals(client), RedisTotals(client)
+    names = [str(number) for number in range(1200)]
+    assert one.swap("team-a", [(name, b"", b"\0\xff" + name.encode()) for name in names]) == [True] * 1200
+    assert other.swap("team-a", [("0", b"", b"late"), ("1", b"\0\xff1", b"next")]) == [False, True]
+    assert one.read("team-a", names) == [b"\0\xff0", b"next", *(b"\0\xff" + name.encode() for name in names[2:])]
+    assert one.read("team-b", ["0"]) == [b""]
+    assert 0 < client.ttl(totals_key("team-a", "0")) <= TTL_SECONDS
+
+
+def test_a_total_from_another_run_of_redis_is_lost(client: redis.Redis) -> None:
+    client.set(totals_key("team-a", "0"), b"snapshot: an earlier total")
+    totals = RedisTotals(client)
+    assert (totals.read("team-a", ["0"]), totals.swap("team-a", [("0", b"", b"new")])) == ([b""], [True])
+
+
+def test_nothing_is_guessed_while_redis_is_away() -> None:
+    away = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
+    with pytest.raises(TotalsUnavailableError):
+        away.read("team-a", ["0"])
+    with pytest.raises(TotalsUnavailableError):
+        away.swap("team-a", [("0", b"", b"new")])

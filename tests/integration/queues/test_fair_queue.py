@@ -1,0 +1,181 @@
+"""Questions to block workers over a real Redis: whose turn it is, and what is not worked on."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import fields
+from typing import cast
+
+import pytest
+import redis
+
+from ingest.adapters.read_path.block_cache import BlockCache
+from ingest.adapters.read_path.fair_queue import Slice, take_turn
+from ingest.adapters.read_path.redis_sources import RedisSources
+from ingest.adapters.read_path.workers import BlockWorker, ReadOutcome
+from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key, reply_key
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.querier.ports import BUCKET
+from ingest.reading.messages import BlockRef, ReadOp, ReadRequest, encode_request
+from ingest.reading.slices import LIGHT_TIMES, SLICE_BLOCKS
+from ingest.storage.block.result_cache import BlockResultCache
+from ingest.storage.head.head import Head
+from ingest.storage.head.view import HeadView
+from tests.support.reading.compacting_cluster import profile
+from tests.support.storage.pushes import push
+
+pytestmark = pytest.mark.integration
+#: Of questions that read no samples.
+BLOCKS_A_SLICE = LIGHT_TIMES * SLICE_BLOCKS
+
+
+class Unwritten(HeadView):
+    """Stands in for a block, and keeps no answers."""
+
+    answers = BlockResultCache(0)
+
+
+class Cache:
+    """A cache of empty blocks that notes which were read. ``then`` runs before each."""
+
+    def __init__(self) -> None:
+        self.read: list[str] = []
+        self.then: Callable[[], object] = lambda: None
+        self.is_endless = False
+
+    def each(self, refs: Sequence[BlockRef], damaged: list[str], unreachable: set[str]) -> Iterator[Unwritten]:
+        for ref in itertools.cycle(refs) if self.is_endless else refs:
+            self.read.append(ref.part_id)
+            self.then()
+            head = Head(ref.part_id, ref.tenant, "a", 0)
+            head.append(push(profile(1, 0), tenant=ref.tenant))
+            view = head.snapshot()
+            yield Unwritten(**{one.name: getattr(view, one.name) for one in fields(view)})
+
+
+class Worker:
+    """A block worker that takes its messages when it is told to."""
+
+    def __init__(self, client: redis.Redis) -> None:
+        self.cache = Cache()
+        self.outcomes: list[ReadOutcome] = []
+        self._client = client
+        self._worker = BlockWorker(cast(BlockCache, self.cache), client, self.outcomes.append)
+
+    def take(self) -> None:
+        """Take the next message, as Celery does."""
+        raw = self._client.rpop(BLOCKS_QUEUE)
+        assert isinstance(raw, bytes)
+        parsed = parse_task_message(raw)
+        assert parsed is not None
+        self._worker.read(*parsed[1])
+
+
+@pytest.fixture
+def worker(client: redis.Redis) -> Worker:
+    return Worker(client)
+
+
+def ask(client: redis.Redis, tenant: str, slices: int, name: str = "") -> None:
+    """Leave a question behind, as an asker does that still waits."""
+    blocks = [BlockRef(f"{name or tenant}{number}", tenant, tenant, 1) for number in range(slices * BLOCKS_A_SLICE)]
+    request = ReadRequest(ReadOp.LABEL_NAMES, tenant, "[]", 0, 1, blocks=blocks)
+    waiting = RedisSources(client)
+    with waiting._round(60.0) as asked:
+        waiting._send(asked, {BUCKET: request})
+        asked.line.ask(*asked.unsent)
+        asked.unanswered.clear()  # so that nothing is taken back
+
+
+def turns(worker: Worker, count: int) -> str:
+    """Return whose slices a worker answers in this many turns, by their first letters."""
+    worker.cache.read.clear()
+    for _ in range(count):
+        worker.take()
+    return "".join(name[0] for name in worker.cache.read[::BLOCKS_A_SLICE])
+
+
+def test_a_small_question_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
+    for _ in range(10):
+        ask(client, "large", 5)
+    assert turns(worker, 2) == "ll"
+    ask(client, "small", 2)
+    ask(client, "other", 1)
+    assert turns(worker, 6) == "lsolsl"
+
+
+def test_questions_of_one_tenant_take_turns_as_well(client: redis.Redis, worker: Worker) -> None:
+    ask(client, "team", 6, "a")
+    assert turns(worker, 2) == "aa"
+    ask(client, "team", 2, "b")
+    assert sorted(turns(worker, 4)) == ["a", "a", "b", "b"]
+    assert turns(worker, 2) == "aa"
+
+
+def test_every_slice_is_answered_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
+    for tenant, slices in (("a", 3), ("b", 1), ("c", 2)):
+        ask(client, tenant, slices)
+    names = []
+    while client.llen(BLOCKS_QUEUE):
+        worker.take()
+        names = worker.cache.read
+    assert len(names) == len(set(names)) == 6 * BLOCKS_A_SLICE
+    assert client.keys("*turns*") == client.keys("*payload*") == []
+
+
+def test_a_question_that_was_taken_back_is_not_worked_on(client: redis.Redis, worker: Worker) -> None:
+    blocks = [BlockRef("a", "team", "team", 1)]
+    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=blocks)
+    replies = RedisSources(client).ask({BUCKET: request}, 0.01, lambda silent: False)
+    assert str(replies[BUCKET]).startswith("no response within")
+    worker.take()
+    assert (worker.cache.read, worker.outcomes) == ([], [])
+
+
+def test_a_question_leaves_in_one_piece_with_the_wait_for_its_answer(
+    client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent, execute_each = [], PinnedConnection.execute_each
+
+    def noting(line, *commands, **options):
+        sent.append([command[0] for command in commands])
+        return execute_each(line, *commands, **options)
+
+    monkeypatch.setattr(PinnedConnection, "execute_each", noting)
+    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
+    RedisSources(client).ask({BUCKET: request}, 0.3, lambda silent: False)
+    assert sent[0] == ["SET", "EVAL", "LPUSH", "BLPOP"]
+
+
+def test_reading_stops_soon_after_the_asker_left(client: redis.Redis, worker: Worker) -> None:
+    ask(client, "team", 1)
+    worker.cache.is_endless = True
+    (request,) = client.keys("phlare:payload:*")
+    worker.cache.then = lambda: client.unlink(request)
+    worker.take()
+    assert worker.outcomes == [ReadOutcome.ABANDONED]
+    assert client.keys("phlare:reply:*") == []
+
+
+def test_askers_that_know_no_turns_are_answered(client: redis.Redis, worker: Worker) -> None:
+    ask(client, "large", 3)
+    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("old", "team", "team", 1)])
+    client.set(payload_key("earlier.0"), encode_request(request))
+    worker._worker.read(BUCKET, "earlier.0", reply_key("earlier"))
+    assert worker.cache.read == ["old"]
+    assert client.llen(reply_key("earlier")) == 1
+
+
+def test_workers_that_know_no_turns_find_a_call_for_every_slice(client: redis.Redis, worker: Worker) -> None:
+    """Such a worker answers the slice that a message names, so each slice needs one until it is answered."""
+    ask(client, "large", 3)
+    ask(client, "small", 1)
+    worker.take()
+    worker.take()
+    called = {
+        Slice(*(parse_task_message(raw) or ("", []))[1]).request_name for raw in client.lrange(BLOCKS_QUEUE, 0, -1)
+    }
+    assert {payload_key(name).encode() for name in called} >= set(client.keys("phlare:payload:*"))
+    assert take_turn(PinnedConnection(client)) is not None

@@ -1,0 +1,35 @@
+"""Of each cluster of Prometheus servers all distributors listen to the same one, and to another once it is silent."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+
+from ingest.adapters.write_path.redis_limits import RedisLimits
+from ingest.distributor.ha_tracker import Replica
+from tests.integration.ring.conftest import eventually
+
+pytestmark = pytest.mark.integration
+
+A, B, ELSEWHERE = Replica("eu", "a"), Replica("eu", "b"), Replica("us", "b")
+
+
+def test_the_first_is_elected_for_all(client: redis.Redis) -> None:
+    one, other = RedisLimits(client), RedisLimits(client)
+    assert one.elect("team-a", [A, B, ELSEWHERE]) == {A, ELSEWHERE}
+    assert other.elect("team-a", [B]) == set()
+    assert other.elect("team-a", [A]) == {A}
+    assert other.elect("team-b", [B]) == {B}, "tenants have clusters of their own"
+
+
+def test_another_takes_over_from_one_that_is_silent(client: redis.Redis) -> None:
+    shared = RedisLimits(client, failover_seconds=0.5)
+    assert shared.elect("team-a", [A]) == {A}
+    eventually(lambda: shared.elect("team-a", [B]) == {B}, "the other replica")
+    assert RedisLimits(client).elect("team-a", [B]) == {B}
+    assert shared.elect("team-a", [A]) == set(), "it comes back and waits"
+
+
+def test_all_are_stored_while_redis_is_away() -> None:
+    away = RedisLimits(redis.Redis(unix_socket_path="/nowhere", retry=None))
+    assert set(away.elect("team-a", [A, B])) == {A, B}

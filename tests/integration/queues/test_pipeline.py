@@ -1,0 +1,41 @@
+"""Commands of pushes share a round trip and a connection, which may end at any time."""
+
+from __future__ import annotations
+
+import pytest
+import redis
+
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from tests.integration.ring.conftest import Server
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def line(server: Server) -> PinnedConnection:
+    return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
+
+
+def test_each_command_has_its_answer_whatever_becomes_of_the_others(line: PinnedConnection) -> None:
+    stored, refused, found = line.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
+    assert (stored, found) == (b"OK", b"\x00\xff")
+    assert isinstance(refused, redis.ResponseError)
+    with pytest.raises(redis.ResponseError):
+        line.ask(("GET", "key"), ("LPUSH", "key", 1))
+    assert line.ask(("GET", "key")) == [b"\x00\xff"]
+
+
+def test_a_connection_that_the_server_closed_is_made_again(line: PinnedConnection, client: redis.Redis) -> None:
+    line.ask(("SET", "key", "here"))
+    client.execute_command("CLIENT", "KILL", "TYPE", "normal")
+    assert line.ask(("GET", "key")) == [b"here"]
+
+
+def test_without_a_server_it_says_so_and_goes_on_with_the_next(line: PinnedConnection, server: Server) -> None:
+    line.ask(("PING",))
+    server.kill()
+    with pytest.raises(redis.ConnectionError):
+        line.ask(("PING",))
+    server.start()
+    assert line.ask(("PING",)) == [b"PONG"]

@@ -1,0 +1,89 @@
+"""How many commands the way of a push takes, there and back: a count that no machine changes."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+
+import pytest
+import redis
+
+from ingest.adapters.redis.keys import write_queue
+from ingest.adapters.redis.redis_connections import redis_client
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.adapters.write_path.push_queue import PushQueue
+from ingest.adapters.write_path.redis_acks import AckReader
+from ingest.adapters.write_path.redis_memory import RedisMemory
+from ingest.adapters.write_path.redis_publisher import RedisPublisher
+from ingest.distributor.batcher import Batcher, PushWait, Write
+from ingest.distributor.ports import ReplicaSet
+from ingest.ingester.committer import Committer
+from ingest.profiles.record.acks import AckCode
+from ring.core.quorum import QuorumOutcome
+from tests.integration.ring.conftest import Server
+
+pytestmark = pytest.mark.integration
+
+#: SET and LPUSH, BRPOP, RPOP and MGET, RPUSH and EXPIRE, BLPOP, LPOP and UNLINK.
+COMMANDS_A_BATCH = 10
+#: All of them but those for the payload, which is there once.
+COMMANDS_A_COPY = 8
+BATCHES = 50
+
+
+class Log:
+    """Takes everything."""
+
+    def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
+        return [bytes([AckCode.STORED])] * len(payloads)
+
+
+@contextmanager
+def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
+    """A batcher, and ingesters that take from their queues what it sends."""
+    numbers = itertools.count()
+    with ExitStack() as stack:
+
+        def client() -> redis.Redis:
+            made = redis_client(f"unix://{server.socket}", 5.0, 5.0)
+            stack.callback(made.close)
+            return made
+
+        memory = RedisMemory(client(), 1 << 30, lambda: ())
+        publisher = RedisPublisher(client(), "acks", 600, 1000, memory)
+        batcher = Batcher(publisher, lambda: f"batch{next(numbers)}", time.monotonic, 1 << 24, 600)
+        reader = AckReader(client(), "acks", batcher.deliver, publisher.take_discarded)
+        reader.start()
+        stack.callback(reader.close)
+        for one in instances:
+            committer = Committer(one, Log(), lambda codes: None, lambda error: None)
+            queue = PushQueue(PinnedConnection(client()), write_queue(one), committer.commit)
+            queue.start()
+            stack.callback(queue.close)
+        yield batcher
+
+
+def commands_a_batch(server: Server, client: redis.Redis, copies: int, writes: int) -> float:
+    """Send batches one after the other; returns what each asked of the server."""
+    replicas = ReplicaSet(tuple("abc"[:copies]), 0)  # all have to answer before the next is sent
+    with on_its_way_to(server, "abc"[:copies]) as batcher:
+        for number in range(BATCHES + 1):
+            wait = PushWait(writes)
+            sent = [Write(b"record", replicas, wait) for _ in range(writes)]
+            assert batcher.submit(sent)
+            assert batcher.wait(wait, 30)
+            assert {write.verdict for write in sent} == {QuorumOutcome.OK}
+            if not number:
+                before = int(client.info("stats")["total_commands_processed"])
+        return (int(client.info("stats")["total_commands_processed"]) - before) / BATCHES
+
+
+@pytest.mark.parametrize("copies", [1, 3])
+@pytest.mark.parametrize("writes", [pytest.param(1, id="one push"), pytest.param(20, id="twenty pushes")])
+def test_a_batch_takes_no_more_commands_than_it_did_however_many_pushes_share_it(
+    server: Server, client: redis.Redis, copies: int, writes: int
+) -> None:
+    bound = COMMANDS_A_BATCH + (copies - 1) * COMMANDS_A_COPY
+    assert commands_a_batch(server, client, copies, writes) < 1.1 * bound

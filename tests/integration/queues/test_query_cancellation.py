@@ -1,0 +1,79 @@
+"""Questions over a real Redis whose asker leaves before the answer, or wants to know how far it is."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from uuid import UUID
+
+import pytest
+import redis
+
+from ingest.adapters.read_path import query_progress
+from ingest.adapters.read_path.cancellation import CancelledQueries
+from ingest.adapters.read_path.fair_queue import take_turn
+from ingest.adapters.read_path.query_progress import QueryProgress
+from ingest.adapters.read_path.redis_sources import RedisSources, send_reply
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, TURNS_KEY, read_queue
+from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.querier.ports import BUCKET
+from ingest.querier.types import UnavailableError
+from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
+from ingest.reading.progress import telling
+from ingest.reading.slices import SLICE_BLOCKS
+from ingest.storage.parts.cancellation import reading_while
+from tests.support.cluster.cluster import wait_for
+
+pytestmark = pytest.mark.integration
+
+QUERY = UUID(int=7)
+REQUEST = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
+
+
+def ask(client: redis.Redis, query: UUID) -> object:
+    """Ask an ingester and the bucket, neither of which answers."""
+    bucket = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
+    with reading_while(CancelledQueries(client).watch(query)):
+        return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda silent: False)
+
+
+def test_the_asking_process_stops_within_a_second_and_takes_its_requests_back(client: redis.Redis) -> None:
+    with ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(ask, client, QUERY)
+        wait_for(lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE), 90, "both are asked")
+        assert len(client.keys("phlare:payload:*")) == 2
+        started = time.monotonic()
+        CancelledQueries(client).add(QUERY)
+        assert isinstance(asked.exception(30), UnavailableError)
+        assert time.monotonic() - started < 1.0
+    assert client.keys("phlare:payload:*") == []
+
+
+def test_another_query_goes_on(client: redis.Redis) -> None:
+    CancelledQueries(client).add(UUID(int=8))
+    watch = CancelledQueries(client).watch(QUERY)
+    with reading_while(watch):
+        replies = RedisSources(client).ask({"ingester-0": REQUEST}, 1.0, lambda silent: False)
+    assert not isinstance(replies["ingester-0"], ReadReply)
+    assert watch()
+
+
+def test_each_answered_slice_is_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(query_progress, "TELL_SECONDS", 0)
+    progress = QueryProgress(client)
+    blocks = [BlockRef(str(number), "team", "team", 1) for number in range(SLICE_BLOCKS + 2)]
+    request = ReadRequest(ReadOp.MERGE, "team", "[]", 0, 1, blocks=blocks)
+
+    def ask_bucket() -> object:
+        with telling(progress.count(QUERY)):
+            return RedisSources(client).ask({BUCKET: request}, 60.0, lambda silent: False)
+
+    with ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(ask_bucket)
+        for read in (SLICE_BLOCKS, len(blocks)):
+            wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
+            taken = take_turn(PinnedConnection(client))
+            assert taken is not None
+            send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
+            wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "it is told")
+        assert asked.result(30)

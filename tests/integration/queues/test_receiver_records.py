@@ -1,0 +1,122 @@
+"""Workers tell receivers of alerts; over a real Redis everybody knows how that goes, and can have them tested."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+import redis
+from django.conf import settings as current
+from structlog.testing import capture_logs
+
+from ingest.adapters.alerting.receiver_records import TEST_TASK, NotificationSubject, ReceiverKind
+from ingest.adapters.redis.celery_messages import parse_task_message
+from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVERS_KEY
+from ingest.wiring import processes, receivers
+from tests.support.clients.scripted_server import Answer, Script, serving
+
+pytestmark = pytest.mark.integration
+
+PASSWORD = "hunter-2"
+TAXES = NotificationSubject("team-a", "SlowTaxes")
+
+
+@pytest.fixture
+def chat(client: redis.Redis, settings) -> Iterator[Script]:  # type: ignore[no-untyped-def]
+    """A chat that refuses three messages and takes the next ones, as the settings name it."""
+    with (
+        serving(*[Answer(404, f"no hook {PASSWORD}")] * 3, Answer(200, "ok")) as server,
+        processes.override(redis=client),
+    ):
+        url = server.url.replace("//", f"//root:{PASSWORD}@")
+        names = {"alert_webhook": f"{url}/hooks/x1234567", "alertmanager_urls": (url, url), "release_webhook": url}
+        settings.INGEST = replace(current.INGEST, **names)
+        yield server
+
+
+def carry_out_one(client: redis.Redis) -> None:
+    """Do what a worker does with the next message."""
+    found = client.brpop([GENERAL_QUEUE], 20)
+    assert found is not None
+    parsed = parse_task_message(found[1])  # type: ignore[index]
+    assert parsed is not None
+    task, arguments = parsed
+    assert task == TEST_TASK
+    receivers.carry_out_test(*arguments)
+
+
+def test_a_failure_is_said_once_and_known_until_a_message_arrives(chat: Script, client: redis.Redis) -> None:
+    assert receivers.listed() is None
+    receivers.announce()
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    with capture_logs() as lines:
+        for _ in range(3):
+            receivers.get_sender().deliver(endpoint, TAXES, {})
+        known = {named.name: record for named, record in receivers.listed() or ()}
+        receivers.get_sender().deliver(endpoint, TAXES, {})
+    assert list(known) == ["alertmanager", "alertmanager-2", "webhook", "release-webhook"]
+    failing = known["webhook"]
+    assert (failing.failures, failing.told_ms, failing.problem) == (3, 0, "It has nothing at this path (HTTP 404).")
+    assert failing.failing_ms > 0
+    assert known["alertmanager"].problem == ""
+    assert [(line["event"], line["receiver"]) for line in lines] == [
+        ("receiver_failed", "webhook"),
+        ("receiver_recovered", "webhook"),
+    ]
+    assert lines[0]["answer"] == '"no hook (hidden)"'
+    kept = str([*map(client.hgetall, client.scan_iter("*:receiver:*")), client.get(RECEIVERS_KEY)])
+    for secret in (PASSWORD, "x1234567"):
+        assert secret not in str(lines)
+        assert secret not in kept
+    recovered = {named.name: record for named, record in receivers.listed() or ()}["webhook"]
+    assert (recovered.problem, recovered.failures, recovered.failing_ms) == ("", 0, 0)
+    assert recovered.told_ms > 0
+
+
+def test_a_refused_message_is_said_once_beside_those_that_are_taken(chat: Script, client: redis.Redis) -> None:
+    other = NotificationSubject("team-a", "Busy")
+    chat.answers = [Answer(status, "so") for status in (400, 200, 400, 200, 200)]
+    receivers.announce()
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    with capture_logs() as lines:
+        for subject in (TAXES, other, TAXES, other):
+            receivers.get_sender().deliver(endpoint, subject, {})
+    assert [(line["event"], line["about"]) for line in lines] == [("message_refused", "SlowTaxes")]
+    records = {named.name: record for named, record in receivers.listed() or ()}
+    assert records["webhook"].refused == {TAXES: 'The receiver rejects the message (HTTP 400). "so"'}
+    receivers.get_sender().deliver(endpoint, TAXES, {})
+    assert not any(record.refused for _, record in receivers.listed() or ())
+
+
+@pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
+def test_a_worker_sends_a_test_and_its_asker_sees_the_answer(chat: Script, client: redis.Redis, name: str) -> None:
+    chat.answers = [Answer(200, "thanks")]
+    receivers.announce()
+    named = next(named for named, _ in receivers.listed() or () if named.name == name)
+    with ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(receivers.send_test, named, "team-a", "<!here>")
+        carry_out_one(client)
+        answer = asked.result(30)
+    assert (answer.status, answer.said, answer.problem) == (200, '"thanks"', "")
+    ((path, headers, body),) = chat.requests
+    assert headers["Authorization"] == f"Basic {base64.b64encode(f'root:{PASSWORD}'.encode()).decode()}"
+    message = json.loads(body)
+    if name.startswith("alertmanager"):
+        assert (path, headers["X-Scope-OrgID"]) == ("/api/v2/alerts", "team-a")
+        assert message[0]["annotations"]["summary"] == "Test by <!here> from phlareweb; nothing is wrong."
+    else:
+        assert "Test by `<\u2060!here>` from phlareweb; nothing is wrong." in message["text"]
+    assert client.keys("*:test") == []
+
+
+def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Redis, monkeypatch) -> None:  # type: ignore[no-untyped-def]
+    monkeypatch.setattr("ingest.adapters.alerting.receiver_records._TEST_SECONDS", 0.1)
+    receivers.announce()
+    ((named, _), *_rest) = receivers.listed() or ()
+    assert receivers.send_test(named, "", "root").problem == "No worker sent the test in time."
+    carry_out_one(client)
+    assert chat.requests == []

@@ -1,0 +1,105 @@
+"""Pushes over three real Redis: each gets what is for its own ingesters, and its faults stay its own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+import pytest
+
+from ingest.adapters.redis.keys import payload_key, write_queue
+from ingest.administration.facts import RedisFaultKind
+from ingest.distributor.ports import ReplicaSet
+from ingest.profiles.record.acks import AckCode
+from ring.core.quorum import QuorumOutcome
+from tests.integration.ring.conftest import eventually
+from tests.support.cluster.lanes import Lanes, push
+from tests.support.cluster.queue_redis import QueueRedis
+
+pytestmark = pytest.mark.integration
+
+#: The Redis of each ingester. Senders have not been told of that of ``d``.
+PLACED = {"a": "x", "b": "y", "c": "main", "d": "new"}
+QUORUM, ALL = ReplicaSet(("a", "b", "c"), 1), ReplicaSet(("a", "b", "c"), 0)
+
+
+@dataclass
+class Scene:
+    servers: dict[str, QueueRedis]
+    lanes: Lanes
+
+    def payloads(self, name: str) -> int:
+        with self.servers[name].client() as client:
+            return len(client.keys(payload_key("*")))
+
+    def depth(self, name: str, instance: str) -> int:
+        with self.servers[name].client() as client:
+            return int(client.llen(write_queue(instance)))
+
+
+@pytest.fixture
+def scene() -> Iterator[Scene]:
+    with ExitStack() as stack:
+        servers = {name: stack.enter_context(QueueRedis()) for name in ("main", "x", "y")}
+        yield Scene(servers, Lanes(stack, {name: one.url for name, one in servers.items()}, PLACED))
+        for one in servers.values():
+            one.kill()  # or each reader would wait for the end of its blocking read
+
+
+def test_an_ingester_that_is_away_fills_its_own_redis_only(scene: Scene) -> None:
+    scene.lanes.read("b", "c")
+    batcher = scene.lanes.batcher()
+    for _ in range(5):
+        assert push(batcher, ReplicaSet(("b", "c"), 0, absent=("a",))).verdict is QuorumOutcome.OK
+    eventually(lambda: [scene.payloads(name) for name in ("x", "y", "main")] == [5, 0, 0], "only its Redis keeps them")
+    scene.lanes.redises.look()
+    assert +scene.lanes.redises.depths() == {"a": 5}
+
+    scene.lanes.read("a")
+    eventually(lambda: scene.payloads("x") == batcher.hinted_batches == 0, "they are dropped once it has them")
+
+
+def test_a_redis_that_this_process_does_not_know_is_replaced_by_the_main_one(scene: Scene) -> None:
+    scene.lanes.read("c")
+    push(scene.lanes.batcher(), ReplicaSet(("c",), 0, absent=("d",)))
+    assert scene.depth("main", "d") == 1
+    assert scene.lanes.redises.fault("new").trouble is RedisFaultKind.UNKNOWN
+
+
+def test_a_redis_that_hangs_holds_up_no_push_and_gets_a_bounded_part_later(scene: Scene) -> None:
+    scene.lanes.read("b", "c")
+    batcher = scene.lanes.batcher(max_waiting_bytes=1000)
+    with scene.servers["x"].halted():
+        writes = [push(batcher, QUORUM, bytes(100)) for _ in range(40)]
+    assert {write.verdict for write in writes} == {QuorumOutcome.OK}
+    assert writes[-1].server_code is AckCode.UNREACHABLE
+    eventually(lambda: scene.depth("x", "a") > 10, "what had gathered is sent")
+    assert scene.depth("x", "a") <= 20, "one round trip was under way, and one waited"
+
+
+def test_a_redis_that_is_gone_is_said_to_be_and_is_used_again_when_it_is_back(scene: Scene) -> None:
+    scene.lanes.read("a", "b", "c")
+    batcher, redises = scene.lanes.batcher(), scene.lanes.redises
+    with scene.servers["x"].lost():
+        assert push(batcher, QUORUM).verdict is QuorumOutcome.OK
+        refused = push(batcher, ALL)
+        assert (refused.verdict, refused.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.UNREACHABLE)
+        redises.look()
+        assert (redises.fault("x").trouble, redises.fault("y")) == (RedisFaultKind.AWAY, None)
+    eventually(lambda: push(batcher, ALL).verdict is QuorumOutcome.OK, "all three store")
+    redises.look()
+    assert redises.fault("x") is None
+
+
+def test_a_redis_that_is_nearly_full_gets_nothing_more(scene: Scene) -> None:
+    scene.lanes.read("b", "c")
+    batcher = scene.lanes.batcher()
+    with scene.servers["x"].client() as client:
+        client.setrange("ballast", 16 << 20, b"x")
+        client.config_set("maxmemory", round(client.info("memory")["used_memory"] / 0.95))
+    scene.lanes.redises.look()
+
+    write = push(batcher, QUORUM)
+    assert (write.verdict, write.server_code) == (QuorumOutcome.OK, AckCode.OVERLOADED)
+    assert (scene.depth("x", "a"), scene.lanes.redises.fault("x").trouble) == (0, RedisFaultKind.FULL)

@@ -1,0 +1,56 @@
+"""With the default settings, 32 s after an ingester hung: the ring, the status and the history say the same of it."""
+
+from __future__ import annotations
+
+import re
+import time
+
+import pytest
+from django.test import Client
+
+from ingest.adapters.cluster.ring_view import RingView
+from ingest.administration.health import HealthChecks
+from ingest.wiring import processes
+from ring.client import RingClient
+from ring.config import RingConfig
+from ring.core.desc import Instance
+from ring.core.states import InstanceState
+from ring.redis_store import RedisRingStore
+from tests.integration.ring.conftest import Server, eventually
+from tests.support.site.health import FixedHealth
+
+pytestmark = pytest.mark.integration
+
+#: A reader that a busy machine held up for some polls thinks that Redis was away, and notes nobody's silence for 20 s.
+LONGEST_SECONDS = 45
+
+
+def test_pages_and_history_agree(server: Server, client: Client) -> None:
+    store = RedisRingStore(server.client(), RingConfig().name)
+    for number, name in enumerate("abc"):
+        store.publish(Instance(name, name, "", InstanceState.ACTIVE, (number,)), None, "started")
+    seconds, _ = store.client.time()  # type: ignore[misc]
+    store.client.hset(store.key, "heartbeat:c", (seconds - 32) * 1000)
+    reader = RingClient(server.client(), RingConfig(), poll_seconds=0.5)
+    reader.start()
+    try:
+        reader.wait_until_ready(10)
+        checks, view = HealthChecks([], time.monotonic), RingView(reader, store.client, 60)
+        health = FixedHealth(reader.snapshot, reader.now_ms())
+        parts = {"ring_view": view, "health_watch": health, "started_seconds": time.monotonic() - 3600}
+        with processes.override(health_checks=checks, source_probe=lambda source: "", **parts):
+            ring, status = (client.get(f"/api/v1/{path}").json() for path in ("ring", "status"))
+        assert ring["healthy_count"] == 2
+        assert {one["id"]: one["shown_state"] for one in ring["instances"]}["c"] == "UNHEALTHY"
+        assert [cause["ingesters"] for cause in status["verdict"]["causes"]] == [["c"]]
+        assert {one["name"]: one["health"] for one in status["components"] if one["kind"] == "ingester"} == {
+            "a": "ok", "b": "ok", "c": "down"
+        }  # fmt: skip
+        eventually(lambda: store.history()[0].after == "UNHEALTHY", "the history has it", LONGEST_SECONDS)
+        store.heartbeat("c")
+        eventually(lambda: store.history()[0].before == "UNHEALTHY", "and its end", LONGEST_SECONDS)
+        assert re.fullmatch(r"heartbeats again after \d\d s", store.history()[0].reason)
+    finally:
+        reader.close()
+        reader.store.client.close()
+        store.client.close()

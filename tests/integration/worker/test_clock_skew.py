@@ -1,0 +1,94 @@
+"""A worker whose clock is far ahead of the scheduler's runs every round, and says by how much it is wrong."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from prometheus_client import CollectorRegistry
+from prometheus_client.multiprocess import MultiProcessCollector
+
+from ingest.adapters.cluster.service_checks import look_at_rounds
+from ingest.adapters.redis.keys import TICK_KEY
+from ingest.wiring.queues import TICK_TTL_SECONDS
+from tests.integration.ring.conftest import Server, eventually
+from tests.support.cluster.cluster import ROOT, clean_environment
+from tests.support.cluster.prepared import prepare
+from tests.support.hosts.wrong_clock import wrong_clock
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(200)]
+
+AHEAD_SECONDS = 120
+
+
+@pytest.fixture
+def environment(tmp_path: Path, server: Server) -> dict[str, str]:
+    (tmp_path / "metrics").mkdir()
+    made = {
+        **clean_environment(),
+        "DJANGO_SETTINGS_MODULE": "phlareweb.settings",
+        "PHLARE_DATA_DIR": str(tmp_path / "data"),
+        "PHLARE_REDIS_URL": f"unix://{server.socket}",
+        "PHLARE_TICK_SECONDS": "1",
+        "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
+        "PROMETHEUS_MULTIPROC_DIR": str(tmp_path / "metrics"),
+    }
+    (tmp_path / "data").mkdir()
+    prepare(tmp_path / "data", clean_environment())
+    return made
+
+
+@pytest.fixture
+def log(tmp_path: Path, environment: dict[str, str]) -> Iterator[Path]:
+    """The log of a worker that is ahead; beat has the right time."""
+    commands = {
+        "worker": (
+            ["worker", "-P", "threads", "-c", "2", "-Q", "phlare.general,phlare.blocks"],
+            wrong_clock(tmp_path, AHEAD_SECONDS),
+        ),
+        "beat": (["beat", "--pidfile="], {}),
+    }
+    started = []
+    for role, (command, more) in commands.items():
+        with (tmp_path / f"{role}.log").open("wb") as said:
+            started.append(
+                subprocess.Popen(
+                    [sys.executable, "-m", "celery", "-A", "phlareweb", *command],
+                    cwd=ROOT,
+                    env={**environment, "PHLARE_ROLE": role, **more},
+                    stdin=subprocess.DEVNULL,
+                    stdout=said,
+                    stderr=said,
+                    start_new_session=True,
+                )
+            )
+    yield tmp_path / "worker.log"
+    for process in started:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def retained_seconds(folder: str) -> float:
+    """Return when the last round of retention went through, by the worker's clock."""
+    registry = CollectorRegistry()
+    MultiProcessCollector(registry, path=folder)
+    return registry.get_sample_value("phlare_retention_last_success_timestamp_seconds") or 0.0
+
+
+def test_every_round_is_run_and_the_difference_is_told(log: Path, environment: dict[str, str], server: Server) -> None:
+    client = server.client()
+    eventually(lambda: client.exists(TICK_KEY) == 1, "a tick is run", 90)
+    first = int(client.get(TICK_KEY))
+    eventually(lambda: int(client.get(TICK_KEY)) > first, "and the next one")
+    folder = environment["PROMETHEUS_MULTIPROC_DIR"]
+    eventually(lambda: retained_seconds(folder) > 0, "a round of retention is run")
+    first_round = retained_seconds(folder)
+    eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
+    assert f"{AHEAD_SECONDS} s ahead of that of Redis" in log.read_text()
+    told = look_at_rounds(client, TICK_TTL_SECONDS, patience_seconds=60)
+    assert f"the worker's clock is {AHEAD_SECONDS} s ahead of that of Redis" in told

@@ -1,0 +1,67 @@
+"""Messages go to the address as JSON, and whoever sends them learns what became of them."""
+
+from __future__ import annotations
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from ingest.adapters.alerting import webhook
+from ingest.adapters.alerting.webhook import DeliveryResult, post
+from ingest.text.urls import parse_address
+from tests.support.clients.scripted_server import Answer as Scripted
+from tests.support.clients.scripted_server import serving
+from tests.support.cluster.cluster import free_port
+
+
+@pytest.mark.parametrize(
+    ("status", "problem", "advice"),
+    [
+        (200, "", ""),
+        (204, "", ""),
+        (302, "another URL", "not followed"),
+        (401, "credentials", "user and password"),
+        (404, "no endpoint at this path", "path"),
+        (422, "rejects the message", "gives the reason"),
+        (503, "failed", "retried"),
+    ],
+)
+def test_a_message_arrived_when_the_other_side_says_so(status: int, problem: str, advice: str) -> None:
+    with serving(Scripted(status, "no /T0001x", (("Location", "/elsewhere"),))) as chat:
+        address = parse_address(f"{chat.url}/T0001x")
+        answer = post(address, "/alerts", {"text": "é"}, {"X-Scope-OrgID": "a"})
+    ((path, headers, body),) = chat.requests
+    assert (path, headers["X-Scope-OrgID"], json.loads(body)) == ("/T0001x/alerts", "a", {"text": "é"})
+    assert answer.status == status
+    assert bool(answer.problem) is bool(problem)
+    assert problem in answer.problem
+    assert advice in answer.advice
+    assert answer.said in ('"no /(hidden)"', "")
+
+
+def test_without_anybody_there_the_system_says_why() -> None:
+    answer = post(parse_address(f"http://127.0.0.1:{free_port()}/secret7"), "", {}, {})
+    assert answer.problem == "The receiver cannot be reached: Connection refused."
+
+
+def test_a_server_that_never_answers_is_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(webhook, "_READ_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        answer = post(parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}"), "", {}, {})
+    assert answer == DeliveryResult(problem="The receiver did not respond in time.", advice=webhook._AWAY)
+
+
+def test_an_answer_without_an_end_is_one() -> None:
+    def begin(server: socket.socket) -> socket.socket:
+        connection, _ = server.accept()
+        connection.recv(65_536)
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\nok")
+        return connection
+
+    with socket.create_server(("127.0.0.1", 0)) as endless, ThreadPoolExecutor(1) as pool:
+        begun = pool.submit(begin, endless)
+        answer = post(parse_address(f"http://127.0.0.1:{endless.getsockname()[1]}"), "", {}, {})
+        begun.result().close()
+    assert answer == DeliveryResult(200, "ok")

@@ -1,0 +1,58 @@
+"""Who is blamed when there is no periodic round, and from when on."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.adapters.cluster.ingester_status import PeriodicWork, StatusSnapshot, parsed, word_of
+from ingest.administration.facts import IngesterReport, Service
+
+TTL_SECONDS, PATIENCE_SECONDS = 3600, 60
+NOW_MS = 10_000_000
+
+
+def heard(age_seconds: float | None, waiting: int = 0) -> StatusSnapshot:
+    """Return what is heard when the last round was so long ago; None: there is no word of one."""
+    return StatusSnapshot({}, None if age_seconds is None else round(1000 * (TTL_SECONDS - age_seconds)), waiting)
+
+
+@pytest.mark.parametrize(
+    ("found", "away"),
+    [
+        (heard(60), {}),
+        (heard(61), {Service.BEAT: NOW_MS - 61_000}),
+        (heard(61, waiting=4), {Service.WORKER: NOW_MS - 61_000}),
+        (heard(None), {}),
+    ],
+)
+def test_what_waits_tells_whose_part_is_missing(found: StatusSnapshot, away: dict[Service, int]) -> None:
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS, listens_anew=False)
+    assert work.away(found, NOW_MS) == away
+
+
+def test_patience_begins_with_the_process_and_again_after_redis_was_away() -> None:
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS)
+    for second in range(0, 64, 2):
+        away = work.away(heard(None), NOW_MS + 1000 * second)
+        assert bool(away) == (second > PATIENCE_SECONDS)
+    assert away == {Service.BEAT: NOW_MS}
+    later_ms = NOW_MS + 300_000
+    assert work.away(heard(280), later_ms) == {}
+    assert work.away(heard(282), later_ms + 2000) == {}
+
+
+@pytest.mark.parametrize(
+    ("said", "word"),
+    [
+        (None, IngesterReport()),
+        (b"[]", IngesterReport()),
+        (b'{"phase": "starting"}', IngesterReport(is_starting=True)),
+        (b'{"phase": "serving", "read_only_reason": "Full."}', IngesterReport(refusal="Full.")),
+        (
+            b'{"read_only_reason": "Full.", "read_only_since_ms": 7}',
+            IngesterReport(refusal="Full.", refuses_since_ms=7),
+        ),
+    ],
+)
+def test_ingesters_of_every_version_are_understood(said: bytes | None, word: IngesterReport) -> None:
+    assert word_of(parsed(said)) == word

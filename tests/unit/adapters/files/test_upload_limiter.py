@@ -1,0 +1,48 @@
+"""Large bodies are received a few at a time."""
+
+from __future__ import annotations
+
+import threading
+
+from ingest.adapters.files.upload_limiter import InflightUploadLimiter
+from tests.support.cluster.cluster import wait_for
+
+
+def test_a_body_waits_until_there_is_room() -> None:
+    room = InflightUploadLimiter(100, 10, 20.0)
+    received: list[bool] = []
+
+    def receive() -> None:
+        with room.take(60) as has_room:
+            received.append(has_room)
+
+    with room.take(60) as first:
+        assert first
+        waiting = threading.Thread(target=receive)
+        waiting.start()
+        wait_for(lambda: room._requests == 2, 10, "the second waits")
+        with room.take(40) as small:
+            assert small, "what fits does not wait for what does not"
+        assert received == []
+    waiting.join()
+    assert received == [True]
+
+
+def test_there_is_none_after_the_time() -> None:
+    room = InflightUploadLimiter(100, 10, 0.0)
+    with room.take(60), room.take(60) as second:
+        assert not second
+    with room.take(60) as third:
+        assert third
+
+
+def test_what_is_larger_than_all_room_gets_all_of_it() -> None:
+    room = InflightUploadLimiter(100, 10, 0.0)
+    with room.take(1000) as large, room.take(1) as small:
+        assert (large, small) == (True, False)
+
+
+def test_only_so_many_wait() -> None:
+    room = InflightUploadLimiter(100, 1, 60.0)
+    with room.take(1), room.take(1) as second:
+        assert not second

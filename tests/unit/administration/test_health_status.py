@@ -1,0 +1,246 @@
+"""The verdict of health, for each fault: what can be done, since when, why, and what to do."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from ingest.administration.facts import HealthFacts, IngesterReport, RedisFault, RedisFaultKind, Service, Shards
+from ingest.administration.health_status import HealthState, judge, judge_without
+from ring.core.availability import Coverage
+from ring.core.hashring import Snapshot
+from ring.core.replication import RingRejection
+from ring.core.states import WRITE
+from ring.core.tenant_shards import write_shard
+from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, spaced
+
+ALL, SOME, NONE = Coverage.ALL, Coverage.SOME, Coverage.NONE
+SILENCE_MS = 15_000
+DISK = IngesterReport(
+    refusal="/srv has 400 MiB free, less than the 512 MiB that must stay free.", refuses_since_ms=NOW_MS - 5_000
+)
+
+
+def facts(ring: Snapshot | None = None, **more: object) -> HealthFacts:
+    """Return the facts of a ring, three ingesters in three zones unless told otherwise."""
+    return HealthFacts(three() if ring is None else ring, NOW_MS, SILENCE_MS, **more)  # type: ignore[arg-type]
+
+
+def three(states: str = "AAA", read_only: Sequence[int] = ()) -> Snapshot:
+    """Return a ring with an ingester in each of three zones. S is one that has been silent for long."""
+    members = spaced(states, "abc")
+    return snapshot(
+        [
+            replace(one, read_only=True, read_only_updated_ms=NOW_MS - 60_000 + 10_000 * number)
+            if number in read_only
+            else one
+            for number, one in enumerate(members)
+        ],
+        zones=True,
+    )
+
+
+def on(*redises: str, zones: bool = True, copies: int = 3) -> Snapshot:
+    """Return a ring of ingesters in the zones a, b, c in turn, whose queues lie on these Redis."""
+    members = spaced("A" * len(redises), ("abc" * len(redises))[: len(redises)])
+    placed = [replace(one, queue_redis=name) for one, name in zip(members, redises, strict=True)]
+    return snapshot(placed, copies, zones=zones)
+
+
+AWAY, FULL, UNKNOWN = (
+    RedisFault(RedisFaultKind.AWAY, NOW_MS - 7_000),
+    RedisFault(RedisFaultKind.FULL),
+    RedisFault(RedisFaultKind.UNKNOWN),
+)
+CUT_OFF = IngesterReport(queue_problem="Its queue on Redis x cannot be read: wrong password")
+
+#: Facts, what can be done, and words that have to be told.
+FAULTS = {
+    "all is well": (facts(), HealthState.OK, ALL, ALL, []),
+    "two are read-only": (
+        facts(three(read_only=(0, 1))), HealthState.DOWN, NONE, ALL,
+        ["i0, i1 are read-only.", "`manage.py ring read-only i0 --off`"],
+    ),
+    "one stopped, one read-only": (
+        facts(three("SAA", read_only=(1,))), HealthState.DOWN, NONE, ALL,
+        ["i0 has sent no heartbeat for over 15 s. Start i0 again", "i1 is read-only."],
+    ),
+    "one is read-only": (facts(three(read_only=(1,))), HealthState.DEGRADED, ALL, ALL, ["i1 is read-only"]),
+    "no disk has room": (
+        facts(words=dict.fromkeys(("i0", "i1", "i2"), DISK)), HealthState.DOWN, NONE, ALL,
+        ["i0, i1, i2 store no pushes. /srv has 400 MiB free, less", "PHLARE_MIN_FREE_DISK_BYTES"],
+    ),
+    "one disk has no room": (facts(words={"i1": DISK}), HealthState.DEGRADED, ALL, ALL, ["i1 stores no pushes."]),
+    "one zone is gone": (facts(three("SAA")), HealthState.DEGRADED, ALL, ALL, ["i0 has sent no heartbeat"]),
+    "two zones are gone": (facts(three("SSA")), HealthState.DOWN, NONE, SOME, ["i0, i1 have sent no heartbeat"]),
+    "all are gone": (facts(three("SSS")), HealthState.DOWN, NONE, NONE, ["i0, i1, i2 have sent no heartbeat"]),
+    "no bucket": (facts(away={Service.BUCKET: 5}), HealthState.DEGRADED, ALL, SOME, ["The bucket cannot", "/status"]),
+    "no database": (
+        facts(away={Service.DATABASE: 5}), HealthState.DOWN, ALL, NONE, ["The database does not", "PHLARE_DATABASE_URL"]
+    ),
+    "no Redis": (facts(away={Service.REDIS: 5}), HealthState.DOWN, NONE, NONE, ["Redis does not", "PHLARE_REDIS_URL"]),
+    "a full Redis": (facts(is_redis_full=True), HealthState.DOWN, NONE, ALL, ["nearly full", "manage.py queues"]),
+    "a Redis for each zone": (facts(on("x", "y", "z")), HealthState.OK, ALL, ALL, []),
+    "two Redis for each zone": (facts(on("u", "v", "w", "x", "y", "z")), HealthState.OK, ALL, ALL, []),
+    "two zones on the main Redis": (facts(on("x", "main", "main")), HealthState.OK, ALL, ALL, []),
+    "two zones on another Redis": (
+        facts(on("x", "x", "y")), HealthState.DEGRADED, ALL, ALL,
+        ["Pushes fail if Redis x is lost: it has the queues of a, b. Give each zone"],
+    ),
+    "two ingesters without zones on one Redis": (
+        facts(on("x", "y", "z", "x", zones=False)), HealthState.DEGRADED, ALL, ALL, ["x is lost: it has the queues of i0, i3"]
+    ),
+    "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
+    "the Redis of one zone is away": (
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        ["Redis x does not respond, so no pushes reach i0. Start it", "PHLARE_QUEUE_REDIS_URLS"],
+    ),
+    "the Redis of two zones is away": (
+        facts(on("x", "x", "y"), redis_faults={"x": AWAY}), HealthState.DOWN, NONE, ALL, ["no pushes reach i0, i1."]
+    ),
+    "a Redis is away, and an ingester on another": (
+        facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i1": DISK}), HealthState.DOWN, NONE, ALL,
+        ["no pushes reach i0.", "i1 stores no pushes"],
+    ),
+    "one Redis of several is full": (
+        facts(on("main", "y", "z"), redis_faults={"main": FULL}), HealthState.DEGRADED, ALL, ALL,
+        ["Redis main is nearly full, so no pushes reach i0."],
+    ),
+    "the main Redis is away, the queues are not": (
+        facts(on("x", "y", "main"), away={Service.REDIS: 5}), HealthState.DOWN, ALL, NONE, ["Redis does not respond"]
+    ),
+    "this process knows the main Redis only": (
+        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN)), HealthState.DEGRADED, ALL, ALL,
+        ["does not know Redis x, so its pushes for i0 go through the main one. Restart it with x in"],
+    ),
+    "and that is away": (
+        facts(on("x", "y", "z"), redis_faults=dict.fromkeys("xyz", UNKNOWN), away={Service.REDIS: 5}),
+        HealthState.DOWN, NONE, NONE, ["Redis does not respond"],
+    ),
+    "an ingester cannot read its Redis": (
+        facts(on("x", "y", "z"), words={"i0": CUT_OFF}), HealthState.DEGRADED, ALL, ALL,
+        ["i0 gets no pushes. i0: Its queue on Redis x cannot be read: wrong password"],
+    ),
+    "no worker": (facts(away={Service.WORKER: 5}), HealthState.DEGRADED, ALL, SOME, ["No worker"]),
+    "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
+    "two are too slow": (
+        facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL, ["i0, i2 are too slow"]
+    ),
+    "nobody joined": (facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"]),
+    "one of three joined": (
+        facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 copies are needed"]
+    ),
+    "one is enough": (facts(snapshot(spaced("A"), 1)), HealthState.OK, ALL, ALL, []),
+    "nobody joined yet": (facts(snapshot([]), is_young=True), HealthState.STARTING, NONE, NONE, ["No ingester"]),
+    "all start after a crash": (facts(three("SSS"), is_young=True), HealthState.STARTING, NONE, NONE, ["no heartbeat"]),
+    "two replay their logs": (
+        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))), HealthState.STARTING, NONE, SOME,
+        ["i0, i1 are starting and replay"],
+    ),
+    "two are joining": (facts(three("JPA")), HealthState.STARTING, NONE, ALL, ["i0, i1 are joining"]),
+    "read-only is no start": (facts(three(read_only=(0, 1)), is_young=True), HealthState.DOWN, NONE, ALL, ["read-only"]),
+    "kernels are loaded": (facts(unprepared=("Loading.",), is_young=True), HealthState.STARTING, NONE, NONE, ["Loading."]),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("given", "state", "pushes", "queries", "words"), FAULTS.values(), ids=FAULTS)
+def test_each_fault_is_told_with_what_to_do(
+    given: HealthFacts, state: HealthState, pushes: Coverage, queries: Coverage, words: list[str]
+) -> None:
+    found = judge(given)
+    assert (found.state, found.pushes, found.queries) == (state, pushes, queries), found
+    assert bool(found.causes) == bool(words)
+    for part in words:
+        assert part in " ".join(found.lines[1:])
+    assert all(cause.advice for cause in found.causes)
+    assert json.loads(json.dumps(found.as_json()))["lines"] == list(found.lines)
+
+
+def test_a_lost_redis_is_one_cause_since_it_was_lost() -> None:
+    found = judge(facts(on("x", "y", "z"), redis_faults={"x": AWAY}, words={"i0": CUT_OFF}))
+    assert ([cause.kind for cause in found.causes], found.since_ms) == (["redis-away"], AWAY.since_ms)
+
+
+def takers(ring: Snapshot, tenant: str, size: int, refusing: frozenset[str]) -> list[bool]:
+    """Return for some series of a tenant whether a push would find a quorum, as a distributor would see it."""
+    keys = np.random.default_rng(len(tenant)).integers(0, 2**32, 200).astype(np.uint32)
+    sets = write_shard(ring, tenant, size).replica_sets(keys, WRITE, NOW_MS)
+    return [
+        not isinstance(found, RingRejection) and len(set(found.ids) - refusing) >= found.min_success for found in sets
+    ]
+
+
+@pytest.mark.parametrize("zones", ["abc", ""])
+@pytest.mark.parametrize("seed", range(12))
+def test_it_never_promises_more_than_a_push_finds(seed: int, zones: str) -> None:
+    rng = np.random.default_rng(seed)
+    members = random_ring(9, zones or ("",), tokens=16, seed=seed, states="AAAAAAAALJS")
+    members = [replace(one, read_only=bool(rng.random() < 0.15)) for one in members]
+    ring = snapshot(members, zones=bool(zones))
+    refusing = frozenset(one.id for one in members if rng.random() < 0.15)
+    found = judge(facts(ring, words=dict.fromkeys(refusing, DISK), shards=Shards(has_others=True)))
+    tenants = [takers(ring, f"team-{number}", 3, refusing) for number in range(40)]
+    pushes = [outcome for of_tenant in (*tenants, takers(ring, "whole", 0, refusing)) for outcome in of_tenant]
+    assert found.pushes is not ALL or all(pushes)
+    assert found.pushes is not NONE or not any(pushes)
+
+
+def test_the_part_that_is_rejected_is_told() -> None:
+    ring = snapshot(random_ring(9, "abc", tokens=64, states="A"), zones=True)
+    found = judge(facts(ring, words={"i000": DISK, "i001": DISK}))
+    rejected = 1 - np.mean(takers(ring, "any", 0, frozenset({"i000", "i001"})))
+    assert found.pushes is SOME
+    assert float(found.summary.split()[2]) == pytest.approx(100 * rejected, abs=8)
+
+
+@pytest.mark.parametrize(
+    ("given", "since_ms"),
+    [
+        pytest.param(facts(), None, id="all is well"),
+        pytest.param(
+            facts(three(read_only=(0, 1, 2))), NOW_MS - 50_000, id="since the second of three became read-only"
+        ),
+        pytest.param(
+            facts(three(read_only=(0,)), words={"i1": DISK}), NOW_MS - 5_000, id="since a disk was full as well"
+        ),
+        pytest.param(facts(away={Service.DATABASE: 5, Service.BUCKET: 3}), 5, id="the worse of two services"),
+        pytest.param(facts(snapshot(spaced("A"))), None, id="nobody knows"),
+        pytest.param(facts(three("SAA")), NOW_MS - 120_000 + SILENCE_MS + 1, id="since its silence was noticed"),
+    ],
+)
+def test_since_when_is_known_without_having_watched(given: HealthFacts, since_ms: int | None) -> None:
+    assert judge(given).since_ms == since_ms
+
+
+def test_what_an_action_would_refuse_is_known_before() -> None:
+    now = facts(three(read_only=(0,)))
+    assert judge(now).pushes is ALL
+    for then in (judge_without(now, read_only=("i1",)), judge_without(now, stopped=("i1",))):
+        assert (then.state, then.pushes, then.queries) == (HealthState.DOWN, NONE, ALL)
+    assert judge_without(facts(), read_only=("i1",)).pushes is ALL
+
+
+def test_sizes_and_ages_are_no_news_and_ingesters_are() -> None:
+    def key(name: str, free: str) -> object:
+        return judge(facts(words={name: IngesterReport(refusal=f"{free} free.")})).news
+
+    assert key("i1", "400 MiB") == key("i1", "399 MiB")
+    assert key("i1", "400 MiB") != key("i2", "400 MiB")
+
+
+def test_a_large_ring_is_told_in_few_words() -> None:
+    members = [instance(f"i{number:02d}", (number * 1000,), "S", "abc"[number % 3]) for number in range(30)]
+    silent = judge(facts(snapshot(members, zones=True)))
+    assert "i00, i01, i02, i03, i04 and 25 more have sent no heartbeat" in silent.lines[1]
+    full = judge(
+        facts(
+            snapshot([replace(one, heartbeat_ms=NOW_MS) for one in members], zones=True),
+            words={one.id: DISK for one in members},
+        )
+    )
+    assert "i00, i01, i02, i03, i04 and 25 more store no pushes." in full.lines[1]
+    assert full.lines[1].count("400 MiB free") == 5

@@ -1,0 +1,65 @@
+"""The state of the server, alerts and refused pushes become sentences in the words that others have for them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ingest.administration.facts import HealthFacts, IngesterReport
+from ingest.administration.health_status import judge
+from ingest.attention.current import of_alerts, of_inbox, of_server
+from ingest.inbox.types import HourCount, PushStatus, Row
+from ingest.rules.alerts import Alert, AlertState
+from ingest.rules.templates import Piece
+from tests.support.ring.rings import NOW_MS, snapshot, spaced
+
+MINUTE_MS = 60_000
+
+
+def test_a_full_disk_comes_with_what_to_do() -> None:
+    words = {"i1": IngesterReport(refusal="/srv has 400 MiB free.", refuses_since_ms=NOW_MS - 5_000)}
+    verdict = judge(HealthFacts(snapshot(spaced("AAA", "abc"), zones=True), NOW_MS, 15_000, words))
+    (found,) = of_server(verdict)
+    assert "i1 stores no pushes. /srv has 400 MiB free." in found.text
+    assert "Free space on that disk" in found.advice
+    assert found.since_ms == verdict.since_ms
+
+
+def test_alerts_that_fire_lead_to_the_profiles_of_their_service() -> None:
+    labels = (("alertname", "Slow"), ("service_name", "shop"))
+    firing = Alert(labels, (), 0.4, 1000, AlertState.FIRING, 2000, summary=(Piece("tax takes 40 %", True),))
+    pending = Alert((("alertname", "Other"),), (), 1.0, 1000)
+    (found,) = of_alerts([pending, firing], "", {})
+    assert (found.text, found.since_ms) == ("Slow fires: tax takes 40 %", 2000)
+    assert found.path.startswith("/explore?query=%7Bservice_name%3D%22shop")
+
+
+def row(verdict: PushStatus, count: int, at_ms: int = NOW_MS, **more: Any) -> Row:
+    document = {
+        "verdict": verdict,
+        "at_ms": at_ms,
+        "service_name": "shop",
+        "client": "curl",
+        "reason": "",
+        "message": "",
+    }
+    return Row(1, count, at_ms - MINUTE_MS, {**document, "suspects": [], "dropped": {}, **more})
+
+
+REFUSED = {"reason": "malformed_profile", "message": 'not a profile; the series is {a="b"}.'}
+
+
+def test_a_refused_sender_is_told_in_the_words_that_it_got() -> None:
+    hours = [HourCount(NOW_MS // 3_600_000 * 3_600_000, PushStatus.REJECTED, "malformed_profile", 3, 0)]
+    (found,) = of_inbox([row(PushStatus.REJECTED, 3, **REFUSED), row(PushStatus.ACCEPTED, 9)], hours, NOW_MS)
+    assert found.text == "Profiles of shop are rejected: not a profile"
+    assert found.path == "/inbox?show=rejected&service_name=shop"
+    assert found.chart is not None
+    assert found.chart.values[-2:] == (0.0, 3.0)
+
+
+def test_a_few_refusals_among_many_and_those_of_this_morning_are_no_news() -> None:
+    few = [row(PushStatus.REJECTED, 1, **REFUSED), row(PushStatus.ACCEPTED, 1000)]
+    old = [row(PushStatus.REJECTED, 50, NOW_MS - 90 * MINUTE_MS, **REFUSED)]
+    ours = [row(PushStatus.FAILED, 50, reason="unknown")]
+    mended = [row(PushStatus.REJECTED, 50, NOW_MS - 11 * MINUTE_MS, **REFUSED), row(PushStatus.ACCEPTED, 9)]
+    assert [list(of_inbox(rows, [], NOW_MS)) for rows in (few, old, ours, mended)] == [[]] * 4

@@ -1,0 +1,98 @@
+"""Reading what a server answered: its types, its times, its call tree."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+import pytest
+
+from ingest.cli.query import QueryOptions, call_tree, earlier
+
+CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
+HEAP = [f"memory:{kind}:space:bytes" for kind in ("alloc_space:bytes", "inuse_space:bytes")]
+
+
+class Served:
+    """A server that knows the profile types of a few selectors."""
+
+    def __init__(self, **types: list[str]) -> None:
+        self.types = types
+
+    def get(self, path: str, parameters: list[tuple[str, str]]) -> dict[str, Any]:
+        assert path == "/api/v1/series"
+        found = next((types for name, types in self.types.items() if f'"{name}"' in dict(parameters)["query"]), [])
+        return {"series": [{"__profile_type__": one} for one in found]}
+
+
+def chosen_type(selector: str, served: Served) -> str:
+    return dict(QueryOptions(selector, "", "now-1h", "now").parameters(served))["profile_type"]  # type: ignore[arg-type]
+
+
+def test_the_type_is_that_of_the_selected_series() -> None:
+    served = Served(cart=HEAP[:1], web=[CPU, *HEAP])
+    assert chosen_type('{service_name="cart"}', served) == HEAP[0]
+    assert chosen_type('{service_name="web"}', served) == CPU
+
+
+def test_several_types_are_named() -> None:
+    with pytest.raises(click.UsageError, match=r"alloc_space.*inuse_space"):
+        chosen_type('{service_name="cart"}', Served(cart=HEAP))
+
+
+@pytest.mark.parametrize(
+    ("selector", "says"),
+    [("shop", r'\{service_name="shop"\}'), ("{}", "no data"), ('{service_name="nobody"}', "No profile matches")],
+)
+def test_what_matches_nothing_is_told(selector: str, says: str) -> None:
+    with pytest.raises(click.ClickException, match=says):
+        chosen_type(selector, Served(cart=HEAP))
+
+
+@pytest.mark.parametrize(
+    ("moment", "by", "expected"),
+    [
+        ("now", "1h", "now-1h"),
+        ("now-1h", "1d", "now-25h"),
+        ("now-90s", "30m", "now-1890s"),
+        ("1700000000000", "10s", "1699999990000"),
+        ("2h ago", "1h30m", "now-210m"),
+        ("2026-01-31 08:00", "1 day", "1769760000000"),
+    ],
+)
+def test_so_much_earlier(moment: str, by: str, expected: str):
+    assert earlier(moment, by) == expected
+
+
+@pytest.mark.parametrize(("moment", "by"), [("yesterday", "1h"), ("now-x", "1h"), ("now-1h", "h")])
+def test_what_is_no_moment_or_duration_is_refused(moment: str, by: str):
+    with pytest.raises(click.UsageError, match="write"):
+        earlier(moment, by)
+
+
+GRAPH: dict[str, Any] = {
+    "unit": "count",
+    "names": ["total", "main", "run", "idle"],
+    "total": 100,
+    "levels": [[0, 100, 0, 0], [0, 100, 10, 1], [10, 89, 89, 2, 0, 1, 1, 3]],
+}
+
+
+def test_each_node_is_a_line_under_its_parent():
+    assert call_tree(GRAPH, depth=10, least=0.0) == [
+        "       100  100.0 %  total",
+        "       100  100.0 %    main",
+        "        89   89.0 %      run",
+        "         1    1.0 %      idle",
+    ]
+
+
+def test_what_is_small_or_deep_is_left_out():
+    assert [line.split()[-1] for line in call_tree(GRAPH, depth=10, least=0.05)] == ["total", "main", "run"]
+    assert [line.split()[-1] for line in call_tree(GRAPH, depth=1, least=0.0)] == ["total", "main"]
+
+
+def test_a_graph_without_values_is_its_root():
+    empty = {"unit": "count", "names": ["total"], "total": 0, "levels": [[0, 0, 0, 0]]}
+
+    assert call_tree(empty, depth=10, least=0.0) == ["         0        -  total"]

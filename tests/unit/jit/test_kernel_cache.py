@@ -1,0 +1,104 @@
+"""Which kernels have to be compiled: those whose own code changed, or code they take from elsewhere."""
+
+from __future__ import annotations
+
+import ast
+import shutil
+from pathlib import Path
+
+import pytest
+
+from ingest.jit import kernel_cache
+from tests.support.statements import statements
+
+ROOT = Path(__file__).resolve().parents[3]
+MODULE = "ingest.sums_kernels"
+
+
+def parsed_imports(file: Path) -> set[Path]:
+    """What Python's own parser says of the project files that a file imports."""
+    names: list[str] = []
+    for node in statements(ast.parse(file.read_bytes())):
+        if isinstance(node, ast.Import):
+            names += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            assert not node.level, f"{file} imports relatively, which the cache does not see"
+            names += [str(node.module), *(f"{node.module}.{alias.name}" for alias in node.names)]
+    files = (ROOT.joinpath(*name.split(".")).with_suffix(".py") for name in names)
+    return {path for path in files if path.is_file() and path.relative_to(ROOT).parts[0] in ("ingest", "ring")}
+
+
+def test_the_imports_of_every_file_are_seen():
+    files = [file for package in ("ingest", "ring") for file in (ROOT / package).rglob("*.py")]
+    assert len(files) > 100
+    missed = {str(file): parsed_imports(file) - kernel_cache.imported_files(file) for file in files}
+    assert {name: paths for name, paths in missed.items() if paths} == {}
+
+
+def test_a_module_is_compiled_after_those_that_it_calls():
+    direct, wire, varint = (f"ingest.profiles.{name}_kernels" for name in ("direct", "pprof.wire", "pprof.varint"))
+    assert kernel_cache.needs([direct, wire, varint]) == {
+        direct: {wire, varint},
+        wire: {varint},
+        varint: set(),
+    }
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """A project with a kernel that takes a constant from another file, and a file it has nothing to do with."""
+    sources = tmp_path / "project"
+    (sources / "ingest").mkdir(parents=True)
+    (sources / "ingest/sums_kernels.py").write_text("from ingest.limits import (\n    MOST,  # (of all)\n)\n")
+    (sources / "ingest/limits.py").write_text("MOST = 3\n")
+    (sources / "ingest/pages.py").write_text("")
+    monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path / "cache"))
+    use(monkeypatch, sources)
+    yield sources
+    forget()
+
+
+def use(monkeypatch, sources: Path) -> None:
+    """Look at other sources, as a new process does."""
+    monkeypatch.setattr(kernel_cache, "_ROOT", sources)
+    forget()
+
+
+def forget() -> None:
+    for name in ("root", "content_key", "imported_files", "_source", "_target"):
+        getattr(kernel_cache, name).cache_clear()
+
+
+def test_what_was_compiled_is_not_missing_for_another_checkout_either(project, monkeypatch):
+    assert kernel_cache.missing([MODULE]) == [MODULE]
+    kernel_cache.mark_compiled(MODULE)
+    assert kernel_cache.missing([MODULE]) == []
+    use(monkeypatch, shutil.copytree(project, project.with_name("another")))
+    assert kernel_cache.missing([MODULE]) == []
+
+
+@pytest.mark.parametrize(
+    ("changed", "missing"),
+    [
+        pytest.param("sums_kernels.py", [MODULE], id="the kernel's file"),
+        pytest.param("limits.py", [MODULE], id="a file it imports"),
+        pytest.param("pages.py", [], id="another file"),
+    ],
+)
+def test_only_what_a_kernel_depends_on_makes_it_stale(project, changed, missing):
+    kernel_cache.mark_compiled(MODULE)
+    with (project / "ingest" / changed).open("a") as file:
+        file.write("MORE = 1\n")
+    forget()
+    assert kernel_cache.missing([MODULE]) == missing
+
+
+def test_another_processor_or_cache_folder_has_its_own(project, monkeypatch):
+    kernel_cache.mark_compiled(MODULE)
+    monkeypatch.setenv("NUMBA_CPU_NAME", "generic")
+    forget()
+    assert kernel_cache.missing([MODULE]) == [MODULE]
+    monkeypatch.delenv("NUMBA_CPU_NAME")
+    monkeypatch.setenv("NUMBA_CACHE_DIR", str(project / "elsewhere"))
+    forget()
+    assert kernel_cache.missing([MODULE]) == [MODULE]

@@ -1,0 +1,111 @@
+"""Native histograms of remote write are read as they were sent, or refused one by one; remote read writes them."""
+
+from __future__ import annotations
+
+import random
+
+import numpy as np
+import pytest
+
+from ingest.metrics.remote_read import written_series
+from ingest.metrics.remote_write import read_version_1, read_version_2
+from ingest.metrics.sent_histograms import MAX_BUCKETS
+from ingest.metrics.sent_samples import SentSamples
+from ingest.profiles.reasons import Rejection
+from tests.support.promql.histograms import Histogram, listed, table_of
+from tests.support.writing.native_histograms import message, real, side, whole, zigzag
+from tests.support.writing.remote_write import Request2, field, series
+
+SENT = [
+    Histogram.parse(text)
+    for text in (
+        "{{}}",
+        "{{schema:3 count:21 sum:-2.5 z_bucket:2 z_bucket_w:0.001 offset:-7 buckets:[5 0 0 1 9] n_buckets:[3 0 1]}}",
+        "{{schema:-4 count:1 sum:1 offset:60 buckets:[1] counter_reset_hint:gauge}}",
+        "{{schema:-53 count:7 sum:9 custom_values:[-1 0.5 10] buckets:[2 0 0 5] counter_reset_hint:reset}}",
+        "{{schema:-53 count:3 sum:9 buckets:[3]}}",
+    )
+]
+
+
+def read(*messages: bytes) -> SentSamples:
+    found = read_version_1(series({"__name__": "h"}, [], b"".join(field(4, one) for one in messages)))
+    assert isinstance(found, SentSamples)
+    return found
+
+
+def histograms(found: SentSamples | Rejection) -> list[Histogram]:
+    assert isinstance(found, SentSamples)
+    assert found.histograms is not None
+    return listed(found.histograms.values)
+
+
+@pytest.mark.parametrize("is_float", [False, True])
+def test_both_versions_have_what_was_sent_beside_their_floats(is_float: bool) -> None:
+    messages = [message(one, 10 + number, is_float=is_float) for number, one in enumerate(SENT)]
+    first = series({"__name__": "up"}, [(1, 1.0)]) + series({"a": "b"}, [], b"".join(field(4, one) for one in messages))
+    second = Request2().add({"__name__": "up"}, [(1, 1.0)])
+    second.add({"a": "b"}, [], more=b"".join(field(3, one) for one in messages))
+    for found in (read_version_1(first), read_version_2(second.encoded())):
+        assert isinstance(found, SentSamples)
+        assert found.histograms is not None
+        assert (found.offsets.tolist(), found.histograms.offsets.tolist()) == ([0, 1, 1], [0, 0, 5])
+        assert (found.histograms.times_ms.tolist(), histograms(found), found.refused) == ([*range(10, 15)], SENT, [])
+
+
+def test_buckets_finer_than_promql_knows_are_merged_and_a_promise_of_no_reset_is_not_kept() -> None:
+    sent = message("{{schema:10 count:15 offset:3 buckets:[1 2 4] n_buckets:[8]}}", 1) + whole(14, 2)
+    assert histograms(read(sent)) == [Histogram.parse("{{schema:8 count:15 offset:1 buckets:[3 4] n_buckets:[8]}}")]
+
+
+@pytest.mark.parametrize(
+    ("bad", "why"),
+    [
+        (message("{{schema:-5}}", 1), "a schema below"),
+        (message("{{count:1 buckets:[1]}}", 1) + field(11, whole(2, 2**32 - 1)), "spans that do not fit"),
+        (whole(1, 2) + side(11, {5: 1}, is_float=False) + side(11, {-3: 0}, is_float=False), "spans that do not fit"),
+        (whole(1, 1) + side(11, {5: 1}, is_float=True), "spans that do not fit"),
+        (message("{{count:1 buckets:[2 -1]}}", 1), "a negative count"),
+        (message("{{z_bucket_w:NaN}}", 1), "a zero threshold"),
+        (whole(1, 1) + side(11, dict.fromkeys(range(MAX_BUCKETS + 1), 1), is_float=False), "more than 16384 buckets"),
+        (message("{{schema:-53 custom_values:[2 1]}}", 1), "custom bounds that do not ascend"),
+        (message("{{schema:-53 z_bucket_w:1}}", 1), "both custom and exponential"),
+        (message("{{}}", 1) + real(16, 1), "both custom and exponential"),
+        (whole(1, 1) + whole(4, zigzag(-53)) + side(11, {1: 1}, is_float=False), "a bucket beyond its bounds"),
+        (whole(1, 1) + side(8, {2**30: 1}, is_float=False), "a bucket beyond its bounds"),
+        (message("{{count:3 buckets:[1 1]}}", 1), "a count other than"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_one_that_is_wrong_is_refused_with_the_reason_and_costs_the_others_nothing(bad: bytes, why: str) -> None:
+    found = read(message(SENT[1], 1), bad, message(SENT[3], 2))
+    [(rejection, count)] = found.refused
+    assert (why in rejection.message, count, histograms(found)) == (True, 1, [SENT[1], SENT[3]])
+
+
+def test_observations_that_were_no_numbers_are_in_the_count_alone() -> None:
+    assert read(message("{{count:3 sum:NaN buckets:[1 1]}}", 1)).refused == []
+
+
+def test_a_changed_byte_is_read_or_refused_and_what_is_read_is_in_order() -> None:
+    chance = random.Random(1)
+    good = series({"a": "b"}, [], b"".join(field(4, message(one, 1, is_float=one.zero > 0)) for one in SENT))
+    readable = 0
+    for _ in range(400):
+        changed = bytearray(good)
+        changed[chance.randrange(len(good))] = chance.randrange(256)
+        found = read_version_1(bytes(changed))
+        if isinstance(found, SentSamples) and found.histograms is not None:
+            readable += len(listed(found.histograms.values)) == found.histograms.offsets[-1]
+    assert 100 < readable < 400
+
+
+def test_remote_read_writes_what_remote_write_reads() -> None:
+    is_histogram = np.array([True, False, True, True, True, True])
+    columns = np.array([0, 3, 6]), 1_700_000_000_000 + np.arange(6), np.arange(6.0)
+    written = written_series([(("a", "1"),), (("a", "2"),)], *columns, (is_histogram, table_of(SENT)))
+    found = read_version_1(b"".join(field(1, one) for one in written))
+    assert isinstance(found, SentSamples)
+    assert found.histograms is not None
+    assert (found.values.tolist(), histograms(found), found.histograms.offsets.tolist()) == ([1.0], SENT, [0, 2, 5])
+    assert found.histograms.times_ms.tolist() == columns[1][is_histogram].tolist()

@@ -1,0 +1,94 @@
+"""A comparison names what changed by itself, not all that changed along with it."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.profiles.comparison import causes as tree
+from ingest.profiles.comparison.comparison import Comparison, ComparisonVerdict, compare
+from ingest.profiles.comparison.summary import sentence
+from ingest.profiles.labels.profile_type import ProfileType
+from tests.support.comparing.sides import Stacks, steady
+
+CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
+PRICING = "main;serve;checkout;price_items"
+EACH = f"{PRICING};price_items.<locals>.<genexpr>"
+BASE = {
+    "main;serve;list_items;render": 3000,
+    f"{PRICING};round": 1000,
+    f"{EACH};add": 1500,
+    "main;serve;checkout;pay;dumps": 2000,
+    "main;log": 2500,
+}
+
+
+def compared(base: Stacks, head: Stacks) -> tuple[Comparison, str]:
+    found = compare(steady(base), steady(head), 0.01)
+    return found, sentence(found, CPU, 0.01)
+
+
+def causes(found: Comparison) -> list[str]:
+    return [one.function for one in found.findings if one.is_cause]
+
+
+@pytest.mark.parametrize(
+    ("changed", "cause", "said"),
+    [
+        (
+            {f"{EACH};load_tax;read": 7000, f"{EACH};load_tax": 1000},
+            "load_tax", "load_tax is new: 44 % of CPU, called from price_items.",
+        ),
+        ({"main;serve;checkout;pay;dumps": 5000}, "dumps", "dumps grew from 20 % to 38 % of CPU, called from pay."),
+        (
+            {f"{PRICING};round": 3000, f"{EACH};add": 4500},
+            "price_items", "price_items grew from 25 % to 50 % of CPU, called from checkout.",
+        ),
+    ],
+)  # fmt: skip
+def test_the_function_that_grew_by_itself_is_the_cause(changed: Stacks, cause: str, said: str) -> None:
+    found, told = compared(BASE, BASE | changed)
+    assert (found.verdict, causes(found), told) == (ComparisonVerdict.SLOWER, [cause], said)
+    assert found.findings[0].is_certain
+    assert {one.function for one in found.findings if one.is_certain} > {cause}
+
+
+@pytest.mark.parametrize("seen", [5, 15, 40])
+def test_a_caller_that_few_samples_met_before_is_not_what_is_new(seen: int) -> None:
+    """A cheap function is below the share that counts as absent in one hour, and above it in the next."""
+    base = {stack: value for stack, value in BASE.items() if "price_items" not in stack} | {PRICING: seen, EACH: seen}
+    found, _ = compared(base, base | {PRICING: 200, EACH: 300, f"{EACH};load_tax": 2000, f"{EACH};load_tax;read": 8000})
+    assert causes(found) == ["load_tax"]
+
+
+def test_what_was_removed_is_named_with_what_it_had() -> None:
+    less = {stack: value for stack, value in BASE.items() if "dumps" not in stack} | {"main;serve;checkout;pay": 10}
+    found, told = compared(BASE, less)
+    assert (found.verdict, told) == (ComparisonVerdict.FASTER, "dumps is gone: it had 20 % of CPU, called from pay.")
+
+
+def test_a_renamed_function_is_no_regression() -> None:
+    renamed = {stack.replace("dumps", "encode"): value for stack, value in BASE.items()}
+    found, told = compared(BASE, renamed)
+    assert (found.verdict, causes(found)) == (ComparisonVerdict.CHANGED, [])
+    assert told == "encode took the place of dumps and costs as much."
+
+
+def test_equal_releases_are_equal() -> None:
+    found, told = compared(BASE, {stack: 3 * value for stack, value in BASE.items()})
+    assert (found.verdict, found.findings, found.why_unsure) == (ComparisonVerdict.EQUAL, (), "")
+    assert told == "No function certainly changed by 1 % of CPU or more."
+
+
+def test_too_little_to_tell_is_said_and_not_taken_for_equal() -> None:
+    few = compare(steady(BASE, 3), steady(BASE | {"main;new": 5000}, 12), 0.01)
+    assert (few.verdict, "3 and 12 stretches" in few.why_unsure) == (ComparisonVerdict.UNSURE, True)
+    assert not any(one.is_certain for one in few.findings)
+    assert "second selection has no profiles" in compare(steady(BASE), steady({"main": 0}, 1), 0.01).why_unsure
+
+
+def test_what_a_tree_is_cut_by_is_no_function(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Frames that are too small to be looked at one by one are no function ``other`` that grew."""
+    monkeypatch.setattr(tree, "_MAX_NODES", 14)
+    found, _ = compared(BASE, BASE | {f"main;serve;small;small_{number}": 300 for number in range(20)})
+    assert "other" not in {one.function for one in found.findings}
+    assert found.findings[0].function == "small"

@@ -1,0 +1,112 @@
+"""A question costs one round where copies agree, and its answer never depends on who has read ahead."""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import msgspec
+import pytest
+
+from ingest.profiles.labels.selector import matchers_to_json
+from ingest.profiles.record.record import decode_stack_profile
+from ingest.querier.fanout import FanoutResult, QueryFanout
+from ingest.querier.ports import MinimizedReads, ReadSet
+from ingest.querier.quorum_read import QuorumReadTracker
+from ingest.reading import executor as read
+from ingest.reading.executor import execute_read_ahead
+from ingest.reading.messages import ReadOp, ReadReply, ReadRequest, i64_column
+from tests.support.reading.memory_sources import TENANT, MemorySources
+from tests.support.storage.pushes import Group, samples
+
+ZONES = {"a": "zone-1", "b": "zone-2", "c": "zone-3"}
+REQUEST = ReadRequest(ReadOp.MERGE, TENANT, matchers_to_json(()), 0, 1000, step_ns=100, origin_ns=1000)
+PROFILES = [Group(samples(main=1 + number), number, 10 * number) for number in range(4)]
+
+
+@dataclass
+class Copies(MemorySources):
+    """Three zones, of which two are asked, ``a`` first; the sources may know nothing of reading ahead."""
+
+    knows_ahead: bool = True
+
+    def read_set(self, tenant: str) -> ReadSet:
+        return ReadSet(tuple(sorted(self.heads)), (), {name: ZONES[name] for name in self.heads}, 3)
+
+    def query_quorum(
+        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
+    ) -> Mapping[str, ReadReply | str]:
+        self.asked += 1
+        found: dict[str, ReadReply | str] = {}
+        step = asking.started(0.0)
+        for source in step.ask:
+            request = requests[source]
+            if not self.knows_ahead:
+                request = msgspec.structs.replace(request, ahead=None)
+            found[source] = execute_read_ahead(request, [self.heads[source].snapshot()])
+            asking.answered(source, True, 0.0)
+        return found
+
+    def read(self, request: ReadRequest = REQUEST) -> FanoutResult:
+        self.asked = 0
+        minimized = MinimizedReads(self, 1.0, "zone-1")
+        return QueryFanout(self, self, self, 1.0, max_blocks=100, minimized=minimized).rows(request, 1)
+
+
+def total(found: FanoutResult) -> int:
+    return sum(int(decode_stack_profile(reply.profile).node_self.sum()) for reply in found.replies if reply.profile)
+
+
+def by_step(found: FanoutResult) -> Counter[int]:
+    totals: Counter[int] = Counter()
+    for point in itertools.chain.from_iterable(reply.points for reply in found.replies):
+        for step, value in zip(i64_column(point.step), i64_column(point.total), strict=True):
+            totals[int(step)] += int(value)
+    return totals
+
+
+def spread(found: FanoutResult) -> tuple[int, int] | None:
+    values = [reply.values for reply in found.replies if reply.values is not None]
+    return (min(low for low, _ in values), max(high for _, high in values)) if values else None
+
+
+def test_copies_that_agree_are_read_in_one_round() -> None:
+    sources = Copies()
+    for owner in ZONES:
+        sources.add(owner, *PROFILES)
+    found = sources.read()
+    assert sources.asked == 1
+    sources.knows_ahead = False
+    again = sources.read()
+    assert sources.asked == 2, "an older ingester is asked again"
+    assert (found.rows, total(found)) == (again.rows, total(again))
+    assert found.rows
+
+
+def test_much_is_not_read_before_it_is_known_to_be_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+    sources = Copies()
+    for owner in ZONES:
+        sources.add(owner, *PROFILES)
+    rows = sources.read().rows
+    monkeypatch.setattr(read, "AHEAD_ROWS", rows - 1)
+    assert sources.read().rows == rows
+    assert sources.asked == 2
+
+
+@pytest.mark.parametrize("op", [ReadOp.MERGE, ReadOp.POINTS, ReadOp.VALUES])
+def test_the_answer_is_the_same_with_and_without_reading_ahead_whatever_the_copies_hold(op: ReadOp) -> None:
+    every = [subset for size in (1, 2, 4) for subset in itertools.combinations(PROFILES, size)]
+    for first, second in itertools.product(every, repeat=2):
+        sources = Copies()
+        for owner, held in (("a", first), ("b", second), ("c", first)):
+            sources.add(owner, *held)
+        request = msgspec.structs.replace(REQUEST, op=op)
+        ahead = sources.read(request)
+        sources.knows_ahead = False
+        plain = sources.read(request)
+        assert ahead.rows == plain.rows
+        assert total(ahead) == total(plain)
+        assert by_step(ahead) == by_step(plain)
+        assert spread(ahead) == spread(plain)

@@ -1,0 +1,139 @@
+"""Steps that are kept never differ from those that are evaluated anew."""
+
+from __future__ import annotations
+
+import random
+
+import numpy as np
+import pytest
+
+from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.series import Series
+from ingest.promql.syntax import parse
+from ingest.querier.results_cache import MAX_AGE_SECONDS, DataVersion, ResultsCache
+
+MINUTE_MS = 60_000
+NOW_MS = 1000 * MINUTE_MS
+HOUR = Range(NOW_MS - 60 * MINUTE_MS, NOW_MS, MINUTE_MS)
+
+
+class Tenant:
+    """Samples of the metric ``x``, a source of them and of their states."""
+
+    def __init__(self) -> None:
+        self.samples = {(pod, at): at / 1000 for pod in "ab" for at in range(NOW_MS // 2, NOW_MS, 30_000)}
+        self.written: list[int] = [0]
+        self.stored = set()
+        self.ring, self.seconds, self.reads = 1, 0.0, 0
+        self.kept = ResultsCache(self.state, lambda: self.seconds)
+
+    def write(self, pod: str, time_ms: int, value: float) -> None:
+        self.samples[pod, time_ms] = value
+        self.written.append(time_ms)
+
+    def delete(self, pod: str, first_ms: int, last_ms: int) -> None:
+        self.samples = {
+            (one, at): value for (one, at), value in self.samples.items() if one != pod or not first_ms <= at <= last_ms
+        }
+        self.stored.add((len(self.stored), first_ms, last_ms))
+
+    def state(self, _tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
+        stored = frozenset(one for one in self.stored if one[2] >= start_ms and one[1] <= end_ms)
+        return DataVersion(self.ring, stored, len(self.written), min(self.written[mark:], default=None))
+
+    def select(self, _alternatives: object, start_ms: int, end_ms: int) -> Series:
+        self.reads += 1
+        keys = sorted(key for key in self.samples if start_ms < key[1] <= end_ms)
+        pods, counts = np.unique([pod for pod, _ in keys], return_counts=True)
+        return Series(
+            [(("__name__", "x"), ("pod", str(pod))) for pod in pods],
+            np.cumsum([0, *counts]),
+            np.array([at for _, at in keys], np.int64),
+            np.array([self.samples[key] for key in keys], np.float64),
+        )
+
+    def ask(self, query: str, when: Range = HOUR, tenant: str = "shop") -> int:
+        """Return how many steps were known, having compared answer and infos with those of a new evaluation."""
+        evaluator, fresh = Evaluator(self, when), Evaluator(self, when)
+        expected = fresh.evaluate(parse(query))
+        self.reads = 0
+        found, known = self.kept.evaluate(tenant, query, parse, evaluator)
+        assert points(found) == points(expected)
+        assert (evaluator.notes.infos, evaluator.notes.warnings) == (fresh.notes.infos, fresh.notes.warnings)
+        return known
+
+
+def points(vector) -> dict:
+    return {(vector.labels[row], step): vector.values[row, step] for row, step in np.argwhere(vector.present).tolist()}
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "x",
+        "sum(rate(x[5m]))",
+        "topk(1, x) - x offset 20m",
+        "max_over_time(count(x offset 3m)[25m:2m] offset 7m)",
+        "absent(x) or count_over_time(x[10m]) > 19",
+    ],
+)
+def test_whatever_is_written_and_deleted_a_dashboard_that_moves_shows_what_a_new_one_would(query: str) -> None:
+    tenant, chance, now_ms, known = Tenant(), random.Random(query), NOW_MS, 0
+    for _ in range(80):
+        now_ms += chance.choice([0, 0, 1, 3]) * MINUTE_MS
+        earlier_ms = now_ms - chance.randrange(240) * 30_000
+        match chance.randrange(8):
+            case 0:
+                tenant.write(chance.choice("abc"), earlier_ms, chance.random())
+            case 1:
+                tenant.delete(chance.choice("abc"), earlier_ms, earlier_ms + 4 * MINUTE_MS)
+            case 2 | 3 | 4:
+                tenant.write("a", now_ms - chance.choice([0, 1, 30_000]), now_ms / 1000)
+        length_ms = chance.choice([60, 60, 60, 60, 30, 90]) * MINUTE_MS
+        known += tenant.ask(query, Range(now_ms - length_ms, now_ms, MINUTE_MS))
+    assert known > 80 * 20
+
+
+def test_nothing_is_read_for_the_same_question_and_only_new_steps_for_the_next() -> None:
+    tenant = Tenant()
+    assert (tenant.ask("x"), tenant.ask("x"), tenant.reads) == (0, 61, 0)
+    tenant.write("a", NOW_MS + 1, 1.0)
+    assert tenant.ask("x", Range(HOUR.start_ms + MINUTE_MS, NOW_MS + MINUTE_MS, MINUTE_MS)) == 60
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "x @ end()",
+        "x offset -5m",
+        "max_over_time(x[5m:] @ start())",
+        "x * range()",
+        "quantile(2, x)",
+        'profile_value{profile_type="cpu"}',
+        "vector(1)",
+    ],
+)
+def test_what_depends_on_the_range_or_on_profiles_or_has_a_warning_is_not_kept(query: str) -> None:
+    tenant = Tenant()
+    assert [tenant.ask(query), tenant.ask(query)] == [0, 0]
+
+
+def test_other_tenants_steps_and_rings_and_old_results_have_nothing_of_it() -> None:
+    tenant = Tenant()
+    tenant.ask("x")
+    assert tenant.ask("x", tenant="other") == 0
+    assert tenant.ask("x", Range(HOUR.start_ms + 1, NOW_MS, MINUTE_MS)) == 0
+    assert tenant.ask("x", Range(HOUR.start_ms, NOW_MS, 2 * MINUTE_MS)) == 0
+    tenant.ring += 1
+    assert [tenant.ask("x"), tenant.ask("x")] == [0, 61]
+    tenant.seconds += MAX_AGE_SECONDS - 1
+    tenant.write("a", NOW_MS, 1.0)
+    assert tenant.ask("x") == 60
+    tenant.seconds += 1
+    assert tenant.ask("x") == 0
+
+
+def test_results_beyond_the_memory_for_them_push_out_the_oldest() -> None:
+    tenant = Tenant()
+    tenant.kept = ResultsCache(tenant.state, lambda: 0.0, max_bytes=8000)
+    assert [tenant.ask(query) for query in ("x", "x + 1", "x + 2", "x + 2", "x")] == [0, 0, 0, 61, 0]

@@ -1,0 +1,131 @@
+"""Each receiver hears of alerts what it has not heard, and one that hangs holds up nobody."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+
+import msgspec
+import pytest
+
+from ingest.rules.alerts import Alert, AlertState
+from ingest.rules.evaluation import RuleState, States
+from ingest.rules.notifier import (
+    AlertOrigin,
+    Notifier,
+    PendingNotifications,
+    Receiver,
+    ReceiverUnavailableError,
+    is_known,
+)
+
+MINUTE_MS = 60_000
+ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
+LABELS = (("alertname", "Busy"),)
+FIRING = Alert(LABELS, (), 3.0, 1, state=AlertState.FIRING, fired_ms=1)
+RESOLVED = Alert(LABELS, (), 3.0, 1, state=AlertState.RESOLVED, fired_ms=1, resolved_ms=2)
+NOBODY_WAITS_LONGER_SECONDS = 20
+
+
+@dataclass
+class Kept:
+    """What is kept of a group."""
+
+    states: States = field(default_factory=dict)
+    is_newest: bool = True
+    tries: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(0))
+    kept: threading.Event = field(default_factory=threading.Event)
+
+    def is_latest(self) -> bool:
+        return self.is_newest
+
+    def keep(self, states: States) -> None:
+        self.states = dict(states)
+        self.kept.set()
+
+    def try_again(self) -> None:
+        self.tries.release()
+
+
+@dataclass
+class Chat:
+    """Somebody who hears of alerts."""
+
+    heard: list[str] = field(default_factory=list)
+    is_there: Callable[[], bool] = lambda: True
+    refuses: str = ""
+
+    def send(self, _about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
+        if not self.is_there():
+            raise ReceiverUnavailableError
+        is_taken = dict(alerts[0].labels)["alertname"] != self.refuses
+        if is_taken:
+            self.heard += [alert.state[0] for alert in alerts]
+        return is_taken
+
+
+@pytest.mark.parametrize(("again_ms", "told"), [(None, "fr"), (MINUTE_MS, "fffrr")])
+def test_receivers_are_told_once_or_again_and_again_and_of_what_they_missed(again_ms: int | None, told: str) -> None:
+    chat, kept = Chat(), Kept()
+    receiver = Receiver("chat", again_ms, chat.send)
+    for minute, alert in enumerate([FIRING] * 4 + [RESOLVED] * 2):
+        chat.is_there = lambda minute=minute: minute != 0
+        before = kept.states["rule"].alerts[0].told if kept.states else {}
+        states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
+        kept.states = states
+        with nullcontext() if minute else pytest.raises(ReceiverUnavailableError):
+            PendingNotifications(ABOUT, states, minute * MINUTE_MS, kept).tell(receiver)
+        assert is_known(kept.states, ["chat"]) is (minute != 0)
+    assert "".join(chat.heard) == told
+
+
+def test_who_has_newer_news_tells_them() -> None:
+    chat = Chat()
+    news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, Kept(is_newest=False))
+    news.tell(Receiver("chat", None, chat.send))
+    assert chat.heard == []
+
+
+def test_an_alert_that_is_refused_keeps_the_others_from_nobody() -> None:
+    chat, kept = Chat(refuses="Busy"), Kept()
+    other = msgspec.structs.replace(FIRING, labels=(("alertname", "Slow"),))
+    states = {name: RuleState(alerts=(alert,)) for name, alert in (("a", FIRING), ("b", other))}
+    PendingNotifications(ABOUT, states, 0, kept).tell(Receiver("chat", None, chat.send))
+    assert chat.heard == ["f"]
+    assert [bool(state.alerts[0].told) for state in kept.states.values()] == [False, True]
+
+
+def test_a_receiver_that_hangs_holds_up_nobody_and_what_waited_for_it_is_tried_again() -> None:
+    end, began = threading.Event(), threading.Event()
+
+    def hang() -> bool:
+        began.set()
+        assert end.wait(NOBODY_WAITS_LONGER_SECONDS)
+        return False
+
+    hanging, well = Chat(is_there=hang), Chat()
+    messengers = [Notifier(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
+    groups = [Kept({"rule": RuleState(alerts=(FIRING,))}) for _ in range(3)]
+
+    def tell(number: int) -> None:
+        news = PendingNotifications(ABOUT, groups[number].states, 0, groups[number])
+        for messenger in messengers:
+            messenger.take(number, news)
+
+    tell(0)
+    assert began.wait(NOBODY_WAITS_LONGER_SECONDS)
+    tell(1)
+    tell(2)
+    for kept in groups:
+        assert kept.kept.wait(NOBODY_WAITS_LONGER_SECONDS)
+        assert set(kept.states["rule"].alerts[0].told) == {"b"}
+    end.set()
+    for kept in groups:
+        assert kept.tries.acquire(timeout=NOBODY_WAITS_LONGER_SECONDS)
+    hanging.is_there = lambda: True
+    groups[1].kept.clear()
+    tell(1)
+    assert groups[1].kept.wait(NOBODY_WAITS_LONGER_SECONDS)
+    assert hanging.heard == ["f"]

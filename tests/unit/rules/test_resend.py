@@ -1,0 +1,76 @@
+"""Receivers that forget alerts hear of them again, however long the evaluation of their rules takes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import msgspec
+import pytest
+
+from ingest.rules.alerts import Alert, AlertState, with_notification
+from ingest.rules.evaluation import RuleState
+from ingest.rules.groups import parse_group
+from ingest.rules.notifier import AlertOrigin, PendingNotifications, Receiver
+from ingest.rules.resend import repeat
+from ingest.rules.worker import StoredRuleGroup
+
+MINUTE_MS = 60_000
+NOW_MS = 1_800_000_000_000
+GROUP = parse_group("{name: g, rules: [{alert: Busy, expr: vector(1)}]}")
+
+
+def firing(told_ms: int) -> StoredRuleGroup:
+    """A group with an alert that a receiver heard of at that time, and that nobody has evaluated since."""
+    alert = Alert((("alertname", "Busy"),), (), 1.0, active_ms=1, state=AlertState.FIRING, fired_ms=1)
+    states = {"Busy": RuleState(1, alerts=(with_notification(alert, "manager", told_ms),))}
+    return StoredRuleGroup(7, 1, "shop", "x", GROUP, False, msgspec.msgpack.encode(states), NOW_MS)
+
+
+@dataclass
+class Receivers:
+    """One receiver that hears at once, and the groups that are kept."""
+
+    groups: list[StoredRuleGroup]
+    again_ms: int | None = MINUTE_MS
+    is_unchanged_now: bool = True
+    heard: list[int] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.receiver = Receiver("manager", self.again_ms, self.send)
+
+    def send(self, _about: AlertOrigin, alerts: Sequence[Alert], now_ms: int) -> bool:
+        self.heard += [now_ms] * len(alerts)
+        return True
+
+    def take(self, group: int, news: PendingNotifications) -> None:
+        assert group not in {one.id for one in self.groups}, "it would replace what an evaluation says"
+        if news.is_for(self.receiver):
+            news.tell(self.receiver)
+
+    def firing(self) -> Sequence[StoredRuleGroup]:
+        return self.groups
+
+    def is_unchanged(self, _kept: StoredRuleGroup) -> bool:
+        return self.is_unchanged_now
+
+
+@pytest.mark.parametrize(
+    ("told_ms", "changes", "heard"),
+    [
+        pytest.param(NOW_MS - MINUTE_MS, {}, [NOW_MS], id="a minute ago"),
+        pytest.param(NOW_MS - MINUTE_MS // 2, {}, [], id="a moment ago"),
+        pytest.param(NOW_MS - MINUTE_MS, {"again_ms": None}, [], id="a chat, which is told once"),
+        pytest.param(NOW_MS - MINUTE_MS, {"is_unchanged_now": False}, [], id="evaluated meanwhile"),
+    ],
+)
+def test_an_alert_is_repeated_to_whoever_forgets_it(told_ms: int, changes: dict[str, object], heard: list[int]) -> None:
+    receivers = replace(Receivers([firing(told_ms)]), **changes)
+    repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms))
+    assert receivers.heard == heard
+
+
+def test_at_a_start_all_that_fires_is_told_at_once() -> None:
+    receivers = Receivers([firing(NOW_MS - 1)])
+    repeat(receivers, [receivers], lambda tenant, every_ms: AlertOrigin("", tenant, every_ms), is_start=True)
+    assert receivers.heard == [NOW_MS]

@@ -1,0 +1,126 @@
+"""A block answers a repeated question from what it kept, and never with what another question or a deletion changes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from ingest.profiles.labels.selector import Matcher, matchers_to_json
+from ingest.profiles.sample_filter import SampleFilter
+from ingest.reading.blocks import execute_on_blocks
+from ingest.reading.executor import answer
+from ingest.reading.messages import PartSelection, ReadOp, ReadReply, ReadRequest
+from ingest.reading.samples import OF_SAMPLES
+from ingest.storage.block.reader import Block
+from ingest.storage.block.result_cache import BlockResultCache
+from ingest.storage.parts.deletions import Deletion
+from tests.support.storage.merging import block_of
+from tests.support.storage.pushes import Group, samples
+
+ULIDS = [f"01J{number:023}" for number in range(3)]
+EVEN = matchers_to_json([Matcher("pod", "=", "0")])
+DIFFERENCES: list[dict[str, object]] = [
+    {"matchers": EVEN},
+    {"start_ns": 20, "end_ns": 90},
+    {"deleted": [Deletion(EVEN, 10, 50)]},
+    {"by_name": False},
+    {"choice": SampleFilter(call_site=("main", "f1"))},
+    {"labels": ["service_name"]},
+    {"functions": True},
+]
+
+
+def group(number: int) -> Group:
+    labels = (("__name__", "process_cpu"), ("pod", str(number % 2)), ("service_name", "shop"))
+    return Group(samples(**{f"main__f{number}": 1 + number}), number, 10 * number, labels)
+
+
+@pytest.fixture
+def blocks(tmp_path: Path) -> list[Block]:
+    """Three blocks of four profiles each, at 0 to 30, 40 to 70 and 80 to 110 ns."""
+    return [block_of(map(group, range(4 * at, 4 * at + 4)), tmp_path, ulid) for at, ulid in enumerate(ULIDS)]
+
+
+def question(blocks: list[Block], op: ReadOp, **more: object) -> ReadRequest:
+    parts = [PartSelection(block.part_id, whole=block.series.fingerprints().tobytes()) for block in blocks]
+    request = ReadRequest(op, "team-a", "[]", 0, 1000, parts=parts, labels=["pod"], step_ns=7, floors=[0] * 20)
+    return msgspec.structs.replace(request, **more)
+
+
+def fresh(blocks: list[Block]) -> list[Block]:
+    return [Block.open(block.directory) for block in blocks]
+
+
+def take_files_away(blocks: list[Block]) -> None:
+    """Take the data files away, so that a block can only answer from what it kept."""
+    for block in blocks:
+        for path in block.directory.glob("*.parquet"):
+            path.unlink()
+
+
+@pytest.mark.parametrize("op", [ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES])
+def test_a_repeated_question_reads_no_file_whatever_its_range(blocks: list[Block], op: ReadOp) -> None:
+    request = question(blocks, op)
+    first = execute_on_blocks(request, blocks, [])
+    for block in blocks:
+        block.forget_symbols()
+    take_files_away(blocks)
+    later = msgspec.structs.replace(request, start_ns=-50, end_ns=111)
+    assert execute_on_blocks(later, blocks, []) == first
+
+
+@pytest.mark.parametrize("op", sorted(set(ReadOp) - set(OF_SAMPLES)))
+def test_questions_that_differ_in_anything_have_their_own_answers(blocks: list[Block], op: ReadOp) -> None:
+    for more in ({}, *DIFFERENCES, {}):
+        for block, unread in zip(blocks, fresh(blocks), strict=True):
+            request = question([block], op, **more)
+            assert execute_on_blocks(request, [block], []) == answer(request, [unread]), more
+
+
+def test_what_cannot_be_read_is_named_and_asked_again(blocks: list[Block]) -> None:
+    request = question(blocks, ReadOp.MERGE)
+    broken = blocks[1].directory / "profiles.parquet"
+    content = broken.read_bytes()
+    broken.write_bytes(b"?" * len(content))
+    found = execute_on_blocks(request, [blocks[0], Block.open(blocks[1].directory)], ["x cannot be opened"])
+    assert [one.split()[0] for one in found.damaged] == ["x", ULIDS[1]]
+    assert (found.gone, found.rows) == ([ULIDS[2]], 8)
+    broken.write_bytes(content)
+    assert execute_on_blocks(request, blocks, []).rows == 24
+
+
+def test_without_blocks_everything_asked_for_is_gone(blocks: list[Block]) -> None:
+    assert execute_on_blocks(question(blocks, ReadOp.MERGE), [], []) == ReadReply(gone=ULIDS)
+
+
+def test_answers_count_as_memory_of_their_block_and_go_with_it(blocks: list[Block]) -> None:
+    execute_on_blocks(question(blocks, ReadOp.LABEL_NAMES), blocks, [])
+    before = blocks[0].memory_bytes
+    assert blocks[0].answers.memory_bytes > 0
+    assert execute_on_blocks(question(blocks, ReadOp.LABEL_VALUES), blocks, []).strings == ["0", "1"]
+    assert blocks[0].memory_bytes > before
+    blocks[0].forget()
+    assert blocks[0].memory_bytes == blocks[0].answers.memory_bytes == 0
+
+
+def test_what_moves_with_the_clock_leaves_no_answer_each_time(blocks: list[Block]) -> None:
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS), blocks, [])
+    before = blocks[0].answers.memory_bytes
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS, end_ns=2000, origin_ns=3, step_ns=9), blocks, [])
+    execute_on_blocks(question(blocks, ReadOp.DIGESTS, start_ns=5), blocks[:1], [])
+    assert blocks[0].answers.memory_bytes == before > 0
+
+
+def test_kept_answers_take_no_more_than_they_may_and_the_least_recently_used_go_first() -> None:
+    kept = BlockResultCache(3000)
+    for name in (b"a", b"b"):
+        kept.put(name, bytes(1000))
+    kept.get(b"a")
+    kept.put(b"c", bytes(1000))
+    assert [kept.get(name) is not None for name in (b"a", b"b", b"c")] == [True, False, True]
+    kept.put(b"d", bytes(3000))
+    assert [kept.get(name) is not None for name in (b"a", b"c", b"d")] == [True, True, False]
+    kept.clear()
+    assert kept.memory_bytes == 0

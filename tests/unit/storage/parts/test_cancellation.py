@@ -1,0 +1,44 @@
+"""What nobody waits for is not read to its end."""
+
+from __future__ import annotations
+
+import pytest
+
+from ingest.reading.executor import answer
+from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.storage.head.head import Head
+from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, check_wanted, reading_while
+from tests.support.reading.compacting_cluster import profile
+from tests.support.storage.pushes import push
+
+PARTS = 10
+
+
+def test_a_reading_ends_between_two_parts_once_nobody_waits() -> None:
+    read: list[int] = []
+
+    def parts():
+        for number in range(PARTS):
+            read.append(number)
+            head = Head(str(number), "team", "a", 0)
+            head.append(push(profile(1, 0), tenant="team"))
+            yield head.snapshot()
+
+    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1)
+    with pytest.raises(QueryCancelledError), reading_while(lambda: len(read) < 3):
+        answer(request, parts())
+    assert read == [0, 1, 2]
+
+
+def test_what_is_read_for_nobody_in_particular_goes_on() -> None:
+    with reading_while(lambda: False):
+        pass
+    check_wanted()
+
+
+def test_a_watch_looks_now_and_then_and_never_again_after_a_no() -> None:
+    answers = [True, False, True]
+    times = iter([0.0, 0.9, 1.0, 1.9, 2.0, 9.0])
+    is_wanted = CancellationCheck(lambda: answers.pop(0), 1.0, lambda: next(times))
+    assert [is_wanted() for _ in range(5)] == [True, True, True, False, False]
+    assert answers == [True]

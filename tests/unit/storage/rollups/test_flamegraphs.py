@@ -1,0 +1,92 @@
+"""The flame graphs of a merged block are the sums of its rows, as a whole and by the hour."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import empty_stack_profile
+from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.storage.block import writer
+from ingest.storage.block.reader import Block
+from ingest.storage.rollups import flamegraphs
+from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
+from ingest.storage.rollups.schema import DAY_NS, HOUR_NS
+from tests.support.storage.pushes import read_names
+from tests.unit.storage.rollups.test_functions import CPU_TYPE, KEPT, day_block
+
+SERVICE = "service-1"
+Sums = dict[tuple[str, ...], int]
+
+
+@pytest.fixture(autouse=True)
+def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "ROW_GROUP_SAMPLES", 7)
+    monkeypatch.setattr(flamegraphs, "ROW_GROUP_NODES", {DAY_NS: 30, HOUR_NS: 30})
+
+
+def written(block: Block, folder: Path) -> FlameGraphFile:
+    path = folder / "flamegraphs"
+    flamegraphs.write_flamegraphs(block, KEPT, path)
+    return FlameGraphFile(path)
+
+
+def of_file(file: FlameGraphFile, cells: list[RollupCell]) -> Sums:
+    return read_names(merge_profiles((*file.trees(cells), empty_stack_profile())))
+
+
+def of_rows(block: Block, cell: RollupCell) -> tuple[Sums, int]:
+    """Return what the rows have that a cell is about, and their number."""
+    conditions = (("__service_name__", cell.service), (LABEL_PROFILE_TYPE, CPU_TYPE), *cell.labels)
+    series = block.select_series([Matcher(name, "=", value) for name, value in conditions])
+    rows = block.rows(series, cell.start_ns, cell.start_ns + cell.step_ns)
+    return read_names(block.merge(rows.row_index, by_name=True)), len(rows)
+
+
+@pytest.mark.parametrize("most_entries", [1 << 20, 20], ids=["whole", "in pieces"])
+@pytest.mark.parametrize("step_ns", [HOUR_NS, DAY_NS])
+def test_each_tree_is_the_sum_of_its_rows(
+    day: Block, step_ns: int, most_entries: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(flamegraphs, "MAX_ENTRIES", most_entries)
+    file = written(day, tmp_path)
+    cells = list(file.cells(step_ns, CPU_TYPE, SERVICE))
+    keys = {(cell.labels, cell.start_ns): cell for cell in cells}
+    assert len({labels for labels, _ in keys}) == 3, "one of each version"
+    assert (len(cells) > len(keys)) == (most_entries == 20)
+    for key, one in keys.items():
+        same = [cell for cell in cells if (cell.labels, cell.start_ns) == key]
+        assert (of_file(file, same), sum(cell.profiles for cell in same)) == of_rows(day, one)
+    assert sum(cell.profiles for cell in cells) == 48
+
+
+def test_the_block_of_an_hour_has_it_once(tmp_path: Path) -> None:
+    file = written(day_block(range(8), tmp_path), tmp_path)
+    assert sum(cell.profiles for cell in file.cells(HOUR_NS, CPU_TYPE, None)) == 8
+    assert list(file.cells(DAY_NS, CPU_TYPE, None)) == []
+
+
+def test_small_frames_become_others_and_the_sum_stays(
+    day: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(flamegraphs, "BLOCK_NODES", 3)
+    file = written(day, tmp_path)
+    cells = list(file.cells(DAY_NS, CPU_TYPE, SERVICE))
+    kept = of_file(file, cells)
+    whole = Counter[tuple[str, ...]]()
+    for cell in cells:
+        whole.update(of_rows(day, cell)[0])
+    assert sum(kept.values()) == whole.total()
+    assert len(kept) < len(whole)
+    assert {stack[-1] for stack in kept} > {"other"}
+
+
+@pytest.mark.parametrize(("weights", "kept"), [([9, 5, 5, 1, 1], 3), ([9, 5, 5, 5, 5, 5, 5], 1), ([5, 1], 2)])
+def test_where_too_many_weigh_the_same_none_of_them_is_kept(weights: list[int], kept: int) -> None:
+    least = flamegraphs._least_weight(np.array(weights), 2)
+    assert np.count_nonzero(np.array(weights) >= least) == kept
