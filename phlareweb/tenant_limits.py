@@ -9,9 +9,8 @@ from ingest.profiles.formats.text import settings_argument
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, what_is_wrong
+from ingest.time_units import NS_PER_SECOND
 from phlareweb.env import Environment, Problem, ProblemId
-
-_NS_PER_SECOND = 1_000_000_000
 
 
 def variable_name(info: LimitInfo) -> str:
@@ -39,11 +38,11 @@ def _read(env: Environment, info: LimitInfo) -> int | str:
         case LimitKind.DURATION:
             seconds = env.env_duration(
                 name,
-                default / _NS_PER_SECOND,
-                minimum=info.minimum / _NS_PER_SECOND,
-                maximum=info.maximum / _NS_PER_SECOND,
+                default / NS_PER_SECOND,
+                minimum=info.minimum / NS_PER_SECOND,
+                maximum=info.maximum / NS_PER_SECOND,
             )
-            return round(seconds * _NS_PER_SECOND)
+            return round(seconds * NS_PER_SECOND)
         case LimitKind.BYTES:
             return env.env_bytes(name, default, minimum=info.minimum, maximum=info.maximum)
         case _:

@@ -17,9 +17,8 @@ from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.text.units import shown_ns
+from ingest.time_units import NS_PER_MS
 from ingest.wiring.deletions import new_deletion, save_deletion
-
-_MS_NS = 1_000_000
 
 
 class DeletionForm(forms.ModelForm):
@@ -43,7 +42,7 @@ class DeletionForm(forms.ModelForm):
         matchers = parse_selector(found["selector"])
         if isinstance(matchers, Rejection):
             raise ValidationError({"selector": matchers.message})
-        end_ns = (found["end"] // _MS_NS + 1) * _MS_NS
+        end_ns = (found["end"] // NS_PER_MS + 1) * NS_PER_MS
         found["deletion"] = new_deletion(found["tenant"], matchers, found["start"], end_ns)
         return found
 
@@ -76,7 +75,7 @@ class ProfileDeletionAdmin(EditableAdmin):
     @display(description="removed from the bucket (UTC)", ordering="removed_ms")
     def removed(self, row: ProfileDeletion) -> str:
         """Return when no block had the profiles any more."""
-        return shown_ns(row.removed_ms * _MS_NS) if row.removed_ms else "in progress"
+        return shown_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
 
     def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:
         """A new deletion is typed in, one that is there is shown."""

@@ -15,9 +15,8 @@ from ingest.inbox.types import HourCount, PushStatus, Row
 from ingest.profiles.labels.labels import SERIES_IS
 from ingest.rules.alerts import Alert, AlertState
 from ingest.rules.payloads import explore_path
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
-_MINUTE_MS: Final = 60_000
-_HOUR_MS: Final = 60 * _MINUTE_MS
 _CHART_HOURS: Final = 24
 _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
@@ -68,7 +67,7 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
         by_sender[service, "" if service else row.document["client"]].append(row)
     for (service, client), sent in by_sender.items():
         taken_ms = max((row.document["at_ms"] for row in sent if row.document["verdict"] in _TAKEN), default=0)
-        since_ms = max(now_ms - REFUSED_MINUTES * _MINUTE_MS, taken_ms - MENDED_MINUTES * _MINUTE_MS)
+        since_ms = max(now_ms - REFUSED_MINUTES * MS_PER_MINUTE, taken_ms - MENDED_MINUTES * MS_PER_MINUTE)
         refused = [
             row for row in sent if row.document["verdict"] == PushStatus.REJECTED and row.document["at_ms"] > since_ms
         ]
@@ -93,6 +92,6 @@ def _refusals(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline
     counts = {
         one.hour_ms: float(one.count) for one in hours if one.verdict is PushStatus.REJECTED and one.reason == reason
     }
-    last_ms = now_ms // _HOUR_MS * _HOUR_MS
-    times = range(last_ms - (_CHART_HOURS - 1) * _HOUR_MS, last_ms + 1, _HOUR_MS)
+    last_ms = now_ms // MS_PER_HOUR * MS_PER_HOUR
+    times = range(last_ms - (_CHART_HOURS - 1) * MS_PER_HOUR, last_ms + 1, MS_PER_HOUR)
     return Sparkline(f"rejected per hour, {_CHART_HOURS} hours", tuple(counts.get(at, 0.0) for at in times))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,13 +12,13 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.history import HOUR_MS, History, HistoryQuery
+from ingest.querier.history import History, HistoryQuery
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
 
 #: A value for each hour, that of the last whole one at the end; NaN where nothing is known.
 Hours = NDArray[np.float64]
-_NS_PER_HOUR: Final = HOUR_MS * 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +35,7 @@ class HourlyProfiles:
 
     def selection(self, one: ProfileType, matchers: tuple[Matcher, ...], first: int, last: int = 0) -> Selection:
         """Return the profiles from so many hours ago until so many hours ago."""
-        ends = self.until_ms - first * HOUR_MS, self.until_ms - last * HOUR_MS
+        ends = self.until_ms - first * MS_PER_HOUR, self.until_ms - last * MS_PER_HOUR
         return Selection((self.tenant,), matchers, one, *ends)
 
     def recent(self, one: ProfileType, hours: int, group_by: tuple[str, ...]) -> dict[Labels, Hours]:
@@ -44,29 +43,29 @@ class HourlyProfiles:
         # A point has what is before it, so the first one is that of the first hour.
         selection = self.selection(one, (), hours - 1)
         found = {}
-        for line in whole(self.querier.select_series(selection, HOUR_MS, group_by, None, average=False)):
+        for line in whole(self.querier.select_series(selection, MS_PER_HOUR, group_by, None, average=False)):
             found[line.labels] = values = np.full(hours, np.nan)
-            at = (np.array(line.timestamps_ms) - selection.start_ms) // HOUR_MS
-            values[at] = np.array(line.values) / (1 if one.is_gauge else _NS_PER_HOUR)
+            at = (np.array(line.timestamps_ms) - selection.start_ms) // MS_PER_HOUR
+            values[at] = np.array(line.values) / (1 if one.is_gauge else NS_PER_HOUR)
         return found
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
         """Return the cores of services from so many hours ago until so many hours ago, from sums that outlast the
         profiles; NaN for hours whose sums are not complete.
         """
-        from_ms, until_ms = (self.until_ms - hours * HOUR_MS for hours in (first, last))
+        from_ms, until_ms = (self.until_ms - hours * MS_PER_HOUR for hours in (first, last))
         matchers = () if service is None else (Matcher(LABEL_SERVICE_NAME, "=", service),)
         by = (LABEL_SERVICE_NAME,)
         sums = self.history.of(
-            HistoryQuery((self.tenant,), None, matchers, one, from_ms, until_ms - 1, HOUR_MS, group_by=by)
+            HistoryQuery((self.tenant,), None, matchers, one, from_ms, until_ms - 1, MS_PER_HOUR, group_by=by)
         )
         found = {}
         for line in sums.lines:
             found[label_value(line.labels, LABEL_SERVICE_NAME)] = values = np.zeros(first - last)
             for point in line.points:
-                values[(point.timestamp_ms - from_ms) // HOUR_MS] = point.whole / _NS_PER_HOUR
+                values[(point.timestamp_ms - from_ms) // MS_PER_HOUR] = point.whole / NS_PER_HOUR
             for span in sums.missing:
-                values[(span.from_ms - from_ms) // HOUR_MS : (span.until_ms - from_ms) // HOUR_MS] = np.nan
+                values[(span.from_ms - from_ms) // MS_PER_HOUR : (span.until_ms - from_ms) // MS_PER_HOUR] = np.nan
         return found
 
 

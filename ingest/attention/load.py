@@ -16,8 +16,8 @@ from ingest.profiles.comparison.summary import sentence
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.history import HOUR_MS
 from ingest.querier.types import whole
+from ingest.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24
@@ -102,7 +102,7 @@ def _told(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours
         subject=service,
         text=f"{service} takes {found.cores:.2g} cores, usually {found.usually:.2g} at these hours of the week.{cause}",
         path=path,
-        since_ms=profiles.until_ms - found.hours * HOUR_MS,
+        since_ms=profiles.until_ms - found.hours * MS_PER_HOUR,
         size=found.cores - found.usually,
         chart=Sparkline("cores, 24 hours and a week before", drawn(weeks[-_HOURS_OF_DAY:]), usual=drawn(last_week)),
     )

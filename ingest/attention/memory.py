@@ -24,10 +24,10 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.history import HOUR_MS
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.types import whole
 from ingest.text.units import quantity
+from ingest.time_units import MS_PER_HOUR
 
 #: Part of the memory that is taken for noise, however smooth the line is.
 _LEAST_ERROR: Final = 1e-4
@@ -111,7 +111,7 @@ def _told(
         subject=service,
         text=f"Memory of {name} only grows: from {sizes} in {grown.hours} hours{others}.{cause}",
         path=explore(profiles.selection(one, matchers, grown.hours), function=function),
-        since_ms=profiles.until_ms - grown.hours * HOUR_MS,
+        since_ms=profiles.until_ms - grown.hours * MS_PER_HOUR,
         size=grown.now - grown.before,
         chart=Sparkline(f"memory in use, {len(memory)} hours", drawn(memory), one.sample_unit),
     )

@@ -18,12 +18,12 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.time_units import MS_PER_MINUTE
 
-_MINUTE_MS: Final = 60_000
 #: Time before a release that it is compared with.
-_BEFORE_MS: Final = 60 * _MINUTE_MS
+_BEFORE_MS: Final = 60 * MS_PER_MINUTE
 #: So long a slower release is told, unless another one follows.
-_KEPT_MS: Final = 7 * 24 * 60 * _MINUTE_MS
+_KEPT_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
 
 #: Draws an expression of PromQL until now.
 Draw = Callable[[str, str], Sparkline | None]
@@ -60,7 +60,7 @@ def judge_releases(
     One is compared again once it has twice as many profiles: the more there are, the surer the answer, and some come
     late.
     """
-    start_ms = now_ms - LAST_RELEASE_MINUTES * _MINUTE_MS
+    start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)
     for one in whole(querier.profile_types((tenant,), start_ms, now_ms)):
         if not one.is_cpu_time:
@@ -68,7 +68,7 @@ def judge_releases(
         begun = whole(releases.of(Selection((tenant,), (), one, start_ms, now_ms), label))
         # One that was rolled back may begin again: the last time counts.
         for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():
-            if now_ms - release.first_seen_ms < RELEASE_MINUTES * _MINUTE_MS:
+            if now_ms - release.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE:
                 continue
             before, after = _sides(one, release, label, tenant, now_ms)
             profiles, last = whole(querier.count(after)), found.get(key)

@@ -12,7 +12,7 @@ import numpy as np
 from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.attention.hours import Hours, drawn
 from ingest.attention.thresholds import SENT_HOURS
-from ingest.querier.history import HOUR_MS
+from ingest.time_units import MS_PER_HOUR
 
 #: So many services that fall silent in the same hour are a sentence each; of more the reason is the same.
 _MOST_ALONE: Final = 3
@@ -39,7 +39,7 @@ def judge_senders(
     silent: dict[int, list[str]] = defaultdict(list)
     for service, hours in sent.items():
         count = silent_hours(hours)
-        since_ms = until_ms - count * HOUR_MS
+        since_ms = until_ms - count * MS_PER_HOUR
         if count and service not in resting and last_push_ms.get(service, 0) < since_ms:
             silent[since_ms].append(service)
     for since_ms, services in silent.items():

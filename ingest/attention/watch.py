@@ -17,10 +17,11 @@ from ingest.attention.releases import Draw, ReleaseAssessment, judge_releases
 from ingest.attention.senders import judge_senders
 from ingest.attention.thresholds import SENT_HOURS, SILENT_HOURS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.querier.history import HOUR_MS, History
+from ingest.querier.history import History
 from ingest.querier.releases import Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import whole
+from ingest.time_units import MS_PER_HOUR
 
 #: So long after an hour its profiles have arrived.
 _LATE_MS: Final = 5 * 60_000
@@ -52,7 +53,7 @@ class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def _last_hour(now_ms: int) -> int:
     """Return the end of the last hour whose profiles have arrived."""
-    return (now_ms - _LATE_MS) // HOUR_MS * HOUR_MS
+    return (now_ms - _LATE_MS) // MS_PER_HOUR * MS_PER_HOUR
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +83,7 @@ class AttentionWatch:
 
     def _hourly(self, profiles: HourlyProfiles, last_push_ms: Mapping[str, int]) -> list[Finding]:
         hours = SENT_HOURS + SILENT_HOURS
-        start_ms = profiles.until_ms - hours * HOUR_MS
+        start_ms = profiles.until_ms - hours * MS_PER_HOUR
         types = whole(self.querier.profile_types((profiles.tenant,), start_ms, profiles.until_ms))
         cpu = [one for one in types if one.is_cpu_time]
         found: list[Finding] = []

@@ -11,8 +11,7 @@ import click
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, print_json, printable, share, table
 from ingest.text.units import format_duration
-
-_HOUR_MS = 3_600_000
+from ingest.time_units import MS_PER_HOUR
 
 
 @click.command()
@@ -42,7 +41,7 @@ def history(
     if context.as_json:
         print_json(answer)
         return
-    unit, by_hour = answer["unit"], answer["step_ms"] % (24 * _HOUR_MS) != 0
+    unit, by_hour = answer["unit"], answer["step_ms"] % (24 * MS_PER_HOUR) != 0
     rows = [
         [_moment(point["timestamp_ms"], by_hour), *([line["labels"].get(by, "-")] if by else []),
          share(point["total_value"], point["whole"]), amount(point["total_value"], unit),

@@ -29,20 +29,20 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-HOUR_NS = 3600 * 10**9
-DAY_NS = 24 * HOUR_NS
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+
 #: Length of the windows of a level.
-WINDOW_NS: Mapping[int, int] = {2: HOUR_NS, 3: DAY_NS}
+WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
 #: So many fresh blocks are merged before their hour is over.
 MANY = 20
 #: How long hours stay by themselves after the end of their day: most questions are about the last days.
-HOURS_STAY_NS = 2 * DAY_NS
+HOURS_STAY_NS = 2 * NS_PER_DAY
 #: Most bytes of the hours that are merged into one block: what a question about one of them reads in vain is bounded.
 HOURS_BYTES = 128 << 20
 #: Fresh blocks of an old day skip the hours once they touch so many of them. Those of a running ingester touch two.
 MANY_HOURS = 3
 #: Longest time that a block may span to be compacted.
-MAX_SPAN_NS = 62 * DAY_NS
+MAX_SPAN_NS = 62 * NS_PER_DAY
 #: Most blocks of one job: each is a few open files and a few names in a statement.
 MAX_SOURCES = 200
 
@@ -92,7 +92,7 @@ def plan_jobs(
 ) -> list[PlannedJob]:
     """Return jobs that share no block, small ones first. ``busy`` are the ULIDs of blocks that are in a job already."""
     every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
-    known = [block for block in every if block.max_time_ns - block.min_time_ns <= DAY_NS]
+    known = [block for block in every if block.max_time_ns - block.min_time_ns <= NS_PER_DAY]
     taken = set(busy)
     planned: list[PlannedJob] = []
     days = _old_days(known, now_ns, bounds)
@@ -117,7 +117,7 @@ def plan_jobs(
                     planned.append(PlannedJob(level, start_ns, ulids, _size(sources)))
     wide = _wide([block for block in every if block.ulid not in taken], bounds.job_bytes)
     if wide and len(planned) < bounds.jobs and not _may_share_rows(wide, every, taken):
-        level = 3 if now_ns - max(block.max_time_ns for block in wide) >= DAY_NS + HOURS_STAY_NS else 2
+        level = 3 if now_ns - max(block.max_time_ns for block in wide) >= NS_PER_DAY + HOURS_STAY_NS else 2
         start_ns = wide[0].min_time_ns // WINDOW_NS[level] * WINDOW_NS[level]
         planned.append(PlannedJob(level, start_ns, tuple(sorted(block.ulid for block in wide)), _size(wide)))
     return sorted(planned, key=lambda job: job.size_bytes)
@@ -148,14 +148,14 @@ def _old_days(
     """Return the sources of the days that skip the hours, by their start, the latest first."""
     most_bytes = min(bounds.job_bytes, HOURS_BYTES)
     found = {}
-    for start_ns, inside in sorted(_by_window(blocks, DAY_NS).items(), reverse=True):
+    for start_ns, inside in sorted(_by_window(blocks, NS_PER_DAY).items(), reverse=True):
         fresh = [block for block in inside if block.level == 1]
         sources = [block for block in inside if block.level < 3]
         size_bytes = _size(sources)
         if not fresh or size_bytes > most_bytes or len(sources) > MAX_SOURCES:
             continue
-        end_ns = (max(block.max_time_ns for block in fresh) // DAY_NS + 1) * DAY_NS
-        if now_ns - end_ns >= bounds.settle_ns + HOURS_STAY_NS and len(_by_window(fresh, HOUR_NS)) >= MANY_HOURS:
+        end_ns = (max(block.max_time_ns for block in fresh) // NS_PER_DAY + 1) * NS_PER_DAY
+        if now_ns - end_ns >= bounds.settle_ns + HOURS_STAY_NS and len(_by_window(fresh, NS_PER_HOUR)) >= MANY_HOURS:
             found[start_ns] = sources + _joining([one for one in inside if one.level == 3], size_bytes, most_bytes)
     return found
 
@@ -164,7 +164,7 @@ def _wide(blocks: Iterable[CompactionCandidate], job_bytes: int) -> list[Compact
     """Return the oldest blocks that span more than a day, as far as they fit into one job."""
     chosen: list[CompactionCandidate] = []
     for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
-        if block.max_time_ns - block.min_time_ns <= DAY_NS or _size([*chosen, block]) > job_bytes:
+        if block.max_time_ns - block.min_time_ns <= NS_PER_DAY or _size([*chosen, block]) > job_bytes:
             continue
         if not chosen or (len(chosen) < MAX_SOURCES and block.max_time_ns - chosen[0].min_time_ns <= MAX_SPAN_NS):
             chosen.append(block)

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 import xxhash
 
 from ingest.demo.library import DemoRecording
+from ingest.time_units import NS_PER_SECOND
 
-SECOND_NS = 1_000_000_000
 #: One "day" of the shop.
 DAY_SECONDS = 40 * 60
 #: Version 1.5.0 of the checkout runs in one region in every second stretch of this length: every hour sees it begin.
@@ -71,7 +71,7 @@ def schedule(
     Times are multiples of the interval, shifted a little from stream to stream as agents are.
     """
     by_load = _by_load(recordings)
-    step_ns = interval_seconds * SECOND_NS
+    step_ns = interval_seconds * NS_PER_SECOND
     for tick_ns in range(start_ns // step_ns * step_ns, end_ns, step_ns):
         for number, stream in enumerate(streams):
             time_ns = tick_ns + step_ns * number // len(streams)
@@ -81,13 +81,13 @@ def schedule(
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:
     """Return the load, 0 to 1, of a stream at a time."""
-    turn = 2 * math.pi * (time_ns / SECOND_NS / DAY_SECONDS - stream.day_shift)
+    turn = 2 * math.pi * (time_ns / NS_PER_SECOND / DAY_SECONDS - stream.day_shift)
     draw = xxhash.xxh64_intdigest(f"{number} {time_ns}".encode()) / 2**64
     return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
 
 
 def _push(by_load: Mapping[str, Sequence[DemoRecording]], stream: Stream, number: int, time_ns: int) -> Push:
-    kind = stream.kinds[time_ns // SECOND_NS // ROLLOUT_SECONDS % len(stream.kinds)]
+    kind = stream.kinds[time_ns // NS_PER_SECOND // ROLLOUT_SECONDS % len(stream.kinds)]
     choice = by_load[kind]
     recording = choice[round(load_at(stream, number, time_ns) * (len(choice) - 1))]
     labels = {**recording.labels, "service_name": recording.service, **dict(stream.labels)}

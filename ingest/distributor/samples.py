@@ -40,18 +40,17 @@ from ingest.promql.series import TooManySamplesError
 from ingest.storage.metrics.exemplars import exemplar_labels
 from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
 from ingest.storage.metrics.union import F64
+from ingest.time_units import NS_PER_MINUTE, NS_PER_MS
 
 #: Size of the per-process cache of stored metric metadata, at about 700 bytes per entry.
 MAX_DESCRIBED: Final = 50_000
-_MS_NS: Final = 1_000_000
 #: The last time (in 2262) whose Unix nanoseconds fit the int64 of blocks and catalogue.
-_LAST_MS: Final = (2**63 - 1) // _MS_NS
+_LAST_MS: Final = (2**63 - 1) // NS_PER_MS
 #: Interval at which a metric's metadata is stored as a sample, and the length limit of each of its fields.
 _METADATA_MS: Final = 600_000
 _METADATA_CHARS: Final = 500
 #: Exemplars stored per tenant and process. Each needs about a kilobyte until it is in a block.
 MOST_EXEMPLARS_A_MINUTE: Final = 300
-_MINUTE_NS: Final = 60 * 10**9
 #: OpenMetrics' limit on the total length of an exemplar's labels.
 _EXEMPLAR_CHARS: Final = 128
 _NO_TIME_OF_SAMPLES: Final = Rejection(
@@ -228,14 +227,14 @@ class SampleDistributor:
     def _is_outside(self, times_ms: I64, limits: Limits) -> Flags:
         """Return a mask of the times that are out of range."""
         reach_ns = limits.reject_newer_than_ns
-        newest_ms = (self._now_ns() + reach_ns) // _MS_NS if reach_ns else _LAST_MS
+        newest_ms = (self._now_ns() + reach_ns) // NS_PER_MS if reach_ns else _LAST_MS
         return (times_ms < 0) | (times_ms > newest_ms)
 
     def _store_exemplars(self, tenant: str, request: SentSamples, is_good: Flags, limits: Limits) -> int:
         """Store exemplars and return their number. They are rate-limited because each needs as much memory
         as a series.
         """
-        minute = self._now_ns() // _MINUTE_NS
+        minute = self._now_ns() // NS_PER_MINUTE
         if minute != self._minute:
             self._minute, self._exemplar_counts = minute, Counter()
         capacity = MOST_EXEMPLARS_A_MINUTE - self._exemplar_counts[tenant]
@@ -260,7 +259,7 @@ class SampleDistributor:
 
         Senders repeat their metadata, so a failure is not reported.
         """
-        now_ms = self._now_ns() // _MS_NS // _METADATA_MS * _METADATA_MS
+        now_ms = self._now_ns() // NS_PER_MS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
             self._described_ms, self._described = now_ms, set()
         news = [one for one in metadata if (tenant, one) not in self._described]

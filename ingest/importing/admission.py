@@ -15,12 +15,12 @@ from ingest.profiles.reasons import Reason
 from ingest.profiles.retention_rules import Periods
 from ingest.promql.series import Labels, Series
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, left_of
+from ingest.time_units import NS_PER_MS
 
 TOO_OLD: Final = "older than the tenant's retention period"
 NO_TIME: Final = "before 1970 or in the future (timestamps in OpenMetrics are seconds)"
-_MS_NS: Final = 1_000_000
 #: The last moment whose nanoseconds since 1970 fit an int64.
-_LAST_MS: Final = (2**63 - 1) // _MS_NS
+_LAST_MS: Final = (2**63 - 1) // NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class SampleAdmission:
         is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)
         kept = np.repeat(is_valid, counts)
         reach_ns = self._policy.limits.reject_newer_than_ns
-        newest_ms = (self._policy.now_ns + reach_ns) // _MS_NS if reach_ns else _LAST_MS
+        newest_ms = (self._policy.now_ns + reach_ns) // NS_PER_MS if reach_ns else _LAST_MS
         oldest_ms = np.repeat(np.array(list(map(self._oldest_ms, labels)), np.int64), counts)
         for reason, is_out in (
             (NO_TIME, (series.times_ms < 0) | (series.times_ms > newest_ms)),
@@ -80,4 +80,4 @@ class SampleAdmission:
     def _oldest_ms(self, labels: Labels) -> int:
         periods = self._policy.periods
         period_ns = periods.of(2, periods.selector_for(labels))
-        return (self._policy.now_ns - period_ns) // _MS_NS if period_ns else 0
+        return (self._policy.now_ns - period_ns) // NS_PER_MS if period_ns else 0

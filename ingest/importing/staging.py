@@ -18,10 +18,8 @@ from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import write_samples
 from ingest.storage.metrics.samples import Samples, merged_by_kind
+from ingest.time_units import MS_PER_DAY, NS_PER_DAY, NS_PER_HOUR
 
-_HOUR_NS: Final = 3600 * 10**9
-_DAY_NS: Final = 24 * _HOUR_NS
-_DAY_MS: Final = _DAY_NS // 1_000_000
 #: Largest block of a day, as in compaction: a question about one of its hours reads all of them.
 _DAY_BYTES: Final = 128 << 20
 
@@ -63,17 +61,17 @@ class Staging:
             share = sum(run.stats.samples for run in runs) / all_samples
             most = self._room.runs
             while len(runs) > most:
-                runs[:] = [*runs[most:], *self._merged(runs[:most], _DAY_NS, lambda _: "")]
+                runs[:] = [*runs[most:], *self._merged(runs[:most], NS_PER_DAY, lambda _: "")]
             # Compaction puts hours together, but never days: a small part of a day is left to it.
             span_ns = max(run.max_time_ns for run in runs) - min(run.min_time_ns for run in runs)
-            is_day = span_ns >= _DAY_NS // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
-            blocks = self._merged(runs, _DAY_NS if is_day else _HOUR_NS, rule_for)
+            is_day = span_ns >= NS_PER_DAY // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
+            blocks = self._merged(runs, NS_PER_DAY if is_day else NS_PER_HOUR, rule_for)
             yield blocks, share
             self._remove(blocks)
 
     def _write(self) -> None:
         kinds, self._waiting = merged_by_kind(self._waiting), []
-        days = [one.times_ms // _DAY_MS for one in kinds]
+        days = [one.times_ms // MS_PER_DAY for one in kinds]
         for day in np.flatnonzero(np.bincount(np.concatenate(days))).tolist():
             of_day = [one.where(of_each == day) for one, of_each in zip(kinds, days, strict=True)]
             self._runs[day].append(write_samples(of_day, replace(self._identity, ulid=self._new_ulid()), self._folder))

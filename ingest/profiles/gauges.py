@@ -21,26 +21,25 @@ from numpy.typing import NDArray
 
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint, label_value
 from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.time_units import NS_PER_MINUTE, NS_PER_SECOND
 
-_SECOND_NS: Final = 10**9
-_MINUTE_NS: Final = 60 * _SECOND_NS
 _MAX_NS: Final = 2**63 - 1
 
 #: Longest gap that a profile bridges. It allows for hourly profiles, and bounds what a query reads outside its range.
-MAX_GAP_NS: Final = 75 * _MINUTE_NS
+MAX_GAP_NS: Final = 75 * NS_PER_MINUTE
 #: A gap is an outage if it is longer than this, and than ``_OUTAGE_FACTOR`` times the shorter adjacent gap.
 #: Shorter ones are lost pushes or a changed interval.
-MIN_OUTAGE_NS: Final = 2 * _MINUTE_NS
+MIN_OUTAGE_NS: Final = 2 * NS_PER_MINUTE
 _OUTAGE_FACTOR: Final = 4
 #: Hold of a profile that has neither a neighbour nor a duration.
-DEFAULT_HOLD_NS: Final = _MINUTE_NS
+DEFAULT_HOLD_NS: Final = NS_PER_MINUTE
 #: Other durations are ignored: some profilers report how long the snapshot took, others the age of the process.
-_MIN_DURATION_NS: Final = _SECOND_NS
-_MAX_DURATION_NS: Final = 2 * _MINUTE_NS
+_MIN_DURATION_NS: Final = NS_PER_SECOND
+_MAX_DURATION_NS: Final = 2 * NS_PER_MINUTE
 #: A profile that follows within this share of another's duration is from another process with the same labels.
 _OVERLAP: Final = 0.8
 #: Time allowed for a profile to be sent and stored.
-_DELIVERY_NS: Final = 15 * _SECOND_NS
+_DELIVERY_NS: Final = 15 * NS_PER_SECOND
 
 #: Timestamps on each side of a profile that its hold depends on.
 NEIGHBOURS: Final = 2

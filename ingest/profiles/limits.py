@@ -10,11 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any
 
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
+
 MIB = 1 << 20
-SECOND_NS = 1_000_000_000
-MINUTE_NS = 60 * SECOND_NS
-HOUR_NS = 60 * MINUTE_NS
-DAY_NS = 24 * HOUR_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,13 +66,13 @@ class Limits:
     has no such bound; without one a single profile could make a series of each of its samples. Profiles seen in
     practice have below 100."""
 
-    reject_older_than_ns: int = HOUR_NS
+    reject_older_than_ns: int = NS_PER_HOUR
     """Profiles at or before now minus this are refused; 0 switches it off."""
 
-    reject_newer_than_ns: int = 10 * MINUTE_NS
+    reject_newer_than_ns: int = 10 * NS_PER_MINUTE
     """Profiles at or after now plus this are refused; 0 switches it off."""
 
-    out_of_order_window_ns: int = 2 * HOUR_NS
+    out_of_order_window_ns: int = 2 * NS_PER_HOUR
     """How far behind the newest profile of the tenant on an ingester a late one may be; older ones are refused. 0
     refuses every late one. The default covers all that ``reject_older_than`` and ``reject_newer_than`` let through."""
 

@@ -13,12 +13,13 @@ from functools import lru_cache
 
 from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector, select_labels, selector_text
-from ingest.profiles.limits import DAY_NS, SECOND_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import kept_duration, no_duration, parse_duration
+from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Profiles are kept for longer than anything else lasts.
-MAX_RETENTION_NS = 3660 * DAY_NS
+MAX_RETENTION_NS = 3660 * NS_PER_DAY
 #: Each may be a block of every hour.
 MAX_RULES = 20
 #: Each block has a copy of the selector in the database.
@@ -119,9 +120,9 @@ def _parse_rule(line: str) -> RetentionRule | str:
     if seconds is None:
         return no_duration(period).removesuffix(".")
     # Kept in microseconds, as the tenant's period is.
-    period_ns = round(seconds * 1_000_000) * (SECOND_NS // 1_000_000)
+    period_ns = round(seconds * 1_000_000) * (NS_PER_SECOND // 1_000_000)
     if period_ns > MAX_RETENTION_NS:
-        return f"the period must be at most {MAX_RETENTION_NS // DAY_NS}d"
+        return f"the period must be at most {MAX_RETENTION_NS // NS_PER_DAY}d"
     matchers = parse_selector(written)
     if isinstance(matchers, Rejection):
         return matchers.message

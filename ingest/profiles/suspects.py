@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
-from ingest.profiles.limits import DAY_NS, MINUTE_NS
 from ingest.profiles.stacks.columns import SampleType
+from ingest.time_units import NS_PER_DAY, NS_PER_MINUTE
 
 
 class Suspect(StrEnum):
@@ -22,11 +22,11 @@ class Suspect(StrEnum):
 
 
 #: Clocks that are kept right differ by less. A profile comes after it has ended, so it may be older than new.
-AHEAD_NS = MINUTE_NS
-BEHIND_NS = 10 * MINUTE_NS
+AHEAD_NS = NS_PER_MINUTE
+BEHIND_NS = 10 * NS_PER_MINUTE
 #: The client that pushes recordings of the last hour on purpose, by its user agent.
 DEMO_CLIENT = "phlareweb-demo"
-_YEAR_NS = 365 * DAY_NS
+_YEAR_NS = 365 * NS_PER_DAY
 _TIME_UNITS = frozenset({"nanoseconds", "microseconds", "milliseconds", "seconds"})
 
 

@@ -43,9 +43,9 @@ from ingest.promql.series import (
     with_label,
 )
 from ingest.promql.syntax import bare, conditions, fixed_labels, fixed_time_ms, matching, metric_name, milliseconds
+from ingest.time_units import MS_PER_SECOND
 
 Value = Vector | Scalar | str
-_MS_PER_SECOND: Final = 1000.0
 
 
 def _steps(start_ms: int, end_ms: int, step_ms: int) -> I64:
@@ -283,7 +283,7 @@ class Evaluator:
             values[present] = series.values[last]
             is_there = present & (values.view(np.uint64) != STALE)
             if are_times:
-                values[present] = series.times_ms[last] / _MS_PER_SECOND
+                values[present] = series.times_ms[last] / MS_PER_SECOND
                 yield Vector(series.labels, values, is_there)
                 continue
             histograms = series.histograms and _without_resets(series.histograms.at(windows.high - 1, is_there))
@@ -355,7 +355,7 @@ class Evaluator:
         if name in value_functions.OF_VALUES:
             return self._of_values(name, arguments, steps)
         if name in value_functions.OF_TIMES:
-            vector = self._vector(arguments[0], steps).floats() if arguments else _as_vector(steps / _MS_PER_SECOND)
+            vector = self._vector(arguments[0], steps).floats() if arguments else _as_vector(steps / MS_PER_SECOND)
             return Vector(vector.labels, value_functions.of_time(name, vector.values), vector.present).unnamed()
         if name in histogram_functions.OF_HISTOGRAMS:
             return histogram_functions.of_histograms(name, self._vector(arguments[0], steps))
@@ -408,22 +408,22 @@ class Evaluator:
         return Vector(vector.labels, values, present).unnamed()
 
     def _call_time(self, _: Sequence[Any], steps: I64) -> Value:
-        return steps / _MS_PER_SECOND
+        return steps / MS_PER_SECOND
 
     def _call_pi(self, _: Sequence[Any], steps: I64) -> Value:
         return np.full(len(steps), np.pi)
 
     def _call_start(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self.when.start_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.start_ms / MS_PER_SECOND)
 
     def _call_end(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self.when.end_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.end_ms / MS_PER_SECOND)
 
     def _call_step(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), self.when.step_ms / _MS_PER_SECOND)
+        return np.full(len(steps), self.when.step_ms / MS_PER_SECOND)
 
     def _call_range(self, _: Sequence[Any], steps: I64) -> Value:
-        return np.full(len(steps), (self.when.end_ms - self.when.start_ms) / _MS_PER_SECOND)
+        return np.full(len(steps), (self.when.end_ms - self.when.start_ms) / MS_PER_SECOND)
 
     def _call_min_of(self, arguments: Sequence[Any], steps: I64) -> Value:
         return value_functions.lesser(self._scalar(arguments[0], steps), self._scalar(arguments[1], steps))
@@ -447,7 +447,7 @@ class Evaluator:
         if isinstance(node, ast.VectorSelector):
             return self._stacked(self._latest(node, steps, are_times=True)).unnamed()
         vector = self._vector(node, steps)
-        times = np.broadcast_to(steps / _MS_PER_SECOND, vector.present.shape)
+        times = np.broadcast_to(steps / MS_PER_SECOND, vector.present.shape)
         return Vector(vector.labels, times, vector.present).unnamed()
 
     def _call_absent(self, arguments: Sequence[Any], steps: I64) -> Value:

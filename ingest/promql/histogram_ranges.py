@@ -15,8 +15,8 @@ from ingest.promql.notes import IGNORED_IN_RANGE, MIXED_SCHEMAS, MIXED_TYPES, NO
 from ingest.promql.range_functions import OF_ONE_RANGE, Windows
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Vector, check_buckets, some_of
 from ingest.promql.window_kernels import EXTRAPOLATION
+from ingest.time_units import MS_PER_SECOND
 
-_MS_PER_SECOND: Final = 1000.0
 #: Functions that ask when there are samples, not what they are.
 _OF_TIMES: Final = frozenset(
     {"count_over_time", "present_over_time", "ts_of_first_over_time", "ts_of_last_over_time"}
@@ -93,7 +93,7 @@ class _Mixed:
             self._warn(NOT_GAUGE, cells, ~(is_gauge[first] & is_gauge[last]))
             sums = math.pairwise_sums(self._table, last, first, -1.0)
         factors = self._extrapolation(cells, sums.histograms.heads[:, COUNT] if is_counter else np.zeros(len(first)))
-        factors /= self._all.length_ms / _MS_PER_SECOND if is_rate else 1
+        factors /= self._all.length_ms / MS_PER_SECOND if is_rate else 1
         sums = sums._replace(histograms=math.multiplied(sums.histograms, factors).with_hints(GAUGE))
         return self._result(of_floats(self.floats).where(~self.has_both), cells, sums, "subtraction")
 
@@ -118,10 +118,10 @@ class _Mixed:
         """Return the factors that stretch growth to the edges of windows, as for floats; a count is never below 0."""
         first, last = self._low[cells], self._high[cells] - 1
         ends_ms = np.broadcast_to(self._all.ends_ms, cells.shape)[cells]
-        covered = (self._times_ms[last] - self._times_ms[first]) / _MS_PER_SECOND
+        covered = (self._times_ms[last] - self._times_ms[first]) / MS_PER_SECOND
         distance = covered / (last - first)
         gaps = np.array([self._times_ms[first] - (ends_ms - self._all.length_ms), ends_ms - self._times_ms[last]])
-        before, after = np.where(gaps / _MS_PER_SECOND >= EXTRAPOLATION * distance, distance / 2, gaps / _MS_PER_SECOND)
+        before, after = np.where(gaps / MS_PER_SECOND >= EXTRAPOLATION * distance, distance / 2, gaps / MS_PER_SECOND)
         counts = self._table.heads[first, COUNT]
         before = np.where((growth > 0) & (counts >= 0), np.minimum(before, covered * (counts / growth)), before)
         factors: F64 = (covered + before + after) / covered
@@ -137,7 +137,7 @@ class _Mixed:
         if is_rate:
             self._warn(NOT_COUNTER, cells, is_gauge[last] | is_gauge[last - 1])
             sums = self._growth(last - 1, last)
-            seconds = (self._times_ms[last] - self._times_ms[last - 1]) / _MS_PER_SECOND
+            seconds = (self._times_ms[last] - self._times_ms[last - 1]) / MS_PER_SECOND
             sums = sums._replace(histograms=math.divided(sums.histograms, seconds))
         else:
             self._warn(NOT_GAUGE, cells, ~(is_gauge[last] & is_gauge[last - 1]))

@@ -10,8 +10,7 @@ import numpy as np
 
 from ingest.promql import window_kernels as kernels
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Labels, QueryError, Scalar, Series, Vector
-
-_MS_PER_SECOND: Final = 1000.0
+from ingest.time_units import MS_PER_SECOND
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +62,7 @@ def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable
 
     def take(windows: Windows) -> Vector:
         filled = windows.filled
-        column = windows.times_ms / _MS_PER_SECOND if times else windows.values
+        column = windows.times_ms / MS_PER_SECOND if times else windows.values
         values = np.zeros(filled.shape)
         values[filled] = column[place(windows)[filled]]
         return windows.result(values, filled)
@@ -78,7 +77,7 @@ def _increase(*, is_counter: bool, is_rate: bool) -> Callable[[Windows], Vector]
             windows.times_ms, windows.values, windows.low, windows.high, windows.ends_ms, windows.length_ms, is_counter,
             values, present,
         )  # fmt: skip
-        return windows.result(values / (windows.length_ms / _MS_PER_SECOND) if is_rate else values, present)
+        return windows.result(values / (windows.length_ms / MS_PER_SECOND) if is_rate else values, present)
 
     return increase
 
@@ -93,7 +92,7 @@ def _last_step(*, is_rate: bool) -> Callable[[Windows], Vector]:
         if is_rate:
             has_fallen = windows.values[last] < windows.values[last - 1]  # a counter began anew
             growth = np.where(has_fallen, windows.values[last], growth)
-            growth = growth / ((windows.times_ms[last] - windows.times_ms[last - 1]) / _MS_PER_SECOND)
+            growth = growth / ((windows.times_ms[last] - windows.times_ms[last - 1]) / MS_PER_SECOND)
         values = np.zeros(present.shape)
         values[present] = growth
         return windows.result(values, present)

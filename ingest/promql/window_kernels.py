@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from ingest.jit.decorators import inlined_kernel, kernel
 from ingest.profiles.stacks.columns import I64
+from ingest.time_units import MS_PER_SECOND
 
 F64 = NDArray[np.float64]
 Flags = NDArray[np.bool_]
@@ -28,7 +29,6 @@ MAD: Final = 7
 ARGMIN: Final = 8
 ARGMAX: Final = 9
 
-_MS_PER_SECOND = 1000.0
 #: How far beyond its samples a series is taken to go on, in mean distances between them.
 EXTRAPOLATION: Final = 1.1
 
@@ -231,10 +231,10 @@ def increases(
                 for index in range(fall, last + 1):
                     if values[index] < values[index - 1]:
                         growth += values[index - 1]
-            covered = (times[last] - times[first]) / _MS_PER_SECOND
+            covered = (times[last] - times[first]) / MS_PER_SECOND
             distance = covered / (last - first)
-            before = (times[first] - (ends[step] - length)) / _MS_PER_SECOND
-            after = (ends[step] - times[last]) / _MS_PER_SECOND
+            before = (times[first] - (ends[step] - length)) / MS_PER_SECOND
+            after = (ends[step] - times[last]) / MS_PER_SECOND
             if before >= EXTRAPOLATION * distance:
                 before = distance / 2.0
             if is_counter and growth > 0.0 and values[first] >= 0.0:
@@ -259,7 +259,7 @@ def regressions(
             sum_x = lost_x = sum_y = lost_y = sum_xy = lost_xy = sum_xx = lost_xx = 0.0
             is_constant = True
             for index in range(first, stop):
-                x, y = (times[index] - origins[row, step]) / _MS_PER_SECOND, values[index]
+                x, y = (times[index] - origins[row, step]) / MS_PER_SECOND, values[index]
                 is_constant &= y == values[first]
                 sum_x, lost_x = added(x, sum_x, lost_x)
                 sum_y, lost_y = added(y, sum_y, lost_y)

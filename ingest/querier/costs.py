@@ -17,12 +17,12 @@ from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from ingest.storage.parts.costs import Costs, added, decode_costs, summed
+from ingest.time_units import NS_PER_MS
 
 Order = Literal["self", "total"]
 
 #: A twelfth of a year.
 HOURS_OF_MONTH: Final = 730
-_NS_PER_MS: Final = 1_000_000
 #: Averages are over no less, unless the range is shorter: the first profile holds time from before its moment.
 _LEAST_MS: Final = 3_600_000
 _USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
@@ -88,9 +88,9 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
         more = [querier.costs(_leaving_out(of_type[one], others[one]), choice) for one in set(chosen.values())]
         table = added(decode_costs(reply.table) for found in more for reply in found.value)
         answers += more
-    first_ms = min((reply.first_ns // _NS_PER_MS for found in answers for reply in found.value), default=sel.start_ms)
+    first_ms = min((reply.first_ns // NS_PER_MS for found in answers for reply in found.value), default=sel.start_ms)
     from_ms = max(sel.start_ms, min(first_ms, sel.end_ms - _LEAST_MS))
-    lister = _Lister(query, max(1, sel.end_ms - from_ms) * _NS_PER_MS, chosen)
+    lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
     sources = together([types.sources, *(one.sources for one in answers)])
     return QueryResult(report, sources, sum(one.profiles for one in lists.values()))

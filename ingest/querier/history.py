@@ -26,17 +26,15 @@ from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.reader import HourSums, RollupQuery, read_function
-from ingest.storage.rollups.schema import HOUR_NS
+from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-HOUR_MS: Final = 3_600_000
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
-_NS_PER_MS: Final = 1_000_000
 #: Whole hours from 1970 until the largest time in int64 nanoseconds.
-_MOST_HOURS: Final = (2**63 - 1) // (HOUR_MS * _NS_PER_MS)
+_MOST_HOURS: Final = (2**63 - 1) // (MS_PER_HOUR * NS_PER_MS)
 #: Roll-ups that are fetched at once: what takes long is the way to the bucket and back.
 _AT_ONCE: Final = 8
 
@@ -108,12 +106,12 @@ class Span:
     @property
     def from_ns(self) -> int:
         """Its start in Unix nanoseconds."""
-        return self.from_ms * _NS_PER_MS
+        return self.from_ms * NS_PER_MS
 
     @property
     def until_ns(self) -> int:
         """Its end in Unix nanoseconds."""
-        return self.until_ms * _NS_PER_MS
+        return self.until_ms * NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,8 +253,8 @@ class History:
     def _missing(self, tenant: str, asked: Span) -> Iterable[Span]:
         """Yield the times of a tenant without roll-ups: before the first one, and blocks that are not merged."""
         first_ns = self._catalogue.first_ns(tenant)
-        first_ms = asked.until_ms if first_ns is None else first_ns // _NS_PER_MS
-        yield Span(asked.from_ms, first_ms // HOUR_MS * HOUR_MS)
+        first_ms = asked.until_ms if first_ns is None else first_ns // NS_PER_MS
+        yield Span(asked.from_ms, first_ms // MS_PER_HOUR * MS_PER_HOUR)
         for times_ns in self._catalogue.without_rollup(tenant, asked.from_ns, asked.until_ns):
             yield _hours_of(*times_ns)
         yield whole_hours(self._now_ms() - self._upload_ms, asked.until_ms - 1)
@@ -278,11 +276,11 @@ class History:
 
 def whole_hours(first_ms: int, last_ms: int) -> Span:
     """Return the hours that hold these moments and what is between them, as far as their ends fit an int64."""
-    return Span(first_ms // HOUR_MS * HOUR_MS, min(last_ms // HOUR_MS + 1, _MOST_HOURS) * HOUR_MS)
+    return Span(first_ms // MS_PER_HOUR * MS_PER_HOUR, min(last_ms // MS_PER_HOUR + 1, _MOST_HOURS) * MS_PER_HOUR)
 
 
 def _hours_of(min_time_ns: int, max_time_ns: int) -> Span:
-    return whole_hours(min_time_ns // _NS_PER_MS, max_time_ns // _NS_PER_MS)
+    return whole_hours(min_time_ns // NS_PER_MS, max_time_ns // NS_PER_MS)
 
 
 def join_spans(spans: Iterable[Span], within: Span) -> tuple[Span, ...]:
@@ -311,7 +309,7 @@ def _without_deleted(
     found = []
     for sums in stored:
         labels = (*_labels_of(sums), (LABEL_PROFILE_TYPE, profile_type.id))
-        if any(one.may_affect(labels, sums.time_ns, sums.time_ns + HOUR_NS - 1) for one in rollup.deletions):
+        if any(one.may_affect(labels, sums.time_ns, sums.time_ns + NS_PER_HOUR - 1) for one in rollup.deletions):
             missing.append(_hours_of(sums.time_ns, sums.time_ns))
         else:
             found.append(sums)
@@ -332,7 +330,7 @@ def _add(lines: dict[Labels, dict[int, _Step]], sums: HourSums, query: HistoryQu
 
 
 def _step_of(sums: HourSums, query: HistoryQuery) -> int:
-    return sums.time_ns // _NS_PER_MS // query.step_ms * query.step_ms
+    return sums.time_ns // NS_PER_MS // query.step_ms * query.step_ms
 
 
 def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
@@ -346,8 +344,8 @@ def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
         if one.present is not None
         else replace(
             one,
-            stands_ns=HOUR_NS // max(1, profiles.get((one.service, one.labels, one.time_ns), 1)),
-            present=Coverage.from_pairs([one.time_ns, one.time_ns + HOUR_NS]),
+            stands_ns=NS_PER_HOUR // max(1, profiles.get((one.service, one.labels, one.time_ns), 1)),
+            present=Coverage.from_pairs([one.time_ns, one.time_ns + NS_PER_HOUR]),
         )
         for one in found
     ]

@@ -15,10 +15,11 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
-from ingest.querier.history import HOUR_MS, History, Span, join_spans, whole_hours
+from ingest.querier.history import History, Span, join_spans, whole_hours
 from ingest.querier.types import QueryRejectedError
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, read_occurrences
+from ingest.time_units import MS_PER_HOUR
 
 #: Most lines of an answer, by profile type; beyond, the name says too little.
 MOST: Final = 10_000
@@ -120,7 +121,7 @@ def _joined(rows: list[dict[str, Any]]) -> Iterator[Occurrence]:
         same = list(group)
         span = Span(
             min(row["first_ns"] for row in same) // 1_000_000,
-            max(row["last_ns"] for row in same) // 1_000_000 + HOUR_MS,
+            max(row["last_ns"] for row in same) // 1_000_000 + MS_PER_HOUR,
         )
         types = tuple(sorted({row["profile_type"] for row in same}))
         yield Occurrence(function, labels, span, types, max(row["profiles"] for row in same))

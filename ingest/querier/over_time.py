@@ -8,10 +8,10 @@ from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.reading.messages import ReadOp, ReadRequest
+from ingest.time_units import NS_PER_MS
 
-_NS_PER_MS: Final = 1_000_000
 #: Largest time in ms whose ns fits int64.
-MAX_MS: Final = (2**63 - 1) // _NS_PER_MS - 1
+MAX_MS: Final = (2**63 - 1) // NS_PER_MS - 1
 #: Most steps of a gauge, which has a value in each of them, however few profiles there are.
 _MOST_STEPS: Final = 100_000
 
@@ -37,10 +37,10 @@ def over_time(
         op,
         "",
         matchers_to_json(sel.conditions),
-        max((start_ms - step_ms + 1) * _NS_PER_MS, -MAX_MS * _NS_PER_MS),
-        (end_ms + 1) * _NS_PER_MS,
-        step_ns=step_ms * _NS_PER_MS,
-        origin_ns=start_ms * _NS_PER_MS,
+        max((start_ms - step_ms + 1) * NS_PER_MS, -MAX_MS * NS_PER_MS),
+        (end_ms + 1) * NS_PER_MS,
+        step_ns=step_ms * NS_PER_MS,
+        origin_ns=start_ms * NS_PER_MS,
         labels=list(group_by),
         choice=sel.choice,
     )

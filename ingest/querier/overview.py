@@ -13,8 +13,8 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection, TimeSeries
+from ingest.time_units import NS_PER_MS
 
-_NS_PER_MS: Final = 1_000_000
 #: Time with profiles before a range, as a part of that in it, from which a service is compared with what it was.
 _ENOUGH: Final = 0.9
 #: How much more than before a service has to use to be looked at: this part of its own, and of all services' cores.
@@ -106,10 +106,10 @@ def overview(
             answers.append(querier.select_series(selection, step_ms, group_by, None, average=False))
         for name, lines in _by_service([*answers[-2].value, *answers[-1].value], release_label).items():
             usage = services.get(name, ServiceUsage(name))
-            cores = lines.cores(start_ms, _STEPS * step_ms * _NS_PER_MS)
+            cores = lines.cores(start_ms, _STEPS * step_ms * NS_PER_MS)
             if (cores.now or 0) >= (usage.cores.now or 0):  # of two profilers that saw the same, the one that saw more
                 release, previous = lines.releases(start_ms)
-                by_step = lines.by_step(end_ms, step_ms, step_ms * _NS_PER_MS)
+                by_step = lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS)
                 services[name] = replace(
                     usage,
                     cores=cores,

@@ -19,8 +19,8 @@ from ingest.reading.messages import (
     i64_column,
     u64_column,
 )
+from ingest.time_units import NS_PER_MS
 
-_NS_PER_MS = 1_000_000
 #: Decimal places of a gauge. Rounding keeps a constant gauge constant, whatever its weights were.
 _DIGITS = 3
 
@@ -66,10 +66,10 @@ def merge_gauges(
     with_profiles = {step for one in points for step in i64_column(one.step).tolist()}
     steps = np.array(sorted({step for line in groups.values() for step in line}), np.int64)
     coverage = Coverage.union(Coverage.from_bytes(one.coverage) for one in integrals)
-    ends_ns = (start_ms + 1 + steps * step_ms) * _NS_PER_MS
-    lengths_ns = coverage.lengths_ns(ends_ns - step_ms * _NS_PER_MS, ends_ns)
+    ends_ns = (start_ms + 1 + steps * step_ms) * NS_PER_MS
+    lengths_ns = coverage.lengths_ns(ends_ns - step_ms * NS_PER_MS, ends_ns)
     covered_ns = dict(zip(steps.tolist(), lengths_ns.tolist(), strict=True))
-    shown = {step for step, length in covered_ns.items() if step in with_profiles or 2 * length >= step_ms * _NS_PER_MS}
+    shown = {step for step, length in covered_ns.items() if step in with_profiles or 2 * length >= step_ms * NS_PER_MS}
     lines = []
     for labels, line in groups.items():
         own = sorted(shown & line.keys())
@@ -96,7 +96,7 @@ def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ..
     found = []
     for labels, line in _by_group(integrals).items():
         length_ns = Coverage.union(covered[labels]).length_ns
-        found.append(GaugeAverage(labels, round(sum(line.values()) / length_ns, _DIGITS), length_ns // _NS_PER_MS))
+        found.append(GaugeAverage(labels, round(sum(line.values()) / length_ns, _DIGITS), length_ns // NS_PER_MS))
     return tuple(sorted(found, key=lambda one: (-one.value, one.labels)))
 
 
@@ -164,7 +164,7 @@ def _exemplars(reply: ExemplarsReply | None) -> Iterator[tuple[int, ProfileExemp
     for cell, value, series, time_ns, *halves in zip(*signed, *unsigned, strict=True):
         id_hi, id_lo, span, trace_hi, trace_lo = halves
         profile_id, trace = _bytes16(id_hi, id_lo), _bytes16(trace_hi, trace_lo)
-        yield cell, ProfileExemplar(time_ns // _NS_PER_MS, profile_id, span, trace, value, labels[series])
+        yield cell, ProfileExemplar(time_ns // NS_PER_MS, profile_id, span, trace, value, labels[series])
 
 
 def _bytes16(high: int, low: int) -> bytes:

@@ -23,10 +23,11 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
 from ingest.promql.syntax import are_of_profiles
-from ingest.querier.history import HOUR_MS, History, HistoryPoint, HistoryQuery, Span
+from ingest.querier.history import History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
+from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 VALUE: Final = "profile_value"
 #: Metric -> its value at a point of a history, whose sums are to be divided by ``units``.
@@ -44,13 +45,12 @@ METRICS: Final[Mapping[str, str]] = {
 TYPE: Final = "profile_type"
 FUNCTION: Final = "function"
 
-_MINUTE_MS: Final = 60_000
 #: PromQL's lookback. The value of a longer step is repeated at this interval.
-_LOOKBACK_MS: Final = 5 * _MINUTE_MS
+_LOOKBACK_MS: Final = 5 * MS_PER_MINUTE
 #: (longest range, step) of values.
-_STEPS_MS: Final = ((24 * HOUR_MS, _MINUTE_MS), (240 * HOUR_MS, 5 * _MINUTE_MS))
+_STEPS_MS: Final = ((24 * MS_PER_HOUR, MS_PER_MINUTE), (240 * MS_PER_HOUR, 5 * MS_PER_MINUTE))
 #: Up to this range functions are read from profiles where there are no sums by hour yet.
-_RECENT_MS: Final = 2 * HOUR_MS
+_RECENT_MS: Final = 2 * MS_PER_HOUR
 _UNITS_PER_SECOND: Final = {"nanoseconds": 1e9, "microseconds": 1e6, "milliseconds": 1e3}
 
 
@@ -112,7 +112,7 @@ class ProfileMetrics:
     def _values(
         self, one: ProfileType, matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
-        step_ms = next((step for longest, step in _STEPS_MS if end_ms - start_ms <= longest), HOUR_MS)
+        step_ms = next((step for longest, step in _STEPS_MS if end_ms - start_ms <= longest), MS_PER_HOUR)
         first_ms, last_ms = (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
         if first_ms > last_ms:
             return
@@ -136,13 +136,13 @@ class ProfileMetrics:
     ) -> Iterator[tuple[Labels, I64, F64]]:
         group_by = tuple(sorted(name for name in self._history.labels if not name.startswith("__")))
         stored = tuple(matcher for matcher in _stored(matchers) if matcher.name not in (FUNCTION, LABEL_PROFILE_TYPE))
-        query = HistoryQuery(self._tenants, function, stored, one, start_ms, end_ms, HOUR_MS, group_by)
+        query = HistoryQuery(self._tenants, function, stored, one, start_ms, end_ms, MS_PER_HOUR, group_by)
         found = self._history.of(query)
         spans = found.missing if end_ms - start_ms <= _RECENT_MS else ()
         lines: dict[Labels, list[tuple[int, list[HistoryPoint]]]] = defaultdict(list)
         for line in found.lines:
             if summed := [point for point in line.points if not any(_lies_in(span, point) for span in spans)]:
-                lines[line.labels].append((HOUR_MS, summed))
+                lines[line.labels].append((MS_PER_HOUR, summed))
         for line in recent_lines(self._querier, query, spans):
             lines[line.labels].append((STEP_MS, line.points))
         for labels, parts in lines.items():

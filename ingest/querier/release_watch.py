@@ -15,12 +15,12 @@ from ingest.querier.releases import Release, Releases
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.text.chat_text import Escape
+from ingest.time_units import MS_PER_MINUTE
 
-_MINUTE_MS: Final = 60_000
 #: How far back releases are looked for. One that has too few profiles by then is never told of.
-LOOK_BACK_MS: Final = 6 * 60 * _MINUTE_MS
+LOOK_BACK_MS: Final = 6 * 60 * MS_PER_MINUTE
 #: A release has this time to warm up before it is judged.
-WARM_UP_MS: Final = 30 * _MINUTE_MS
+WARM_UP_MS: Final = 30 * MS_PER_MINUTE
 #: Share of the service's CPU time from which a change is told.
 SMALLEST_CHANGE: Final = 0.01
 #: Functions in a message.

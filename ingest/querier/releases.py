@@ -10,13 +10,14 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.querier.history import HOUR_MS, History, HistoryQuery, Span
+from ingest.querier.history import History, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, SourceReport
+from ingest.time_units import MS_PER_HOUR
 
 #: Ranges longer than this are answered from sums by hour, as far as there are any.
-_BY_HOUR_MS: Final = 3 * 24 * HOUR_MS
+_BY_HOUR_MS: Final = 3 * 24 * MS_PER_HOUR
 #: Parts of a range in which profiles are looked for, and how many of these a value must have been away to begin again.
 _STEPS, _QUIET_STEPS = 120, 6
 _LEAST_STEP_MS: Final = 1000
@@ -111,7 +112,7 @@ class Releases:
             return None
         by = (LABEL_SERVICE_NAME, label)
         sums = self._history.of(
-            HistoryQuery(sel.tenants, None, sel.matchers, sel.profile_type, sel.start_ms, sel.end_ms, HOUR_MS, by)
+            HistoryQuery(sel.tenants, None, sel.matchers, sel.profile_type, sel.start_ms, sel.end_ms, MS_PER_HOUR, by)
         )
         if len(sums.missing) > _MOST_GAPS:
             return None
@@ -123,9 +124,9 @@ class Releases:
         answers = [QueryResult((), SourceReport(), 0)]
         for span in sums.missing:
             with suppress(QueryRejectedError):  # before what the tenant's limits let queries read
-                answers.append(self._look(_within(sel, span), label, HOUR_MS, seen))
+                answers.append(self._look(_within(sel, span), label, MS_PER_HOUR, seen))
         sources, profiles = together([one.sources for one in answers]), sum(one.profiles for one in answers)
-        quiet_ms = max(HOUR_MS, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
+        quiet_ms = max(MS_PER_HOUR, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
         return QueryResult(releases_in(seen, quiet_ms), sources, profiles)
 
     def _look(

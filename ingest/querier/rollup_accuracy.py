@@ -13,7 +13,7 @@ from functools import cache
 
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.schema import HOUR_NS
+from ingest.time_units import NS_PER_HOUR
 
 #: The labels that a sum is grouped by, and the start of its hour in Unix nanoseconds.
 HourKey = tuple[Labels, int]
@@ -42,7 +42,7 @@ def is_approximate(
     for one in (one for one in rollups if one.is_expired):
         late = [(first, last) for first, last in uploads if first <= one.last_ns and last >= one.first_ns]
         for labels, start_ns in hours(one.block) if late or one.deletions else ():
-            last_ns = start_ns + HOUR_NS - 1
+            last_ns = start_ns + NS_PER_HOUR - 1
             if any(first <= last_ns and last >= start_ns for first, last in late):
                 return True
             if any(deletion.may_affect(labels, start_ns, last_ns) for deletion in one.deletions):

@@ -26,11 +26,10 @@ from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.costs import Costs, added, encode_costs
 from ingest.storage.rollups.costs import StoredCosts, read_costs
-from ingest.storage.rollups.schema import DAY_NS
+from ingest.time_units import NS_PER_WEEK
 
 log = structlog.get_logger(__name__)
 
-_WEEK_NS: Final = 7 * DAY_NS
 #: Files that are read at once: what takes long is the way to the bucket and back.
 _AT_ONCE: Final = 8
 
@@ -60,7 +59,7 @@ def weekly_costs(
     """Yield the sums of files for matchers of one profile type and of services. Raises UnavailableError."""
     weeks: dict[int, list[CostsFile]] = defaultdict(list)
     for one in files:
-        weeks[one.first_ns // _WEEK_NS].append(one)
+        weeks[one.first_ns // NS_PER_WEEK].append(one)
     for week in weeks.values():
         question = hashlib.blake2b(repr((week, matchers, choice)).encode(), digest_size=16).digest()
         known = kept.get(question)

@@ -38,14 +38,15 @@ from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
-from ingest.storage.rollups.schema import DAY_NS, GAUGE_VERSION, HOUR_NS
+from ingest.storage.rollups.schema import GAUGE_VERSION
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 
 #: What an answer calls them among its sources.
 ROLLUPS: Final = "rollups"
 #: Ranges up to this length are read from the profiles as long as these are there, down to the smallest frame.
-SHORT_NS: Final = 3 * DAY_NS
+SHORT_NS: Final = 3 * NS_PER_DAY
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 #: Files that are read at once: what takes long is the way to the bucket and back.
 _AT_ONCE: Final = 8
@@ -92,7 +93,7 @@ class RollupResult:
         if not (self.replies or self.missing or self.is_approximate):
             return others
         asked, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
-        resolution_ms = HOUR_NS // 10**6 if self.has_hours else 0
+        resolution_ms = NS_PER_HOUR // 10**6 if self.has_hours else 0
         return replace(
             others, asked=asked, missing=missing, resolution_ms=resolution_ms, approximate=self.is_approximate
         )
@@ -225,13 +226,13 @@ class RollupQuerier:
         profile_type = next((m.value for m in matchers if (m.name, m.op) == (LABEL_PROFILE_TYPE, "=")), None)
         try:
             file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
-            hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(HOUR_NS, profile_type, None)]
+            hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(NS_PER_HOUR, profile_type, None)]
         except (ArrowException, OSError, ValueError, StorageError):  # reading its sums reports that
             return []
         return [
             (labels, start_ns)
             for labels, start_ns in hours
-            if request.start_ns - HOUR_NS < start_ns < request.end_ns and select_labels(matchers, labels)
+            if request.start_ns - NS_PER_HOUR < start_ns < request.end_ns and select_labels(matchers, labels)
         ]
 
     def _trees(
@@ -339,23 +340,23 @@ def _chosen(
         return [cell for cell in cells if select_labels(matchers, _labels_of(cell))]
 
     start_ns, end_ns = span
-    every_day = matching(DAY_NS)
+    every_day = matching(NS_PER_DAY)
     if question.request.weighting is not None and any(cell.present is None for cell in every_day):
         every_day = []  # only hours tell when there were profiles
     days = [
         cell
         for cell in every_day
-        if start_ns <= cell.start_ns and cell.start_ns + DAY_NS <= end_ns and not _may_be_deleted(cell, deletions)
+        if start_ns <= cell.start_ns and cell.start_ns + NS_PER_DAY <= end_ns and not _may_be_deleted(cell, deletions)
     ]
     if every_day and len(days) == len(every_day):
         return days
     whole = {(cell.service, cell.profile_type, cell.labels) for cell in days}
     hours = [
         cell
-        for cell in matching(HOUR_NS)
+        for cell in matching(NS_PER_HOUR)
         if (cell.service, cell.profile_type, cell.labels) not in whole
         and cell.start_ns < end_ns
-        and cell.start_ns + HOUR_NS > start_ns
+        and cell.start_ns + NS_PER_HOUR > start_ns
         and not _may_be_deleted(cell, deletions)
     ]
     return days + hours

@@ -66,8 +66,8 @@ from ingest.reading.messages import (
 )
 from ingest.reading.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
+from ingest.time_units import NS_PER_MS
 
-_NS_PER_MS = 1_000_000
 #: A profile type question without a range looks at the last hour, as Pyroscope does.
 _DEFAULT_RANGE_MS = 3_600_000
 
@@ -143,14 +143,14 @@ class Querier:
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
         """Return when the tenant's profiles are from, None when there are none."""
-        request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * _NS_PER_MS, MAX_MS * _NS_PER_MS)
+        request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * NS_PER_MS, MAX_MS * NS_PER_MS)
         found, stored = self._gatherer.held(request)
         return QueryResult(extent_of(found, stored), found.sources, 0)
 
     def cost(self, sel: Selection) -> QueryResult[QueryCost]:
         """Return the amount of data that a query of this selection would read."""
         start_ms, end_ms = self._bounds(sel, required=False)
-        start_ns, end_ns = start_ms * _NS_PER_MS, (end_ms + 1) * _NS_PER_MS
+        start_ns, end_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.HELD, "", matchers_to_json(sel.conditions), start_ns, end_ns)
         each = [self._gatherer.held(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants]
         series = self.series(sel, ())
@@ -164,7 +164,7 @@ class Querier:
 
     def count(self, sel: Selection) -> QueryResult[int]:
         """Return the number of matching profiles, each as often as it has sample types with values."""
-        start_ns, end_ns = sel.start_ms * _NS_PER_MS, (sel.end_ms + 1) * _NS_PER_MS
+        start_ns, end_ns = sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
         found = self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns))
@@ -228,8 +228,8 @@ class Querier:
         data = encode_pprof(
             truncate_nodes(profile, max_nodes or 0),
             sel.profile_type,
-            time_ns=sel.end_ms * _NS_PER_MS,
-            duration_ns=(sel.end_ms - sel.start_ms) * _NS_PER_MS,
+            time_ns=sel.end_ms * NS_PER_MS,
+            duration_ns=(sel.end_ms - sel.start_ms) * NS_PER_MS,
             period=_default_period(sel.profile_type),
         )
         return QueryResult(data, gathered.sources, gathered.rows)
@@ -237,7 +237,7 @@ class Querier:
     def costs(self, sel: Selection, choice: CostFilter) -> QueryResult[tuple[CostsReply, ...]]:
         """Return the costs in the matching rows of one type of CPU time, see :mod:`ingest.querier.costs`."""
         start_ms, end_ms = self._bounds(sel, required=True)
-        range_ns = start_ms * _NS_PER_MS, (end_ms + 1) * _NS_PER_MS
+        range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
         found = self._rows(sel, request, from_rollups=True)
         costs = tuple(one for reply in found.replies for one in reply.costs)
@@ -335,8 +335,8 @@ class Querier:
             ReadOp.MERGE,
             "",
             matchers_to_json(sel.conditions),
-            bounds[0] * _NS_PER_MS,
-            (bounds[1] + 1) * _NS_PER_MS,
+            bounds[0] * NS_PER_MS,
+            (bounds[1] + 1) * NS_PER_MS,
             by_name=by_name,
             choice=sel.choice if naming is None else naming.choice,
         )
@@ -358,7 +358,7 @@ class Querier:
         """Return the request with the time weighting that the selection needs, if any."""
         if not (sel.is_gauge or sel.over_duration):
             return request
-        return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * _NS_PER_MS)
+        return time_weighted(request, sel.is_gauge, (self._now_ms() + 1) * NS_PER_MS)
 
     def _metadata(
         self, sel: Selection, op: ReadOp, labels: list[str], takes_packed: bool = False, page: Page = ALL_AT_ONCE
@@ -368,8 +368,8 @@ class Querier:
             op,
             "",
             matchers_to_json(sel.conditions),
-            bounds[0] * _NS_PER_MS,
-            (bounds[1] + 1) * _NS_PER_MS,
+            bounds[0] * NS_PER_MS,
+            (bounds[1] + 1) * NS_PER_MS,
             labels=labels,
             takes_packed=takes_packed,
             takes_histograms=op is ReadOp.SAMPLES,
@@ -412,7 +412,7 @@ class Querier:
             message = f"The range starts at {start_ms} ms, after its end at {end_ms} ms."
             raise QueryRejectedError(Rejection(Reason.INVALID_TIME_RANGE, message))
         start_ms, end_ms = min(start_ms, MAX_MS), min(end_ms, MAX_MS)
-        oldest_ms = now_ms - limits.max_query_lookback_ns // _NS_PER_MS if limits.max_query_lookback_ns else -MAX_MS
+        oldest_ms = now_ms - limits.max_query_lookback_ns // NS_PER_MS if limits.max_query_lookback_ns else -MAX_MS
         if end_ms < oldest_ms:
             message = (
                 f"Nothing of the range can be read: it ends at {_utc(end_ms)}, and the limit max_query_lookback lets "
@@ -420,7 +420,7 @@ class Querier:
             )
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         start_ms = max(start_ms, oldest_ms)
-        longest_ms = limits.max_query_length_ns // _NS_PER_MS
+        longest_ms = limits.max_query_length_ns // NS_PER_MS
         if longest_ms and end_ms - start_ms > longest_ms:
             message = f"The range is {end_ms - start_ms} ms long; the limit max_query_length is {longest_ms} ms."
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))

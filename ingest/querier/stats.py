@@ -8,8 +8,7 @@ from dataclasses import astuple
 from ingest.querier.fanout import FanoutResult
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import DataStats, Extent
-
-_NS_PER_MS = 1_000_000
+from ingest.time_units import NS_PER_MS
 
 
 def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:
@@ -20,7 +19,7 @@ def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:
         ranges.append((stored.min_time_ns, stored.max_time_ns))
     if not ranges:
         return None
-    return Extent(min(first for first, _ in ranges) // _NS_PER_MS, max(last for _, last in ranges) // _NS_PER_MS)
+    return Extent(min(first for first, _ in ranges) // NS_PER_MS, max(last for _, last in ranges) // NS_PER_MS)
 
 
 def held_by_ingesters(found: FanoutResult) -> DataStats:

@@ -29,6 +29,7 @@ from ingest.storage.files.errors import StorageError
 from ingest.storage.metrics.order import SeriesRange, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.cancellation import check_wanted
+from ingest.time_units import NS_PER_MS
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
 #: Floats that a source answers with at most, or their weight in histograms: some 50 MiB. Of more it only says how many
@@ -38,7 +39,6 @@ MAX_SAMPLES: Final = 3_000_000
 _MOST_HELD: Final = 4 * MAX_SAMPLES
 #: What a source says of weights is in runs of series of about this weight.
 _RUN_WEIGHT: Final = 20_000
-_MS_NS: Final = 1_000_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 
@@ -164,7 +164,7 @@ def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str
 
 def _range_ms(request: ReadRequest) -> tuple[int, int]:
     """Return the first and the last millisecond that are asked for."""
-    return -(-request.start_ns // _MS_NS), (request.end_ns - 1) // _MS_NS
+    return -(-request.start_ns // NS_PER_MS), (request.end_ns - 1) // NS_PER_MS
 
 
 def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:

@@ -30,8 +30,8 @@ from ingest.reading.messages import (
 from ingest.reading.timeline import steps_of
 from ingest.storage.parts.part import Part, Rows
 from ingest.storage.parts.weighting import processes
+from ingest.time_units import NS_PER_MS
 
-_NS_PER_MS: Final = 1_000_000
 #: Pairs of row and step that are computed at once, about 64 bytes each.
 _MAX_CELLS: Final = 1 << 20
 
@@ -73,7 +73,7 @@ def timed_rows(
     start_ns, density = rows.time_ns, np.ones(len(rows))
     if not weighting.is_gauge:
         # A step includes its last millisecond, but a profile that begins then has done nothing yet.
-        delay_ns = np.where(duration_ns > 0, np.minimum(_NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
+        delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
         start_ns, end_ns, density = start_ns + delay_ns, end_ns + delay_ns, 1 / np.maximum(duration_ns, 1)
     start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)
     return TimedRows(rows, start_ns, end_ns, density).take(np.flatnonzero(start_ns < end_ns))
@@ -107,7 +107,7 @@ class IntegralTimeline:
         count = steps_of(timed.end_ns - 1, request.origin_ns, request.step_ns) - first + 1
         count[total == 0] = 0
         length_ns = timed.end_ns - timed.start_ns
-        lead_ns = timed.start_ns - (request.origin_ns + (first - 1) * request.step_ns + _NS_PER_MS)
+        lead_ns = timed.start_ns - (request.origin_ns + (first - 1) * request.step_ns + NS_PER_MS)
         for batch in _batches(count):
             row, step = ranges(first[batch], count[batch])
             row += batch.start

@@ -15,8 +15,7 @@ from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.reading.messages import HEATMAP_BUCKETS, ExemplarsReply, PointsReply, ReadRequest, i64_bytes, u64_bytes
 from ingest.storage.parts.part import Part, Rows
-
-_NS_PER_MS = 1_000_000
+from ingest.time_units import NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +118,7 @@ def steps_of(time_ns: I64, origin_ns: int, step_ns: int) -> I64:
     point belongs to it. The distance of two times may need all 64 bits, which is why it is counted without a sign.
     """
     before = np.uint64((origin_ns - step_ns) % 2**64)
-    distance = (time_ns - time_ns % _NS_PER_MS).view(np.uint64) - before
+    distance = (time_ns - time_ns % NS_PER_MS).view(np.uint64) - before
     return ((distance - np.uint64(1)) // np.uint64(step_ns)).astype(np.int64)
 
 

@@ -15,12 +15,12 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
-from ingest.querier.history import HOUR_MS
 from ingest.querier.releases import Release
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
+from ingest.time_units import MS_PER_HOUR
 
 #: Comparisons in a report, and those of them with flame graphs.
 MOST_COMPARED: Final = 30
@@ -28,7 +28,7 @@ MOST_DRAWN: Final = 5
 #: In a small installation a rise by this part of all cores is enough.
 _PART_OF_ALL: Final = 0.02
 #: Length of a side at most. A whole day has all kinds of load.
-_SIDE_MS: Final = 24 * HOUR_MS
+_SIDE_MS: Final = 24 * MS_PER_HOUR
 
 
 class Candidate(NamedTuple):
@@ -156,7 +156,7 @@ class Reporter:
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]
         steps = int(np.flatnonzero(np.isfinite(line))[-1]) + 1
         until_ms = period.time_of(first + steps)
-        from_ms = max(1, release.first_seen_ms - max(HOUR_MS, steps * period.step_ms))
+        from_ms = max(1, release.first_seen_ms - max(MS_PER_HOUR, steps * period.step_ms))
         left, right = (
             self._selection(usage, start_ms, until_ms, Matcher(self.release_label, "=", value))
             for start_ms, value in ((from_ms, release.before), (release.first_seen_ms, release.value))

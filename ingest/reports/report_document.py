@@ -14,15 +14,15 @@ from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.history import HOUR_MS
 from ingest.querier.types import Selection
 from ingest.reports.comparison_document import SHARES, comparison_section, place, said
 from ingest.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.reports.pictures import Chart, Tick, flames, tick
 from ingest.reports.report import Event, Report
-from ingest.reports.usage import WEEK_MS, Period, Steps, Usage, added, average
-from ingest.reports.wording import DAY_MS, Style, change, length, moment, number, span
+from ingest.reports.usage import Period, Steps, Usage, added, average
+from ingest.reports.wording import Style, change, length, moment, number, span
 from ingest.text.units import counted, quantity, share
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
 _MOST_SERVICES: Final = 50
 _MOST_FUNCTIONS: Final = 10
@@ -33,10 +33,10 @@ _NEARLY_ALL: Final = 0.98
 #: Distances of ticks, of which the shortest is taken that makes no more than so many.
 _TICK_MS: Final = (
     *(60_000 * one for one in (1, 5, 10, 30, 60, 180, 360, 720)),
-    DAY_MS,
-    2 * DAY_MS,
-    WEEK_MS,
-    2 * WEEK_MS,
+    MS_PER_DAY,
+    2 * MS_PER_DAY,
+    MS_PER_WEEK,
+    2 * MS_PER_WEEK,
 )
 _MOST_TICKS: Final = 7
 _COST: Final = (Column("Cores", "number"), Column("Share", "number"), Column("Cost", "number"))
@@ -48,7 +48,7 @@ def report_document(report: Report, style: Style) -> Document:
     asked, period = report.asked, report.period
     subject = re.sub(r"[^A-Za-z0-9_-]+", "-", report.service)[:60].strip("-")
     document = Document(
-        title=f"{name}: {'a week' if asked.length_ms == WEEK_MS else length(asked.length_ms)}",
+        title=f"{name}: {'a week' if asked.length_ms == MS_PER_WEEK else length(asked.length_ms)}",
         subtitle=span(asked.from_ms, asked.until_ms)
         + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
         file_name="-".join(filter(None, ("report", subject, moment(asked.until_ms, "%Y-%m-%d")))),
@@ -119,7 +119,7 @@ def _figures(report: Report, style: Style) -> Iterator[Figure]:
         number(cores),
         "" if before is None else f"{change(cores, before)} against the {length(length_ms)} before",
     )
-    yield Figure("Core hours", number(cores * length_ms / HOUR_MS), f"in {length(length_ms)}")
+    yield Figure("Core hours", number(cores * length_ms / MS_PER_HOUR), f"in {length(length_ms)}")
     if style.price:
         yield Figure("Cost", style.money(cores, length_ms), f"in {length(length_ms)}")
     if not report.service:
@@ -137,7 +137,7 @@ def _title(event: Event, style: Style) -> str:
 
 def _cost(event: Event, style: Style) -> str:
     cores = event.added_cores or 0.0
-    money = f", which cost {style.money(cores, WEEK_MS)} a week" if style.price else ""
+    money = f", which cost {style.money(cores, MS_PER_WEEK)} a week" if style.price else ""
     return f"At equal load that {'adds' if cores > 0 else 'saves'} {number(cores)} cores{money}."
 
 
@@ -251,7 +251,7 @@ def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Ti
     chart = Chart(line, before, marks=marks)
     dashed = "" if chart.before is None else f"; dashed: the {length(period.length_ms)} before"
     every_ms = next((one for one in _TICK_MS if period.length_ms <= _MOST_TICKS * one), _TICK_MS[-1])
-    form = "%H:%M" if every_ms < DAY_MS else "%a %d" if every_ms == DAY_MS else "%b %d"
+    form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
     times = range(-(-period.from_ms // every_ms) * every_ms, period.until_ms - every_ms // 2, every_ms)
     ticks = [tick((one - period.from_ms) / period.length_ms, moment(one, form)) for one in times]
     return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in UTC{dashed}", ticks=ticks)

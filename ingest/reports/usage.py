@@ -14,14 +14,11 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.history import HOUR_MS
 from ingest.querier.releases import Release, releases_in
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, whole
+from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
-WEEK_MS: Final = 168 * HOUR_MS
-_MINUTE_MS: Final = 60_000
-_NS_PER_MS: Final = 1_000_000
 #: Steps of a period at most: the hours of a week.
 _STEPS: Final = 168
 #: Steps by which a value that was never seen has to follow another to be a release, and for which one has to be away to
@@ -47,7 +44,7 @@ class Period:
     @classmethod
     def of(cls, from_ms: int, until_ms: int) -> Period:
         """Return the period of a range, which begins less than a step earlier where it has to."""
-        step_ms = _MINUTE_MS * -(-(until_ms - from_ms) // (_STEPS * _MINUTE_MS))
+        step_ms = MS_PER_MINUTE * -(-(until_ms - from_ms) // (_STEPS * MS_PER_MINUTE))
         steps = -(-(until_ms - from_ms) // step_ms)
         return cls(until_ms - steps * step_ms, step_ms, steps)
 
@@ -210,7 +207,7 @@ class UsageReader:
         for one in self._types(period):
             if one.is_cpu_time:
                 for (name, release), line in self._lines(period, one, self.release_label):
-                    found.setdefault((name, one), {})[release] = line / (period.step_ms * _NS_PER_MS)
+                    found.setdefault((name, one), {})[release] = line / (period.step_ms * NS_PER_MS)
         return found
 
     def _types(self, period: Period) -> tuple[ProfileType, ...]:

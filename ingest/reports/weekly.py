@@ -6,24 +6,24 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Protocol
 
-from ingest.querier.history import HOUR_MS
 from ingest.reports import markdown
 from ingest.reports.report import Event, Report
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
 from ingest.reports.wording import Style
+from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 
 #: 1970-01-05 00:00 UTC.
-_A_MONDAY_MS: Final = 4 * 24 * HOUR_MS
+_A_MONDAY_MS: Final = 4 * 24 * MS_PER_HOUR
 #: From the end of a week until it is told: late profiles have come, and it is morning in Europe.
-DELAY_MS: Final = 6 * HOUR_MS
+DELAY_MS: Final = 6 * MS_PER_HOUR
 #: For so long a report is one worker's. Then one that did not arrive is made again, by whichever worker comes first.
-CLAIM_MS: Final = HOUR_MS
+CLAIM_MS: Final = MS_PER_HOUR
 
 
 def last_monday_ms(now_ms: int) -> int:
     """Return the start of the week, in UTC, that a time is in."""
-    return now_ms - (now_ms - _A_MONDAY_MS) % WEEK_MS
+    return now_ms - (now_ms - _A_MONDAY_MS) % MS_PER_WEEK
 
 
 class Ledger(Protocol):
@@ -48,7 +48,7 @@ class WeeklyReports:
         """Send the last week of a tenant, unless that was done or it has no profiles. Raises as ``make`` does."""
         end_ms = last_monday_ms(now_ms - DELAY_MS)
         if self.ledger.claim(tenant, end_ms, now_ms, now_ms + CLAIM_MS):
-            report = self.make(tenant, Period.of(end_ms - WEEK_MS, end_ms))
+            report = self.make(tenant, Period.of(end_ms - MS_PER_WEEK, end_ms))
             if not report.services or self.send(report):
                 self.ledger.settle(tenant, end_ms)
 
@@ -61,7 +61,7 @@ def message_of(report: Report, style: Style) -> Mapping[str, Any]:
     link = style.url(report.path)
     lines = [f"{document.title}, {document.subtitle}", " · ".join(figures), *document.warnings]
     lines += [*(f"• {one}" for one in document.summary), link]
-    hours = report.period.length_ms / HOUR_MS
+    hours = report.period.length_ms / MS_PER_HOUR
     return {
         "kind": "report",
         "text": "\n".join(filter(None, lines)),

@@ -8,13 +8,12 @@ from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import urlencode
 
-from ingest.querier.history import HOUR_MS
 from ingest.text.chat_text import Escape
 from ingest.text.units import counted
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 
-DAY_MS: Final = 24 * HOUR_MS
 #: From which length on a time is told in a unit.
-_UNITS: Final = ((2 * DAY_MS, DAY_MS, "day"), (2 * HOUR_MS, HOUR_MS, "hour"), (0, 60_000, "minute"))
+_UNITS: Final = ((2 * MS_PER_DAY, MS_PER_DAY, "day"), (2 * MS_PER_HOUR, MS_PER_HOUR, "hour"), (0, 60_000, "minute"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +37,7 @@ class Style:
 
     def money(self, cores: float, length_ms: int) -> str:
         """Return the cost of cores for some time; empty without a price."""
-        cost = abs(cores) * length_ms / HOUR_MS * self.price
+        cost = abs(cores) * length_ms / MS_PER_HOUR * self.price
         if not self.price:
             return ""
         return "under 0.01" if 0 < cost < 0.005 else _grouped(cost, 0 if cost >= 100 else 2)
@@ -86,5 +85,5 @@ def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
 
 def span(from_ms: int, until_ms: int) -> str:
     """Return a range of time."""
-    is_one_day = from_ms // DAY_MS == until_ms // DAY_MS
+    is_one_day = from_ms // MS_PER_DAY == until_ms // MS_PER_DAY
     return f"{moment(from_ms)} to {moment(until_ms, '%H:%M') if is_one_day else moment(until_ms)} UTC"

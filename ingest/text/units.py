@@ -15,11 +15,10 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 from ingest.text.number_parser import in_plain_digits, readings, trimmed
+from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 _SIZE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([kmgt]?)(i?)b?", re.IGNORECASE)
 _SIZE_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
-_NS_PER_SECOND = 1_000_000_000
-_DAY_NS = 86_400 * _NS_PER_SECOND
 #: Nanoseconds of each word for a unit of time.
 _UNIT_NS = {
     word: unit_ns
@@ -27,13 +26,13 @@ _UNIT_NS = {
         ("ns nanosecond nanoseconds", 1),
         ("us µs μs microsecond microseconds", 1_000),
         ("ms msec millisecond milliseconds", 1_000_000),
-        ("s sec secs second seconds", _NS_PER_SECOND),
-        ("m min mins minute minutes", 60 * _NS_PER_SECOND),
-        ("h hr hrs hour hours", 3600 * _NS_PER_SECOND),
-        ("d day days", _DAY_NS),
-        ("w week weeks", 7 * _DAY_NS),
-        ("mon month months", 30 * _DAY_NS),
-        ("y year years", 365 * _DAY_NS),
+        ("s sec secs second seconds", NS_PER_SECOND),
+        ("m min mins minute minutes", 60 * NS_PER_SECOND),
+        ("h hr hrs hour hours", 3600 * NS_PER_SECOND),
+        ("d day days", NS_PER_DAY),
+        ("w week weeks", 7 * NS_PER_DAY),
+        ("mon month months", 30 * NS_PER_DAY),
+        ("y year years", 365 * NS_PER_DAY),
     )
     for word in words.split()
 }
@@ -133,7 +132,7 @@ def kept_duration(text: str) -> float | None:
     if _NUMBER.fullmatch(text):
         return float(text)
     span_ns = _span_ns(text)
-    return None if span_ns is None else span_ns / _NS_PER_SECOND
+    return None if span_ns is None else span_ns / NS_PER_SECOND
 
 
 def parse_time_ns(text: str, now_ns: int) -> int | None:
@@ -293,7 +292,7 @@ def _calendar(*parts: str) -> int | None:
         moment = datetime(*(int(part or 0) for part in parts), tzinfo=UTC)  # type: ignore[arg-type, misc]
     except ValueError:
         return None
-    return (moment - _EPOCH_START) // timedelta(seconds=1) * _NS_PER_SECOND
+    return (moment - _EPOCH_START) // timedelta(seconds=1) * NS_PER_SECOND
 
 
 def format_bytes(size: int) -> str:
@@ -307,7 +306,7 @@ def format_bytes(size: int) -> str:
 def format_duration(seconds: float) -> str:
     """Return ``seconds`` with the largest unit that divides it, which :func:`parse_duration` reads back."""
     for unit in ("d", "h", "m"):
-        size_seconds = _UNIT_NS[unit] // _NS_PER_SECOND
+        size_seconds = _UNIT_NS[unit] // NS_PER_SECOND
         if seconds and seconds % size_seconds == 0:
             return f"{seconds / size_seconds:.12g}{unit}"
     for per_second, unit in ((1, "s"), (1_000, "ms"), (1_000_000, "us")):
@@ -315,7 +314,7 @@ def format_duration(seconds: float) -> str:
         # 1.125 s are 1125ms, since a group of three digits has two readings.
         if (seconds == 0 or seconds * per_second >= 1) and parse_duration(text) is not None:
             return text
-    return f"{seconds * _NS_PER_SECOND:.0f}ns"
+    return f"{seconds * NS_PER_SECOND:.0f}ns"
 
 
 def quantity(value: int, unit: str) -> str:

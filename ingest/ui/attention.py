@@ -19,6 +19,7 @@ from ingest.attention.findings import Finding, FindingKind, Sparkline
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted, quantity
+from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
@@ -34,7 +35,6 @@ _NAMES: Final = {
     FindingKind.REFUSED: "refused",
     FindingKind.SILENT: "silent",
 }
-_MINUTE_MS: Final = 60_000
 _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 
@@ -105,7 +105,7 @@ def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
 
 
 def _age(age_ms: int) -> str:
-    minutes = max(1, age_ms // _MINUTE_MS)
+    minutes = max(1, age_ms // MS_PER_MINUTE)
     size, noun = next((size, noun) for least, size, noun in _UNITS if minutes >= least)
     return counted(minutes // size, noun)
 

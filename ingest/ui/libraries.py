@@ -16,17 +16,16 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
 from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
-from ingest.querier.history import HOUR_MS
 from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
 from ingest.wiring import processes
 
 _RANGES: Final = {"now-1h": "Last hour", "now-24h": "Last 24 hours", "now-7d": "Last 7 days", "now-30d": "Last 30 days"}
 #: Rows of the list of all, and of each list about one library or function, unless the address asks for more.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
-_DAY_MS: Final = 24 * HOUR_MS
 #: From which length on a range begins with a whole day or hour. Blocks do, and only whole ones have their sums ready.
-_WHOLE: Final = ((3 * _DAY_MS, _DAY_MS), (12 * HOUR_MS, HOUR_MS))
+_WHOLE: Final = ((3 * MS_PER_DAY, MS_PER_DAY), (12 * MS_PER_HOUR, MS_PER_HOUR))
 #: Parameters that links between the lists keep.
 _KEPT: Final = ("from", "until", "service", "order")
 

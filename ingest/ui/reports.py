@@ -22,9 +22,10 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.reports.comparison_document import comparison_document
 from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import WEEK_MS, Period, UsageReader
+from ingest.reports.usage import Period, UsageReader
 from ingest.reports.weekly import last_monday_ms
 from ingest.reports.wording import Style, moment, visible
+from ingest.time_units import MS_PER_WEEK
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
 from ingest.wiring.reports import get_explanation, get_report, get_style
@@ -109,7 +110,7 @@ def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
 def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
     """Return the ends of weeks to choose from, with their names."""
     monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
-    ends = range(monday_ms, monday_ms - _WEEKS * WEEK_MS, -WEEK_MS)
-    weeks = {"": "Last 7 days"} | {str(end): f"Week from {moment(end - WEEK_MS, '%Y-%m-%d')}" for end in ends}
+    ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
+    weeks = {"": "Last 7 days"} | {str(end): f"Week from {moment(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
     weeks.setdefault(request.GET.get("until", ""), "Week to the end shown")
     return list(weeks.items())

@@ -17,10 +17,11 @@ from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.report import Report, Reporter
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
 from ingest.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
 from ingest.reports.wording import Style
 from ingest.text.chat_text import Escape
+from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes, receivers
 
 log = structlog.get_logger(__name__)
@@ -73,7 +74,7 @@ def _tell(endpoint: ReceiverEndpoint, now_ms: int) -> None:
 
     weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
     try:
-        tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - WEEK_MS)
+        tenants = stored_since(last_monday_ms(now_ms - DELAY_MS) - MS_PER_WEEK)
     except UnavailableError as error:
         log.warning("report_not_sent", problem=str(error))
         return

@@ -21,9 +21,10 @@ from ingest.profiles.stacks.columns import ProfileGroup, SampleType
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.rollups.flamegraphs import write_flamegraphs
 from ingest.storage.rollups.functions import write_functions
+from ingest.time_units import NS_PER_HOUR
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids
 
@@ -81,7 +82,7 @@ def bench_compaction(folder: Path) -> None:
     copy = blocks[0]
     before = peak_kib()
     start = time.perf_counter()
-    outputs = compact(blocks, HOUR_NS, folder, ulids())
+    outputs = compact(blocks, NS_PER_HOUR, folder, ulids())
     seconds = time.perf_counter() - start
     samples = sum(block.sample_count for block in blocks)
     show("compaction: samples of the sources", samples / seconds / 1e6, "million/s")

@@ -18,11 +18,11 @@ from pathlib import Path
 import numpy as np
 from playwright.sync_api import Browser, expect, sync_playwright
 
-from ingest.compaction.plan import DAY_NS, HOUR_NS
 from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.head.head import Head
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
 from tests.browser.conftest import CHROMIUM
@@ -44,7 +44,7 @@ PAGES = {
     "services of a day": ("/overview?from=now-24h", "#services tbody tr"),
 }
 #: CPU time of a service in an hour: half a core.
-HOUR_OF_CPU_NS = HOUR_NS // 2
+HOUR_OF_CPU_NS = NS_PER_HOUR // 2
 #: The first look at the profiles reads five weeks.
 PATIENCE_SECONDS = 600
 
@@ -60,17 +60,21 @@ def symbols() -> Symbols:
 def day_of(services: int, start_ns: int) -> Head:
     """Return a profile of each service for each hour of a day that is over."""
     head = Head("01J00000000000000000000001", TENANT, "ingester-0", 0)
-    random, kind, now_ns = np.random.default_rng(start_ns // DAY_NS), SampleType("cpu", "nanoseconds"), time.time_ns()
-    is_last = start_ns + 2 * DAY_NS > now_ns
+    random, kind, now_ns = (
+        np.random.default_rng(start_ns // NS_PER_DAY),
+        SampleType("cpu", "nanoseconds"),
+        time.time_ns(),
+    )
+    is_last = start_ns + 2 * NS_PER_DAY > now_ns
     share = (symbols().node_count - 1) // SAMPLES
-    for time_ns in range(start_ns + HOUR_NS // 2, min(start_ns + DAY_NS, now_ns), HOUR_NS):
+    for time_ns in range(start_ns + NS_PER_HOUR // 2, min(start_ns + NS_PER_DAY, now_ns), NS_PER_HOUR):
         nodes = (1 + share * np.arange(SAMPLES) + random.integers(0, share, (services, SAMPLES))).astype(np.uint32)
         usual = random.normal(HOUR_OF_CPU_NS / SAMPLES, HOUR_OF_CPU_NS / SAMPLES / 20, (services, 1, SAMPLES))
         usual[:BUSY] *= 2 if is_last else 1
         groups = tuple(
             ProfileGroup(
                 (("__name__", "process_cpu"), ("service_name", f"service-{service}")),
-                random.bytes(16), time_ns, HOUR_NS, 1, (kind,), kind, nodes[service], usual[service].astype(np.int64),
+                random.bytes(16), time_ns, NS_PER_HOUR, 1, (kind,), kind, nodes[service], usual[service].astype(np.int64),
                 np.zeros(0, np.uint64),
             )
             for service in range(services)

@@ -25,8 +25,9 @@ from ingest.profiles.stacks.columns import I64, U64, Labels, Symbols
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.merge.bounds import bounds_within
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.parts.content import PickedSamples
+from ingest.time_units import NS_PER_HOUR
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids
 
@@ -113,7 +114,7 @@ def merge(folder: Path, share: int) -> None:
     start = time.perf_counter()
     bounds = bounds_within(MEMORY_BYTES)
     smaller = {name: getattr(bounds, name) // share for name in ("output_bytes", "rows", "rows_read")}
-    outputs = compact(blocks, HOUR_NS, folder, ulids(1000), bounds=replace(bounds, **smaller))
+    outputs = compact(blocks, NS_PER_HOUR, folder, ulids(1000), bounds=replace(bounds, **smaller))
     show("merge of an hour", time.perf_counter() - start, "s")
     lines = Path("/proc/self/status").read_text(encoding="ascii").splitlines()
     peak_kib = next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))

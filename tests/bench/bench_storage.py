@@ -22,7 +22,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ingest.compaction.plan import DAY_NS, HOUR_NS, HOURS_STAY_NS
+from ingest.compaction.plan import HOURS_STAY_NS
 from ingest.compaction.rollups import RollupBuilder
 from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
@@ -34,6 +34,7 @@ from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import directory_bytes
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.synthetic import synthetic_profile
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.storage.merging import ulids
@@ -68,8 +69,8 @@ def symbols_of(service: int) -> Symbols:
 def day_of(start_ns: int, per_day: int) -> Head:
     """Return the profiles of a day."""
     head = Head("01J00000000000000000000001", TENANT, "ingester-0", 0)
-    times = [start_ns + at * DAY_NS // per_day for at in range(per_day)]
-    random = np.random.default_rng(start_ns // DAY_NS)
+    times = [start_ns + at * NS_PER_DAY // per_day for at in range(per_day)]
+    random = np.random.default_rng(start_ns // NS_PER_DAY)
     for service in range(SERVICES):
         stacks = np.sort(np.random.default_rng(service).choice(np.arange(1, 6000), STACKS, replace=False))
         for name, sample, unit in TYPES:
@@ -100,14 +101,14 @@ class NoCatalogue:
 
 def write_day(target: Path, day: Callable[[int], Head], start_ns: int) -> None:
     """Put the merged blocks of a day into a bucket, hour by hour for the last days."""
-    is_late = time.time_ns() // DAY_NS * DAY_NS - start_ns <= HOURS_STAY_NS
-    number = start_ns // DAY_NS
+    is_late = time.time_ns() // NS_PER_DAY * NS_PER_DAY - start_ns <= HOURS_STAY_NS
+    number = start_ns // NS_PER_DAY
     with tempfile.TemporaryDirectory(dir=target.parent) as folder:
         identity = BlockIdentity(f"01J{number:023d}", TENANT, "ingester-0", 0)
         write_block(day(start_ns).snapshot().content(), identity, Path(folder))
         merged = compact(
             [Block.open(Path(folder, identity.ulid))],
-            HOUR_NS if is_late else DAY_NS,
+            NS_PER_HOUR if is_late else NS_PER_DAY,
             Path(folder),
             ulids(number * 1000),
         )
@@ -122,16 +123,16 @@ def write_month(data_dir: Path, day: Callable[[int], Head], more_days: int = 0) 
     """
     target = data_dir / "bucket" / TENANT
     target.mkdir(parents=True)
-    end_ns = time.time_ns() // DAY_NS * DAY_NS
+    end_ns = time.time_ns() // NS_PER_DAY * NS_PER_DAY
     with ProcessPoolExecutor(os.cpu_count()) as pool:
-        list(pool.map(partial(write_day, target, day), [end_ns + DAY_NS * at for at in range(-DAYS, more_days)]))
+        list(pool.map(partial(write_day, target, day), [end_ns + NS_PER_DAY * at for at in range(-DAYS, more_days)]))
     return end_ns
 
 
 def copy_last_hour(month: Path, alone: Path) -> int:
     """Fill the bucket of another data directory with the last hour that has profiles; returns where it begins."""
     metas = [read_meta(path.parent) for path in (month / "bucket" / TENANT).glob(f"*/{META_FILE}")]
-    start_ns = max(meta.max_time_ns for meta in metas) // HOUR_NS * HOUR_NS
+    start_ns = max(meta.max_time_ns for meta in metas) // NS_PER_HOUR * NS_PER_HOUR
     for meta in metas:
         if meta.min_time_ns >= start_ns:
             shutil.copytree(month / "bucket" / TENANT / meta.ulid, alone / "bucket" / TENANT / meta.ulid)
@@ -186,11 +187,13 @@ def peak_mib(cluster: Cluster) -> float:
 def measure(name: str, per_day: int, folder: Path) -> None:
     """Measure a month of one density, and its last hour beside a server that has nothing else."""
     end_ns = write_month(folder / "month", partial(day_of, per_day=per_day))
-    start_ns = end_ns - DAYS * DAY_NS
+    start_ns = end_ns - DAYS * NS_PER_DAY
     hour_ns = copy_last_hour(folder / "month", folder / "hour")
     show(f"{name}: bucket", directory_bytes(folder / "month" / "bucket") / MIB, "MiB")
     with server(folder / "month") as month, server(folder / "hour") as alone:
-        hour, hour_alone = medians(*(partial(flame_graph, one, hour_ns, hour_ns + HOUR_NS) for one in (month, alone)))
+        hour, hour_alone = medians(
+            *(partial(flame_graph, one, hour_ns, hour_ns + NS_PER_HOUR) for one in (month, alone))
+        )
         show(f"{name}: last hour", hour, "ms")
         show(f"{name}: last hour / with only that hour stored", hour / hour_alone, "", "<= 1.1")
         first = [flame_graph(month, start_ns, end_ns, service) for service in range(SERVICES)]

@@ -17,8 +17,9 @@ from playwright.sync_api import Page, expect
 from ingest.demo.client import PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
-from ingest.demo.schedule import ROLLOUT_SECONDS, SECOND_NS, schedule
+from ingest.demo.schedule import ROLLOUT_SECONDS, schedule
 from ingest.demo.sender import PushTally, send_all
+from ingest.time_units import NS_PER_SECOND
 from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
@@ -60,8 +61,8 @@ def open_shop(cluster: Cluster) -> None:
     """Push an hour of the demo, moved so that its slower release began a quarter of an hour ago: younger ones are not
     judged.
     """
-    now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * SECOND_NS
-    end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * SECOND_NS + 15 * MINUTES_NS
+    now_ns, turn_ns = time.time_ns(), 2 * ROLLOUT_SECONDS * NS_PER_SECOND
+    end_ns = now_ns // turn_ns * turn_ns + ROLLOUT_SECONDS * NS_PER_SECOND + 15 * MINUTES_NS
     pushes = [
         replace(one, time_ns=one.time_ns + now_ns - end_ns)
         for one in schedule(load_recordings(), end_ns - 58 * MINUTES_NS, end_ns, 60)

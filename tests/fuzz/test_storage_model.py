@@ -16,22 +16,25 @@ from django.db import transaction
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ingest.compaction.plan import DAY_NS, HOUR_NS
 from ingest.models import Tenant, column_value
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.types import Selection
 from ingest.storage.files.errors import BucketError
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.installation import OWNERS, Installation
 from tests.support.storage.merging import ulids
 from tests.support.storage.pushes import Group, Model, by_names, read_names, samples
 
-MINUTE_NS, DAY_MS = HOUR_NS // 60, DAY_NS // 10**6
+MINUTE_NS, DAY_MS = NS_PER_HOUR // 60, NS_PER_DAY // 10**6
 #: The first keeps profiles for some days, the second for ever.
 TENANTS = ("ours", "theirs")
-PERIODS_NS = {"shop": 8 * DAY_NS, "brief": 2 * DAY_NS}
-SETTINGS = {"compactor_blocks_retention_period": 8 * DAY_NS, "compactor_retention_rules": '{service_name="brief"} 2d'}
+PERIODS_NS = {"shop": 8 * NS_PER_DAY, "brief": 2 * NS_PER_DAY}
+SETTINGS = {
+    "compactor_blocks_retention_period": 8 * NS_PER_DAY,
+    "compactor_retention_rules": '{service_name="brief"} 2d',
+}
 SERVICES, NAMES = tuple(PERIODS_NS), ("process_cpu", "wall")
 CPU = parse_profile_type("process_cpu:cpu:nanoseconds:cpu:nanoseconds")
 
@@ -82,7 +85,7 @@ class Life:
     def repeat(self, tenant: str, number: int, owner: str) -> None:
         """Deliver a message once more, as queues may do for an hour."""
         for group in self.pushed[tenant][number : number + 1]:
-            if group.time_ns > self.installation.now_ns - 2 * HOUR_NS:
+            if group.time_ns > self.installation.now_ns - 2 * NS_PER_HOUR:
                 self.installation.push(tenant, group, [owner])
 
     def upload(self, owner: str, evict: bool, trouble: Trouble) -> None:
@@ -110,13 +113,13 @@ class Life:
         """Let hours pass. Ingesters have uploaded all they hold by then, and let go of it."""
         for owner in OWNERS:
             assert self.installation.maintain(owner, evict=True)
-        self.installation.now_ns += hours * HOUR_NS
+        self.installation.now_ns += hours * NS_PER_HOUR
 
     def sweep(self) -> None:
         """Let days pass until nothing is due, also of what was set aside for a day."""
         self.wait(72)
         for _ in range(2):
-            self.installation.now_ns += DAY_NS
+            self.installation.now_ns += NS_PER_DAY
             self.installation.compact()
             self.installation.retain()
         self.swept_ns = self.installation.now_ns
@@ -151,7 +154,7 @@ class Life:
 
     def _not_gone(self, tenant: str) -> set[int]:
         """Return the profiles that may be there: those of a day may go together."""
-        return self._younger(tenant, lambda group: (group.time_ns // DAY_NS + 1) * DAY_NS, self.swept_ns)
+        return self._younger(tenant, lambda group: (group.time_ns // NS_PER_DAY + 1) * NS_PER_DAY, self.swept_ns)
 
     def _younger(self, tenant: str, time_ns: Callable[[Group], int], now_ns: int) -> set[int]:
         """Return what is not deleted and had not reached its age at ``now_ns``."""

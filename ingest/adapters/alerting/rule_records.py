@@ -21,12 +21,12 @@ from ingest.rules.alerts import AlertState
 from ingest.rules.evaluation import RetryLaterError
 from ingest.rules.groups import Group
 from ingest.rules.worker import StoredRuleGroup
+from ingest.time_units import NS_PER_MS
 
 #: Most groups of one tenant.
 MAX_GROUPS = 500
 #: How long a group stays a worker's after its last sign of life.
 _LEASE_MS = 300_000
-_MS_NS = 1_000_000
 #: Part of every state with an alert that fires: most groups have none and need not be decoded.
 _FIRING = AlertState.FIRING.encode()
 #: Written out, because each group runs them in each round: see :func:`ingest.adapters.db.database.rows_of`.
@@ -41,7 +41,7 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
     """Return the groups of some tenants in their order. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
     with database(UnavailableError):
-        now_ms = database_now_ns() // _MS_NS
+        now_ms = database_now_ns() // NS_PER_MS
         return [_kept(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
 
 
@@ -113,7 +113,7 @@ def _changes(sql: str, *values: int | bytes) -> bool:
 
 def _now_ms() -> int:
     """Return the time of the database, which is asked once a second."""
-    return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // _MS_NS
+    return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // NS_PER_MS
 
 
 @lru_cache(1)
@@ -145,7 +145,7 @@ def is_latest(kept: StoredRuleGroup) -> bool:
 def firing() -> Sequence[StoredRuleGroup]:
     """Return the groups with alerts that fire, with the time. Raises RetryLaterError."""
     with database(RetryLaterError):
-        now_ms = database_now_ns() // _MS_NS
+        now_ms = database_now_ns() // NS_PER_MS
         return [_kept(row, now_ms) for row in RuleGroup.objects.exclude(state=b"") if _FIRING in bytes(row.state)]
 
 

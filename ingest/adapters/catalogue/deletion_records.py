@@ -32,6 +32,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.deletions import Deletion
 from ingest.text.units import shown_ns
+from ingest.time_units import NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
@@ -40,7 +41,6 @@ MAX_DELETIONS = 1000
 MAX_SELECTOR_CHARS = 4096
 #: Longer than it takes from reading the clock to the end of the transaction that adds a row.
 COMMIT_MS = 60_000
-_MS_NS = 1_000_000
 _DELETIONS = (
     f"SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
     " WHERE tenant = %s AND end_ns > %s AND start_ns < %s ORDER BY id"
@@ -53,7 +53,7 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
     Raises ValidationError for what may not be deleted, and django.db.DatabaseError.
     """
     now_ns = database_now_ns()
-    if not start_ns < end_ns <= now_ns + COMMIT_MS * _MS_NS:  # clocks differ
+    if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # clocks differ
         raise ValidationError("The range must end after its start, and not in the future.")
     if ProfileDeletion.objects.filter(tenant=tenant).count() >= MAX_DELETIONS:
         raise ValidationError(f"The tenant has reached the limit of {MAX_DELETIONS} deletions.")
@@ -70,7 +70,7 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
     """Delete the profiles, also those that come later. Raises django.db.DatabaseError: then nothing is deleted."""
     detail = f"profiles from {shown_ns(row.start_ns)} to {shown_ns(row.end_ns)} UTC of {row.selector}"
     with transaction.atomic():
-        row.created_ms, row.created_by = database_now_ns() // _MS_NS, actor.name[:150]
+        row.created_ms, row.created_by = database_now_ns() // NS_PER_MS, actor.name[:150]
         row.save()
         record_access(actor, AccessAction.DELETE_PROFILES, row.tenant, detail)
         transaction.on_commit(_copy_to_bucket)
@@ -149,8 +149,8 @@ def deletion_document(row: ProfileDeletion) -> dict[str, Any]:
         "id": row.id,
         "tenant": row.tenant,
         "query": row.selector,
-        "from": row.start_ns // _MS_NS,
-        "until": (row.end_ns - 1) // _MS_NS,
+        "from": row.start_ns // NS_PER_MS,
+        "until": (row.end_ns - 1) // NS_PER_MS,
         "created_at": row.created_ms,
         "created_by": row.created_by,
         "removed_at": row.removed_ms or None,

@@ -16,7 +16,7 @@ from ingest.adapters.catalogue.orm_metrics import metric_columns
 from ingest.adapters.catalogue.orm_rollups import stale_rollups, swap_rollups
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import database
-from ingest.compaction.plan import DAY_NS, CompactionCandidate, JobState, PlannedJob, turn_ns
+from ingest.compaction.plan import CompactionCandidate, JobState, PlannedJob, turn_ns
 from ingest.compaction.ports import Claim, CompactionDatabaseError, StaleJobError, StoredJob
 from ingest.compaction.rebuild import RolledUpBlock
 from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, ProfileDeletion, RollupRecord
@@ -24,8 +24,8 @@ from ingest.retention.plan import BlockState, RetentionAction, step
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
+from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-_MS_NS = 1_000_000
 #: How long a worker has a job after its last sign of life. With a tick on top, another one has it within a minute.
 LEASE_SECONDS = 30
 #: How long a message may wait for a worker before another one is sent. Whoever finds it late has taken a message
@@ -60,7 +60,7 @@ class OrmCompaction:
         """Give back jobs whose worker or message is lost, and return how many. What was set aside for long enough is
         planned again.
         """
-        now_ms = self.now_ns() // _MS_NS
+        now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             late = CompactionJob.objects.filter(until_ms__lte=now_ms)
             if not late.exclude(state=JobState.WAITING).exists():  # nearly always, and needs no lock
@@ -86,7 +86,7 @@ class OrmCompaction:
             rows = self._kept().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
             found = [CompactionCandidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
             if found:
-                since_ns = min(block.min_time_ns for block in found) // DAY_NS * DAY_NS
+                since_ns = min(block.min_time_ns for block in found) // NS_PER_DAY * NS_PER_DAY
                 days = rows.filter(level=_LAST_LEVEL, max_time_ns__gte=since_ns)[:_MAX_BLOCKS]
                 found += [CompactionCandidate(*row) for row in days]
         return [block for block in found if block.ulid not in aside], busy
@@ -96,7 +96,7 @@ class OrmCompaction:
 
         Notes which deletions no block is left for.
         """
-        now_ms = self.now_ns() // _MS_NS
+        now_ms = self.now_ns() // NS_PER_MS
         found: dict[str, dict[str, CompactionCandidate]] = {}
         with database(CompactionDatabaseError):
             every = ProfileDeletion.objects.filter(removed_ms=0, created_ms__lte=now_ms - COMMIT_MS)
@@ -106,7 +106,7 @@ class OrmCompaction:
             for one in waiting:
                 if now_ms - one.created_ms >= settings.INGEST.held_seconds * 1000 and not _is_left(one):
                     ProfileDeletion.objects.filter(id=one.id).update(removed_ms=now_ms)
-                is_left = Q(level__gt=1) | Q(max_time_ns__gt=F("min_time_ns") + DAY_NS)
+                is_left = Q(level__gt=1) | Q(max_time_ns__gt=F("min_time_ns") + NS_PER_DAY)
                 blocks = _may_hold(self._records, one).filter(is_left, state=BlockState.KEPT)
                 for row in blocks.order_by("-max_time_ns")[:_MAX_BLOCKS].values_list(*_CANDIDATE):
                     if row[0] not in busy:
@@ -148,7 +148,7 @@ class OrmCompaction:
                 window_start_ns=job.window_start_ns,
                 sources=list(job.sources),
                 size_bytes=job.size_bytes,
-                turn_ms=turn_ns(now_ns, place, job.size_bytes) // _MS_NS,
+                turn_ms=turn_ns(now_ns, place, job.size_bytes) // NS_PER_MS,
                 is_rewrite=job.is_rewrite,
                 of_metrics=self._of_metrics,
             )
@@ -159,7 +159,7 @@ class OrmCompaction:
 
     def next(self, most_at_once: int) -> Sequence[int]:
         """Return the jobs whose turn it is, now SENT, so that with those at work there are ``most_at_once``."""
-        now_ms = self.now_ns() // _MS_NS
+        now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             at_work = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
             waiting = CompactionJob.objects.filter(state=JobState.WAITING, until_ms__lte=now_ms)
@@ -174,7 +174,7 @@ class OrmCompaction:
 
     def take(self, job: int) -> Claim | None:
         """Claim a job; None if it is not to be had."""
-        now_ms = self.now_ns() // _MS_NS
+        now_ms = self.now_ns() // NS_PER_MS
         until_ms = now_ms + LEASE_SECONDS * 1000
         with database(CompactionDatabaseError), transaction.atomic():
             free = CompactionJob.objects.filter(
@@ -219,7 +219,7 @@ class OrmCompaction:
         """Add the outputs as PENDING, before they are uploaded."""
         state = {
             "state": BlockState.PENDING,
-            "state_since_ms": self.now_ns() // _MS_NS,
+            "state_since_ms": self.now_ns() // NS_PER_MS,
             "is_superseded": True,
             "deletions_ms": claim.deletions_ms,
         }
@@ -230,7 +230,7 @@ class OrmCompaction:
 
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
         """Let queries see the outputs in place of the sources, and end the job: all of it or, raising, nothing."""
-        since_ms = self.now_ns() // _MS_NS
+        since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
             if not _held(claim).delete()[0]:
                 raise StaleJobError("Another worker has taken the job.")
@@ -248,7 +248,7 @@ class OrmCompaction:
     def discard(self, outputs: Sequence[BlockMeta]) -> None:
         """Have the objects of those deleted that are still PENDING."""
         if outputs:
-            since_ms = self.now_ns() // _MS_NS
+            since_ms = self.now_ns() // NS_PER_MS
             with database(CompactionDatabaseError):
                 self._pending(outputs).update(
                     state=step(BlockState.PENDING, RetentionAction.DELETE), state_since_ms=since_ms
@@ -261,7 +261,7 @@ class OrmCompaction:
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
         """Count a failure and return what becomes of the job. ``damaged``: the source that alone is to blame."""
-        now_ms = self.now_ns() // _MS_NS
+        now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             row = _held(claim).first()
             if row is None:
@@ -298,7 +298,7 @@ class OrmCompaction:
             return int((aside if job is None else aside.filter(id=job)).delete()[0])
 
     def _lease_ms(self) -> int:
-        return self.now_ns() // _MS_NS + LEASE_SECONDS * 1000
+        return self.now_ns() // NS_PER_MS + LEASE_SECONDS * 1000
 
     def _deletions(self, tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
         return deletions_in(tenant, start_ns, end_ns)

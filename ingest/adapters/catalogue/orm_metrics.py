@@ -19,6 +19,7 @@ from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_MS
 
 _BLOCKS = (
     f"SELECT ulid, prefix, size_bytes FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s"
@@ -30,7 +31,6 @@ _STORED = (
     f" UNION ALL SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
     " WHERE tenant = %s AND end_ns > %s AND start_ns < %s"
 )
-_MS_NS = 1_000_000
 
 
 class OrmMetrics:
@@ -54,8 +54,8 @@ class OrmMetrics:
     def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
         """Return the tenant's blocks and deletions that have a part in a range, both ends inclusive."""
         with database(UnavailableError):
-            rows = rows_of(_STORED, *(tenant, start_ms * _MS_NS, (end_ms + 1) * _MS_NS) * 2)
-        return frozenset([(name, first_ns // _MS_NS, last_ns // _MS_NS) for name, first_ns, last_ns in rows])
+            rows = rows_of(_STORED, *(tenant, start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS) * 2)
+        return frozenset([(name, first_ns // NS_PER_MS, last_ns // NS_PER_MS) for name, first_ns, last_ns in rows])
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
         """Return nothing: what a query of metrics would read is not told beforehand."""

@@ -21,10 +21,10 @@ from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ingest.retention.plan import BlockState, CatalogueBlock
 from ingest.retention.service import RetentionDatabaseError
 from ingest.text.units import counted, shown_ns
+from ingest.time_units import NS_PER_MS
 
 #: Who the audit log says it was.
 RETENTION = Actor("retention", "worker")
-_MS_NS = 1_000_000
 #: Column of each setting that says when blocks may go, by its field of Limits.
 _COLUMNS = {
     info.name: info.column
@@ -78,7 +78,7 @@ class OrmRetention:
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
         """Write the state of those blocks that are still as they were read; return how many that were."""
         with database(RetentionDatabaseError), transaction.atomic():
-            return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // _MS_NS) for block in blocks)
+            return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // NS_PER_MS) for block in blocks)
 
     def forget(self, block: CatalogueBlock) -> bool:
         """Remove the row of a block that is still as it was read; return whether it was."""
@@ -115,7 +115,10 @@ class OrmRetention:
 
     def _as_read(self, block: CatalogueBlock) -> QuerySet:
         return self._records.objects.filter(
-            ulid=block.ulid, state=block.state, state_since_ms=block.since_ns // _MS_NS, max_time_ns=block.max_time_ns
+            ulid=block.ulid,
+            state=block.state,
+            state_since_ms=block.since_ns // NS_PER_MS,
+            max_time_ns=block.max_time_ns,
         )
 
 
@@ -126,7 +129,7 @@ def _kinds(
     is_old = too_old(periods, now_ns)
     is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
     for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):
-        has_waited |= Q(state=state, state_since_ms__lte=waited_since_ns[state] // _MS_NS)
+        has_waited |= Q(state=state, state_since_ms__lte=waited_since_ns[state] // NS_PER_MS)
     return (
         rows.filter(is_marked).exclude(is_old).order_by("-max_time_ns", "ulid"),
         rows.exclude(state=BlockState.KEPT)
@@ -146,7 +149,7 @@ def _held(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock
         row.max_time_ns,
         row.size_bytes,
         BlockState(row.state),
-        row.state_since_ms * _MS_NS,
+        row.state_since_ms * NS_PER_MS,
         row.is_superseded,
         *(() if isinstance(row, RollupRecord) else (row.level, row.retention_rule)),
     )

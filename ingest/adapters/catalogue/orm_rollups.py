@@ -23,9 +23,9 @@ from ingest.retention.plan import BlockState
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion
-from ingest.storage.rollups.schema import COSTS, DAY_NS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
+from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
+from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-_MS_NS = 1_000_000
 #: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
 _FLAMEGRAPHS = f"""
     SELECT r.ulid, r.prefix, r.flamegraphs_bytes, r.deletions_ms, r.min_time_ns, r.max_time_ns, b.state
@@ -54,7 +54,7 @@ class OrmRollups:
                 deletions_ms=applied.first() or 0,
                 gauge_version=GAUGE_VERSION if has_gauges else None,
                 state=BlockState.PENDING,
-                state_since_ms=database_now_ns() // _MS_NS,
+                state_since_ms=database_now_ns() // NS_PER_MS,
                 is_superseded=True,
             )
 
@@ -132,7 +132,7 @@ def stale_rollups() -> QuerySet:
     others = with_gauges.filter(
         tenant=OuterRef("tenant"),
         max_time_ns__gte=OuterRef("min_time_ns"),
-        max_time_ns__lt=OuterRef("max_time_ns") + DAY_NS,  # no block is longer; this bounds the index scan
+        max_time_ns__lt=OuterRef("max_time_ns") + NS_PER_DAY,  # no block is longer; this bounds the index scan
         min_time_ns__lte=OuterRef("max_time_ns"),
     ).exclude(state_since_ms=OuterRef("state_since_ms"))
     return with_gauges.filter(Q(gauge_version__lt=GAUGE_VERSION) | Exists(others))

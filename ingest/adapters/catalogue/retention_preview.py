@@ -19,8 +19,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of, rules_of_metrics
 from ingest.retention.plan import BlockState, cutoff_ns
 from ingest.retention.preview import Preview, Total
-
-_MS_NS = 1_000_000
+from ingest.time_units import NS_PER_MS
 
 
 def previews(tenant: str, limits: Limits) -> Sequence[Preview]:
@@ -51,7 +50,7 @@ def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
         to_mark=_total(kept.filter(is_old)),
         files_go_ns=now_ns + delay_ns,
         marked=_total(marked.filter(is_old)),
-        marked_go_ns=max(now_ns, (first_ms or 0) * _MS_NS + delay_ns),
+        marked_go_ns=max(now_ns, (first_ms or 0) * NS_PER_MS + delay_ns),
         to_unmark=_total(marked.exclude(is_old)),
         kept=_total(kept.exclude(is_old)),
     )
@@ -91,7 +90,7 @@ def limits_in_force(tenant: str) -> Limits:
 
 def database_now_ns() -> int:
     """Return the time of the database's clock. Raises django.db.DatabaseError."""
-    return tenant_records.revision().now_ms * _MS_NS
+    return tenant_records.revision().now_ms * NS_PER_MS
 
 
 def _total(rows: QuerySet) -> Total:

@@ -35,6 +35,7 @@ from ingest.inbox.buffer import InboxBuffer
 from ingest.inbox.documents import decode_document, encode_document, row_key
 from ingest.inbox.types import Cause, HourCount, PushStatus, Row, Tally
 from ingest.querier.types import UnavailableError
+from ingest.time_units import MS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 
@@ -44,7 +45,6 @@ PERIOD_SECONDS = 0.2
 BUSY_PERIOD_SECONDS, BUSY_ROWS = 1.0, 16
 #: Hours of which it is known how many profiles fared how: a day and the one that has begun.
 HOURS_KEPT = 25
-_MS_PER_HOUR = 3_600_000
 #: End of the name of a field that holds bytes.
 _BYTES = b"/bytes"
 #: Pause after a write that failed.
@@ -129,7 +129,7 @@ class RedisInbox:
                 arguments += (row_key(cause), int(cause.is_trouble), tally.count, tally.first_ms)
                 arguments.append(encode_document(cause, tally.latest))
             self._write_script(keys=[*inbox_keys(tenant), INBOXES_KEY], args=arguments, client=pipeline)
-            counts = _hour_counts(at_ms // _MS_PER_HOUR, tallies)
+            counts = _hour_counts(at_ms // MS_PER_HOUR, tallies)
             self._count_script(keys=[inbox_hours_key(tenant)], args=counts, client=pipeline)
         pipeline.execute()
 
@@ -141,7 +141,7 @@ class RedisInbox:
             found: Any = self._client.hgetall(inbox_hours_key(tenant))
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
-        since = now_ms // _MS_PER_HOUR - HOURS_KEPT
+        since = now_ms // MS_PER_HOUR - HOURS_KEPT
         counts = []
         for field, count in found.items():
             hour, *cause = field.decode().split("/")
@@ -149,7 +149,7 @@ class RedisInbox:
                 continue
             verdict, reason = cause
             raw_bytes = int(found.get(field + _BYTES, 0))
-            counts.append(HourCount(int(hour) * _MS_PER_HOUR, PushStatus(verdict), reason, int(count), raw_bytes))
+            counts.append(HourCount(int(hour) * MS_PER_HOUR, PushStatus(verdict), reason, int(count), raw_bytes))
         return sorted(counts)
 
     def tenants(self, since_ms: int) -> dict[str, int]:
@@ -195,7 +195,7 @@ def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]
         for name, amount in ((field, tally.count), (field + _BYTES.decode(), tally.raw_bytes)):
             counts[name] = counts.get(name, 0) + amount
     pairs = [part for pair in counts.items() for part in pair]
-    return [hour, (HOURS_KEPT + 1) * _MS_PER_HOUR // 1000, *pairs]
+    return [hour, (HOURS_KEPT + 1) * MS_PER_HOUR // 1000, *pairs]
 
 
 class InboxWriter:

@@ -27,12 +27,13 @@ from ingest.api.mcp.text import TextBuilder, shown
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.reasons import Rejection
-from ingest.querier.history import HOUR_MS, HistoryQuery
+from ingest.querier.history import HistoryQuery
 from ingest.querier.types import QueryRejectedError, Selection
+from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
 
 #: Longest range that is read from profiles, step by step; longer ones are answered from sums by the hour.
-_FROM_PROFILES_MS: Final = 24 * HOUR_MS
+_FROM_PROFILES_MS: Final = 24 * MS_PER_HOUR
 _PROFILE_STEPS: Final = 12
 #: Most points of an answer from sums.
 _POINTS: Final = 60
@@ -116,7 +117,7 @@ def _from_sums(selection: Selection, function: str) -> tuple[list[Point], list[s
     """Return the values of a function from the sums by hour, and which hours these lack."""
     assert selection.profile_type is not None
     length_ms = selection.end_ms - selection.start_ms
-    step_ms = -(-length_ms // _POINTS // HOUR_MS) * HOUR_MS
+    step_ms = -(-length_ms // _POINTS // MS_PER_HOUR) * MS_PER_HOUR
     found = processes.get_history().of(
         HistoryQuery(
             selection.tenants,
@@ -125,7 +126,7 @@ def _from_sums(selection: Selection, function: str) -> tuple[list[Point], list[s
             selection.profile_type,
             selection.start_ms,
             selection.end_ms,
-            max(step_ms, HOUR_MS),
+            max(step_ms, MS_PER_HOUR),
         )
     )
     points = [

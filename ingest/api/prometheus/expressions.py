@@ -14,16 +14,16 @@ from rest_framework.fields import BooleanField
 from rest_framework.request import Request
 
 from ingest.api.prometheus import responses, serializers
-from ingest.api.prometheus.view import DAY_MS, LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
+from ingest.api.prometheus.view import LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
 from ingest.text.units import no_duration, parse_duration
+from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import get_results_cache
 
-_NS_PER_MS = 1_000_000
 #: As many points of a line as Prometheus gives.
 _MAX_STEPS = 11_000
 #: As programs print it: 15.000 seconds are 15, whatever a person would mean.
@@ -71,7 +71,7 @@ class InstantQueryView(_ExpressionView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at one moment, by default now."""
-        moment_ms = self.moment(request, "time", time.time_ns() // _NS_PER_MS)
+        moment_ms = self.moment(request, "time", time.time_ns() // NS_PER_MS)
         expression = parse(self.given(request).get("query", ""))
         evaluator = Evaluator(self.source(), Range(moment_ms, moment_ms))
         if is_range(expression):
@@ -100,7 +100,7 @@ class RangeQueryView(_ExpressionView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at each step of a range."""
-        start_ms, end_ms = self.bounds(request, DAY_MS // 24)
+        start_ms, end_ms = self.bounds(request, MS_PER_DAY // 24)
         text = self.given(request).get("step", "60")
         seconds = float(text) if _DECIMAL.fullmatch(text) else parse_duration(text)
         step_ms = round(1000 * (seconds or 0))

@@ -18,8 +18,8 @@ from ingest.metrics.histograms import COUNT, SUM, Histograms, offsets_of
 from ingest.promql.aggregate import number_text
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import F64, Labels, Series, Vector
+from ingest.time_units import MS_PER_SECOND
 
-_MS_PER_SECOND = 1000
 _TEXTS = pa.large_binary()
 
 #: The points of one kind that a series has, written already.
@@ -53,7 +53,7 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
 
     Otherwise tables and colours would change with the ingesters that answer.
     """
-    time = time_ms / _MS_PER_SECOND
+    time = time_ms / MS_PER_SECOND
     if isinstance(value, str):
         return {"resultType": "string", "result": [time, value]}
     if isinstance(value, np.ndarray):
@@ -102,7 +102,7 @@ def over_time(value: Value, when: Range) -> dict[str, Any]:
 @lru_cache(16)  # all panels of a dashboard have one range
 def _written_steps(when: Range) -> tuple[list[bytes], bytes]:
     """Return the time of each step, and the points of a line that has all of them, with a gap for each value."""
-    times = _written(when.steps / _MS_PER_SECOND).split(b",")
+    times = _written(when.steps / MS_PER_SECOND).split(b",")
     return times, b"[[" + b',"%b"],['.join(times) + b',"%b"]]'
 
 
@@ -117,7 +117,7 @@ def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Seque
 
 
 def _lines(series: Series) -> list[_Line]:
-    times, numbers = _written(series.times_ms / _MS_PER_SECOND).split(b","), _number_texts(series.values)
+    times, numbers = _written(series.times_ms / MS_PER_SECOND).split(b","), _number_texts(series.values)
     bounds = pairwise(series.offsets.tolist())
     return [_pairs(times[first:last], numbers[first:last]) if first < last else None for first, last in bounds]
 
@@ -125,7 +125,7 @@ def _lines(series: Series) -> list[_Line]:
 def _histogram_lines(series: Series) -> list[_Line]:
     if (placed := series.histograms) is None:
         return [None] * len(series.labels)
-    times = _written(series.times_ms[placed.flags] / _MS_PER_SECOND).split(b",")
+    times = _written(series.times_ms[placed.flags] / MS_PER_SECOND).split(b",")
     points = list(map(b",".join, zip(times, _histogram_texts(placed.table), strict=True)))
     return [
         msgspec.Raw(b"[[" + b"],[".join(points[first:last]) + b"]]") if first < last else None
@@ -171,7 +171,7 @@ def _joined(*parts: Any) -> Any:
 def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str]]]) -> dict[str, Any]:
     """Return the exemplars of a series, each with time, value and labels of its own."""
     shown = [
-        {"labels": own, "value": number_text(value), "timestamp": time_ms / _MS_PER_SECOND}
+        {"labels": own, "value": number_text(value), "timestamp": time_ms / MS_PER_SECOND}
         for time_ms, value, own in found
     ]
     return {"seriesLabels": dict(series), "exemplars": shown}

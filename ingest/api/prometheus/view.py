@@ -25,10 +25,9 @@ from ingest.promql.syntax import conditions, parse
 from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.units import no_time, parse_time_ns
+from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import get_metrics
 
-_NS_PER_MS = 1_000_000
-DAY_MS = 86_400_000
 #: Times of the first minutes of 1970, which elsewhere are taken for a slip: Grafana tests a data source with `4`.
 _FEW_SECONDS = re.compile(r"[0-9]{1,3}")
 
@@ -86,7 +85,7 @@ class PrometheusView(ApiView):
         timestamp_ns = parse_time_ns(text, time.time_ns())
         if timestamp_ns is None:
             raise BadParameterError(f"invalid parameter {name!r}: {no_time(text)}")
-        return timestamp_ns // _NS_PER_MS
+        return timestamp_ns // NS_PER_MS
 
     def limit(self, request: Request, name: str = "limit", default: int = 0) -> int:
         """Return the most entries that the client wants; 0 = all."""
@@ -105,9 +104,9 @@ class PrometheusView(ApiView):
         alternatives = [group for text in chosen for group in selected(text)]
         return self.source().label_sets(alternatives, *self.bounds(request))
 
-    def bounds(self, request: Request, length_ms: int = DAY_MS) -> tuple[int, int]:
+    def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day."""
-        now_ms = time.time_ns() // _NS_PER_MS
+        now_ms = time.time_ns() // NS_PER_MS
         return self.moment(request, "start", now_ms - length_ms), self.moment(request, "end", now_ms)
 
 

@@ -17,11 +17,11 @@ from ingest.api.rest.fields import TimeField
 from ingest.api.rest.serializers import ErrorResponse, SelectorQuery
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import Selection
+from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 from ingest.wiring.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.wiring.metrics import count_deletable
 
-_NS_PER_MS = 1_000_000
 _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 
 
@@ -96,7 +96,7 @@ class DeletionsView(TenantAdminView):
             samples, _ = count_deletable(sel)
             return json_response({"profiles": counted.value, "samples": samples})
         try:
-            row = new_deletion(tenant, sel.conditions, sel.start_ms * _NS_PER_MS, (sel.end_ms + 1) * _NS_PER_MS)
+            row = new_deletion(tenant, sel.conditions, sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS)
         except ValidationError as error:
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
         return json_response(deletion_document(save_deletion(row, self.actor)), status=201)

@@ -13,12 +13,12 @@ from ingest.api.http.json_responses import about_values
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import PeriodField, WordsField
 from ingest.api.rest.view import ApiView
-from ingest.querier.history import HOUR_MS, HistoryLine, HistoryQuery
+from ingest.querier.history import HistoryLine, HistoryQuery
+from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 from ingest.wiring import processes
 
-_DAY_MS = 24 * HOUR_MS
 #: Longest range that is shown by the hour when no step is given.
-_BY_HOUR_MS = 3 * _DAY_MS
+_BY_HOUR_MS = 3 * MS_PER_DAY
 
 
 class HistoryQueryShape(shapes.ProfileQuery):
@@ -39,8 +39,8 @@ class HistoryQueryShape(shapes.ProfileQuery):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
-        step_ms = attrs.get("step", HOUR_MS if attrs["until"] - attrs["from"] <= _BY_HOUR_MS else _DAY_MS)
-        attrs["step"] = max(1, -(-step_ms // HOUR_MS)) * HOUR_MS
+        step_ms = attrs.get("step", MS_PER_HOUR if attrs["until"] - attrs["from"] <= _BY_HOUR_MS else MS_PER_DAY)
+        attrs["step"] = max(1, -(-step_ms // MS_PER_HOUR)) * MS_PER_HOUR
         return attrs
 
 

@@ -31,9 +31,9 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult, Selection, TimeSeries
 from ingest.text.units import no_time, parse_time_ns
+from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 
-_NS_PER_MS = 1_000_000
 #: Lines of ``groups`` at most; those with the largest totals.
 _MAX_GROUPS = 500
 #: Nodes of the profile that a call graph is drawn from, unless more are to be drawn.
@@ -226,7 +226,7 @@ def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int
     timestamp_ns = parse_time_ns(text, now_ns) if text.strip() else default_ns
     if timestamp_ns is None:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{name}: {no_time(text)}"))
-    return timestamp_ns // _NS_PER_MS
+    return timestamp_ns // NS_PER_MS
 
 
 def _max_nodes(request: Request) -> int:

@@ -29,9 +29,10 @@ from ingest.reports import markdown
 from ingest.reports.comparison_document import comparison_document
 from ingest.reports.document import Document
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
 from ingest.reports.weekly import message_of
-from ingest.reports.wording import DAY_MS, Style, visible
+from ingest.reports.wording import Style, visible
+from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
 from ingest.wiring.reports import get_explanation, get_report, get_style
 
 FORMATS: Final = ("html", "markdown")
@@ -43,7 +44,7 @@ _ERRORS: Final = {400: ErrorResponse, 503: ErrorResponse}
 class ReportQuery(RangeQuery):
     """A service and a period."""
 
-    default_seconds = WEEK_MS // 1000
+    default_seconds = MS_PER_WEEK // 1000
     partial = None  # a report is whole, or none
     service = serializers.CharField(
         required=False, default="", allow_blank=True, trim_whitespace=False, help_text="Default: all services."
@@ -54,10 +55,10 @@ class ReportQuery(RangeQuery):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         until_ms = min(attrs.get("until", _now_ms()), _now_ms())
-        length_ms = until_ms - attrs.get("from", until_ms - WEEK_MS)
+        length_ms = until_ms - attrs.get("from", until_ms - MS_PER_WEEK)
         # `now-7d` and `now` are read one after the other, which must not make a week longer.
         length_ms = round(length_ms, -3)
-        if not 0 < length_ms <= min(_MOST_DAYS * DAY_MS, until_ms - DAY_MS):
+        if not 0 < length_ms <= min(_MOST_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
             message = (
                 f"A report must start in the past, after 1970 and before its end, and cover at most {_MOST_DAYS} days."
             )

@@ -7,12 +7,13 @@ import json
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ingest.profiles.limits import MINUTE_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.text.units import shown_ns
+from ingest.time_units import NS_PER_MINUTE
 from ingest.wiring.files import get_upload_times
 
 IDEMPOTENCY_KEY = "Idempotency-Key"
-_MAX_WINDOW_NS = 30 * MINUTE_NS
+_MAX_WINDOW_NS = 30 * NS_PER_MINUTE
 
 
 class UploadClock(NamedTuple):

@@ -24,12 +24,12 @@ from ingest.cli.context import Context, server_options
 from ingest.cli.interrupts import stopped_by_ctrl_c
 from ingest.cli.output import amount, print_json, printable
 from ingest.cli.push import label
+from ingest.time_units import NS_PER_SECOND
 from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.program_name import program_name
 
 #: The polling interval while waiting for a restart.
 _PAUSE_SECONDS = 0.5
-_SECOND_NS = 1_000_000_000
 
 
 @click.command()
@@ -81,7 +81,7 @@ def attach(
             try:
                 for window in sample(one):
                     if window.times:
-                        outbox.add(encode(window, time_type, _SECOND_NS // rate))
+                        outbox.add(encode(window, time_type, NS_PER_SECOND // rate))
                     _show(window, time_type, outbox.delay, context.as_json)
             except SamplerError as error:
                 raise click.ClickException(_why(one, str(error), children)) from error
@@ -135,7 +135,7 @@ def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
         told = {"from_ms": window.began_ns // 1_000_000, "type": time_type, "total_ns": total_ns, "waiting": waiting}
         print_json(told, indent=None)
         return
-    ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / _SECOND_NS))
+    ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / NS_PER_SECOND))
     where = f" in {window.processes} processes" if window.processes > 1 else ""
     kept = f"; uploads are delayed: {waiting}" if waiting else ""
     click.echo(printable(f"{ended}  {amount(total_ns, 'nanoseconds')} of {time_type} time{where}{kept}"))

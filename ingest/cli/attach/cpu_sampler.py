@@ -21,8 +21,8 @@ from ingest.cli.attach.samples import Frame
 from ingest.cli.attach.scheduler import has_scheduler_statistics, last_switch_ms, process_cpu_ns, prompt_wakeups
 from ingest.cli.attach.stack_reader import SymbolCache, UnsupportedPythonError, open_stack_reader
 from ingest.cli.attach.windows import Window
+from ingest.time_units import NS_PER_SECOND
 
-_SECOND_NS = 1_000_000_000
 #: The rate drops rather than the sampler using more than a quarter of a core.
 _MIN_SLEEP_RATIO = 3
 _EXIT_CHECK_TICKS = 10
@@ -50,7 +50,7 @@ class CpuSampler:
 
     def __init__(self, pid: int, rate_hz: int, with_children: bool) -> None:
         self._pid, self._rate_hz, self._with_children = pid, rate_hz, with_children
-        self._ledger = CpuLedger(_SECOND_NS // rate_hz)
+        self._ledger = CpuLedger(NS_PER_SECOND // rate_hz)
         self._blocking_lines: set[Frame] = set()
         self._symbols = SymbolCache()
         self._samplers: dict[int, ProcessSampler] = {}

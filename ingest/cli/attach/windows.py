@@ -14,9 +14,9 @@ from ingest.cli.attach.processes import family_of, spent_by
 from ingest.cli.attach.sampler import Recording, Sampler, SamplerError
 from ingest.cli.attach.samples import Samples, Stack, read_samples
 from ingest.cli.attach.times import processor_time, wall_time
+from ingest.time_units import NS_PER_SECOND
 
 _LOOK_SECONDS = 0.5
-_SECOND_NS = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def _samples(recording: Recording, pid: int, has_ended: bool) -> Samples:
 
 
 def _times(sampler: Sampler, samples: Samples, spell: CpuInterval, elapsed_ns: int) -> Counter[Stack]:
-    period_ns = _SECOND_NS // sampler.rate_hz
+    period_ns = NS_PER_SECOND // sampler.rate_hz
     if sampler.with_waiting:
         return wall_time(samples, spell.lasting, elapsed_ns, period_ns)
     return processor_time(samples, spell.spent, period_ns)

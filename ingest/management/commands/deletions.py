@@ -19,12 +19,12 @@ from ingest.profiles.labels.selector import names_metrics, parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.text.units import no_time, parse_time_ns, shown_ns
+from ingest.time_units import NS_PER_MS
 from ingest.wiring.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.wiring.metrics import count_deletable
 from ingest.wiring.processes import get_querier, get_ring
 from ring.errors import NotReadyError
 
-_MS_NS = 1_000_000
 _EXAMPLES = """
 Queries ignore deleted profiles at once, also copies that arrive later. General workers remove them from the bucket.
 This cannot be undone.
@@ -86,7 +86,7 @@ class Command(CommandWithExamples):
                 self.stdout.write(f"{samples} samples of metrics{'' if are_all else ' at least'}")
             return
         try:
-            row = new_deletion(options["tenant"], matchers, start_ms * _MS_NS, (end_ms + 1) * _MS_NS)
+            row = new_deletion(options["tenant"], matchers, start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS)
         except ValidationError as error:
             raise CommandError(" ".join(error.messages)) from error
         self.stdout.write(_line(save_deletion(row, Actor(operator_name(), "manage.py"))))
@@ -105,10 +105,12 @@ def _time_ms(text: str, now_ns: int) -> int:
     timestamp_ns = parse_time_ns(text, now_ns)
     if timestamp_ns is None:
         raise CommandError(no_time(text))
-    return timestamp_ns // _MS_NS
+    return timestamp_ns // NS_PER_MS
 
 
 def _line(row: ProfileDeletion) -> str:
-    removed = f"removed from the bucket by {shown_ns(row.removed_ms * _MS_NS)}" if row.removed_ms else "being removed"
+    removed = (
+        f"removed from the bucket by {shown_ns(row.removed_ms * NS_PER_MS)}" if row.removed_ms else "being removed"
+    )
     times = f"{shown_ns(row.start_ns)} to {shown_ns(row.end_ns)} UTC"
     return f"{row.id}  {row.tenant}  {row.selector}  {times}  by {row.created_by}  {removed}"

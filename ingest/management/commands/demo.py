@@ -20,11 +20,12 @@ from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
-from ingest.demo.schedule import SECOND_NS, STREAMS, Push, schedule
+from ingest.demo.schedule import STREAMS, Push, schedule
 from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
 from ingest.text.token_text import clean_token, header_problem
 from ingest.text.urls import InvalidUrlError
+from ingest.time_units import NS_PER_SECOND
 
 #: How much shorter the range is: a server refuses profiles of exactly its greatest age, and pushing takes a while.
 MARGIN_SECONDS = 120
@@ -90,7 +91,7 @@ class Command(BaseCommand):
     def _fill(self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally) -> int:
         """Push the past; return the end of what was pushed."""
         now_ns = time.time_ns()
-        start_ns = now_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * SECOND_NS
+        start_ns = now_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * NS_PER_SECOND
         pushes = list(schedule(load_recordings(), start_ns, now_ns, options["interval"]))
         with tqdm(total=len(pushes), unit=" profiles", file=sys.stderr, disable=None) as bar:
 

@@ -32,6 +32,7 @@ from ingest.profiles.formats.message_fields import (
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.time_units import NS_PER_MS
 
 F64 = NDArray[np.float64]
 
@@ -43,7 +44,6 @@ _ATTRIBUTES_OF_RESOURCE: Final = 1
 #: In the key of ``target_info``, in the place of a kind of metric.
 _RESOURCE: Final = 0
 _DELTA, _CUMULATIVE = 1, 2
-_NS_PER_MS: Final = 1_000_000
 #: Attributes of a resource that become ``job`` and ``instance``; its others are labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
 _MOST_NESTED: Final = 16
@@ -190,7 +190,7 @@ class _Conversion:
             fields,
             attributes,
             np.array(sizes, np.int64) + _KEY_BYTES,
-            (ends_ns // _NS_PER_MS).astype(np.int64),
+            (ends_ns // NS_PER_MS).astype(np.int64),
             is_stale,
             np.where(is_delta[points.message] & ~is_stale, periods, 0),
         )
@@ -291,7 +291,7 @@ class _Conversion:
                 whole, part = parts.get((6, FIXED64)), parts.get((3, FIXED64), bytes(8))
                 value = float(int.from_bytes(whole, "little", signed=True) if whole else np.frombuffer(part, "<f8")[0])
                 ids = {"span_id": parts.get((4, BYTES), b"").hex(), "trace_id": trace.hex()}
-                time_ms = int.from_bytes(parts.get((2, FIXED64), b""), "little") // _NS_PER_MS
+                time_ms = int.from_bytes(parts.get((2, FIXED64), b""), "little") // NS_PER_MS
                 own = tuple((name, text) for name, text in ids.items() if text)
                 self._exemplars.append(Exemplar(series_of(row, value), own, time_ms, value))
 

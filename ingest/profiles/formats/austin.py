@@ -20,8 +20,8 @@ from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.thread_stacks import ThreadStacks
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_US
 
-_MICROSECOND_NS = 1000
 _MAX_DIGITS = 19
 _SHOWN_CHARS = 100
 
@@ -65,12 +65,12 @@ def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:
     if len(numbers) != (3 if mode == _FULL else 1):
         raise malformed(f"a stack ends in {len(numbers)} numbers, which the mode {mode} does not write")
     if mode != _FULL:
-        yield mode, numbers[0] * (1 if mode == _MEMORY else _MICROSECOND_NS)
+        yield mode, numbers[0] * (1 if mode == _MEMORY else NS_PER_US)
         return
     time_us, idle, memory_bytes = numbers
-    yield _WALL, time_us * _MICROSECOND_NS
+    yield _WALL, time_us * NS_PER_US
     if not idle:
-        yield _CPU, time_us * _MICROSECOND_NS
+        yield _CPU, time_us * NS_PER_US
     yield _MEMORY, memory_bytes
 
 
@@ -92,5 +92,5 @@ def _converted(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_n
 
 
 def _microseconds_ns(text: bytes) -> int:
-    readable = text.isdigit() and len(text) < _MAX_DIGITS - len(str(_MICROSECOND_NS))
-    return int(text) * _MICROSECOND_NS if readable else 0
+    readable = text.isdigit() and len(text) < _MAX_DIGITS - len(str(NS_PER_US))
+    return int(text) * NS_PER_US if readable else 0

@@ -33,13 +33,13 @@ from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
+from ingest.time_units import NS_PER_MS
 
 Item = TypeVar("Item")
 
 #: The newest version that is known to be read.
 NEWEST_VERSION = 76
 
-_MILLISECOND_NS = 1_000_000
 _MAX_INTERVAL_MS = 1e9
 _MAX_TIME_MS = 9e12
 _SAMPLES, _TRACING, _BYTES = "samples", "tracing-ms", "bytes"
@@ -141,7 +141,7 @@ def convert_gecko(
 def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tracks | None) -> list[ConvertedProfile]:
     if not 0 < profile.meta.interval < _MAX_INTERVAL_MS:
         raise malformed(f"the interval between samples is {profile.meta.interval} ms, which is out of range")
-    interval_ns = round(profile.meta.interval * _MILLISECOND_NS)
+    interval_ns = round(profile.meta.interval * NS_PER_MS)
     found: dict[str, tuple[Meaning, StackTree]] = {}
     for thread in profile.threads:
         weighed = thread.samples.weight_type or _SAMPLES
@@ -150,7 +150,7 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
             found[weighed] = meaning, StackTree((meaning.sample_type,), limits)
         meaning, tree = found[weighed]
         root = tree.named_child(ROOT, thread.name) if len(profile.threads) > 1 else ROOT
-        unit = {_SAMPLES: interval_ns, _TRACING: _MILLISECOND_NS}.get(weighed, 1) * meaning.factor
+        unit = {_SAMPLES: interval_ns, _TRACING: NS_PER_MS}.get(weighed, 1) * meaning.factor
         samples = _weighed(thread.samples, _Names(thread, profile), tree, root, unit)
         for _, node, value in samples:
             tree.add(node, value)
@@ -196,7 +196,7 @@ def _times_ns(samples: _Samples) -> list[int]:
         raise malformed(f"{len(samples.stack)} samples have {len(times)} times")
     if not all(abs(one) < _MAX_TIME_MS for one in times):
         raise malformed("the time of a sample is out of range")
-    return [round(one * _MILLISECOND_NS) for one in times]
+    return [round(one * NS_PER_MS) for one in times]
 
 
 class _Names:

@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ingest.profiles.formats.errors import ConversionError
-from ingest.profiles.limits import SECOND_NS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
+from ingest.time_units import NS_PER_SECOND
 
 _NO_TYPE = SampleType("", "")
 _CPU_NS = SampleType("cpu", "nanoseconds")
@@ -91,7 +91,7 @@ def meaning_of(app: str, sample_rate: int) -> Meaning:
     service, kind = kind_of(app)
     if not kind.time or not sample_rate:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)
-    period = SECOND_NS // sample_rate
+    period = NS_PER_SECOND // sample_rate
     return Meaning(service, kind.metric_name, SampleType(kind.time, "nanoseconds"), _CPU_NS, period, period)
 
 

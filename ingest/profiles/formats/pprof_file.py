@@ -20,7 +20,7 @@ from ingest.profiles.formats.metric_name import sample_types_of
 from ingest.profiles.formats.pprof_upload import lacks_time, profile_name, read_pprof
 from ingest.profiles.formats.stack_table import MAX_VALUE
 from ingest.profiles.labels.labels import LABEL_NAME
-from ingest.profiles.limits import HOUR_NS, MINUTE_NS, SECOND_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import (
@@ -37,6 +37,7 @@ from ingest.profiles.pprof.varint_kernels import VARINT
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, U32, SampleType
 from ingest.profiles.validate import check_profile
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
 
 _DROP_FRAMES, _KEEP_FRAMES = 7, 8
 _NANOSECONDS = "nanoseconds"
@@ -45,9 +46,9 @@ _UNIT_NS = {
     **dict.fromkeys(("ns", "nanosecond"), 1),
     **dict.fromkeys(("us", "µs", "μs", "microsecond"), 1_000),
     **dict.fromkeys(("ms", "millisecond"), 1_000_000),
-    **dict.fromkeys(("s", "sec", "second"), SECOND_NS),
-    "minute": MINUTE_NS,
-    **dict.fromkeys(("hr", "hour"), HOUR_NS),
+    **dict.fromkeys(("s", "sec", "second"), NS_PER_SECOND),
+    "minute": NS_PER_MINUTE,
+    **dict.fromkeys(("hr", "hour"), NS_PER_HOUR),
 }
 #: What pprof matches against ``drop_frames``: a name without a leading dot and without its argument list.
 _BARE_NAME = re.compile(r"\.?((?:\(anonymous namespace\)|operator\(\)|[^(])*)")

@@ -18,16 +18,17 @@ from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.metric_name import metric_name, sample_types_of
 from ingest.profiles.labels.labels import LABEL_NAME
-from ingest.profiles.limits import DAY_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.rewrite import with_function_names, with_time
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.time_units import NS_PER_DAY
 
 _SPIES_NAMED_BY_FILE = ("pyspy", "rbspy", "scripting")
 _PYSPY = "pyspy"
-_YEAR_NS = 365 * DAY_NS
+_YEAR_NS = 365 * NS_PER_DAY
 
 
 class _TypeConfig(msgspec.Struct):

@@ -20,8 +20,9 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
-from ingest.profiles.limits import SECOND_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
+from ingest.time_units import NS_PER_SECOND
 
 LABEL_STACKS, ESTIMATED = "stacks", "estimated"
 
@@ -73,7 +74,7 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
         notes.append(
             f"{share:.1%} of the time is shown as {_NOT_PROFILED_NAME}: the file includes it in a function's total but "
             "names no callee for it, as yappi does for built-in functions and cProfile for programs with threads. "
-            f"The self times add up to {sum(one.self_ns for one in functions) / SECOND_NS:.3f} s."
+            f"The self times add up to {sum(one.self_ns for one in functions) / NS_PER_SECOND:.3f} s."
         )
     if (share := invented_ns(functions, nodes) / whole_ns) > _NOTABLE:
         notes.append(
@@ -134,4 +135,4 @@ def _ns(seconds: float) -> int:
     """Return nanoseconds; a clock that went backwards counts as 0."""
     if not math.isfinite(seconds) or seconds > _MAX_SECONDS:
         raise malformed("the statistics have a time that is out of range")
-    return max(round(seconds * SECOND_NS), 0)
+    return max(round(seconds * NS_PER_SECOND), 0)

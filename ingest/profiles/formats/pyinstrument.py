@@ -14,7 +14,8 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
-from ingest.profiles.limits import SECOND_NS, Limits
+from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_SECOND
 
 _LINE = "l"
 _MAX_SECONDS = 9e9
@@ -61,4 +62,4 @@ def _line(text: str) -> int:
 def _ns(seconds: float) -> int:
     if not 0 <= seconds < _MAX_SECONDS:
         raise malformed(f"the session has the time {seconds}, which is out of range")
-    return round(seconds * SECOND_NS)
+    return round(seconds * NS_PER_SECOND)

@@ -24,7 +24,8 @@ from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.text import name_of
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.labels.labels import LABEL_NAME
-from ingest.profiles.limits import SECOND_NS, Limits
+from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_SECOND
 
 #: The magic number of the binary format, and the byte order that it indicates.
 BYTE_ORDERS = {b"HCAT": "<", b"TACH": ">"}
@@ -104,7 +105,7 @@ def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> li
             tree.add(node, count * meaning.factor)
     converted = _converted(tree, meaning, mode, hints)
     rate, signature = struct.unpack_from(order + _STATISTICS, data, len(data) - _FOOTER_BYTES - _STATISTICS_BYTES)
-    if signature == b"TACHSTAT" and 0 < (share := rate * interval_us * 1000 / SECOND_NS) < _LOW_RATE:
+    if signature == b"TACHSTAT" and 0 < (share := rate * interval_us * 1000 / NS_PER_SECOND) < _LOW_RATE:
         note = f"The profiler took only {share:.0%} of the requested samples, so times are too low by that factor."
         converted = replace(converted, notes=(*converted.notes, note))
     return [converted]

@@ -22,13 +22,14 @@ from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
-from ingest.profiles.limits import SECOND_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
+from ingest.time_units import NS_PER_SECOND
 
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 LABEL_PROFILE_NAME = "profile_name"
 
-_UNIT_NS = {"seconds": SECOND_NS, "milliseconds": 1_000_000, "microseconds": 1_000, "nanoseconds": 1}
+_UNIT_NS = {"seconds": NS_PER_SECOND, "milliseconds": 1_000_000, "microseconds": 1_000, "nanoseconds": 1}
 _OTHER_UNITS = ("none", "bytes")
 #: Beyond this no unit makes an int64 of a number.
 _MAX_NUMBER = 1e19
@@ -195,7 +196,7 @@ def _meaning(unit: str, app: str, sample_rate: int, *, several: bool) -> Meaning
     if several and _known(unit) != "none":
         app = f"{app}.{unit}"
     if _known(unit) in _UNIT_NS:
-        period_ns = _UNIT_NS[unit] if sample_rate in (0, DEFAULT_SAMPLE_RATE) else SECOND_NS // sample_rate
+        period_ns = _UNIT_NS[unit] if sample_rate in (0, DEFAULT_SAMPLE_RATE) else NS_PER_SECOND // sample_rate
         return time_meaning_of(app, period_ns)
     return meaning_of(app, sample_rate)
 

@@ -26,8 +26,8 @@ from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.frame_layouts import of_py_spy
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
+from ingest.time_units import NS_PER_US
 
-_MICROSECOND_NS = 1000
 #: Beyond this no time in microseconds is an int64 of nanoseconds.
 _MAX_US = 9e15
 _MAX_NS = 1 << 63
@@ -276,4 +276,4 @@ def _number(time: _Time) -> int | float:
 
 
 def _ns(time: _Time) -> int:
-    return round(_number(time) * _MICROSECOND_NS)
+    return round(_number(time) * NS_PER_US)

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from ingest.profiles.limits import Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
+from ingest.time_units import NS_PER_SECOND
 
-_NS_PER_SECOND = 1_000_000_000
 _UNITS = {
     LimitKind.COUNT: "count",
     LimitKind.BYTES: "bytes",
@@ -55,5 +55,5 @@ def limit_rows(
 def in_unit(info: LimitInfo, value: int | str) -> float | str:
     """Return a value of a field of Limits in the unit it is told in."""
     if isinstance(value, int) and info.kind is LimitKind.DURATION:
-        return value / _NS_PER_SECOND
+        return value / NS_PER_SECOND
     return value

@@ -4,10 +4,11 @@ defaults.
 
 from __future__ import annotations
 
-from ingest.profiles.limits import MINUTE_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
 from ingest.text.units import format_bytes, format_duration
+from ingest.time_units import NS_PER_MINUTE
 
 
 def largest_profile_bytes(limits: Limits) -> int:
@@ -58,7 +59,7 @@ def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
     name, period_ns = next((one for one in periods.items() if 0 < one[1] < shortest_ns), ("", 0))
     if not name:
         return None
-    shortest_minutes = -(-shortest_ns // MINUTE_NS)  # rounded up, so that what is shown may be set
+    shortest_minutes = -(-shortest_ns // NS_PER_MINUTE)  # rounded up, so that what is shown may be set
     return (
         f"Profiles would be deleted before they are uploaded to the bucket: {name} "
         f"({format_duration(period_ns / 1e9)}) is below {format_duration(shortest_minutes * 60)}, which is "

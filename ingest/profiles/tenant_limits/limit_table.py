@@ -13,7 +13,7 @@ from enum import Enum
 from ingest.profiles.formats.text import settings_argument
 from ingest.profiles.labels.relabel import DefaultRulesPosition
 from ingest.profiles.labels.relabel_text import parse_position, parse_rules, parse_sample_type_rules
-from ingest.profiles.limits import DAY_NS, DEFAULT_LIMITS, Limits
+from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories
 from ingest.profiles.retention_rules import MAX_RETENTION_NS, parse_retention_rules, unclear_period
@@ -27,11 +27,11 @@ from ingest.text.units import (
     parse_count,
     parse_duration,
 )
+from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Largest of each kind: what the database keeps and no calculation overflows.
-MAX_COUNT, MAX_BYTES, MAX_DURATION_NS = 2**31 - 1, 1 << 40, 366 * DAY_NS
+MAX_COUNT, MAX_BYTES, MAX_DURATION_NS = 2**31 - 1, 1 << 40, 366 * NS_PER_DAY
 MAX_TEXT_CHARS = 64 << 10
-_SECOND_NS = 1_000_000_000
 
 
 class LimitKind(Enum):
@@ -300,7 +300,7 @@ def format_limit(info: LimitInfo, value: int | str) -> str:
         case LimitKind.BYTES:
             return format_bytes(value)
         case LimitKind.DURATION:
-            return format_duration(value / _SECOND_NS)
+            return format_duration(value / NS_PER_SECOND)
         case _:
             return str(value)
 

@@ -23,11 +23,10 @@ from ingest.storage.merge.rows import Piece, rows_of, windows_of
 from ingest.storage.merge.sources import AllSeries, Source, open_sources
 from ingest.storage.merge.stacks import stacks_of
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
-HOUR_NS: Final = 3600 * 10**9
-DAY_NS: Final = 24 * HOUR_NS
 #: Level of a block by the length of the windows that it was cut at.
-LEVELS: Final = {HOUR_NS: 2, DAY_NS: 3}
+LEVELS: Final = {NS_PER_HOUR: 2, NS_PER_DAY: 3}
 
 
 def compact(

@@ -22,11 +22,11 @@ from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, SampleBlock, Sampl
 from ingest.storage.metrics.order import Place, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_MS
 
 #: Floats of all sources that are merged at once, or their weight in histograms, some 80 bytes each. A series
 #: of one source may have more.
 AT_ONCE: Final = 1 << 20
-_MS_NS: Final = 1_000_000
 
 
 def compact_metrics(
@@ -47,7 +47,7 @@ def compact_metrics(
     outputs: dict[tuple[int, str], SamplesFile] = {}
     opened = [SampleBlock(block) for block in blocks]
     for samples in chain(_side_by_side(opened, SAMPLES), _side_by_side(opened, HISTOGRAMS)):
-        for place, some in _divided(undeleted(samples, deletions), window_ns // _MS_NS, rule_for):
+        for place, some in _divided(undeleted(samples, deletions), window_ns // NS_PER_MS, rule_for):
             if place not in outputs:
                 path = folder / f"output-{len(outputs)}" / SAMPLES
                 path.parent.mkdir(parents=True)

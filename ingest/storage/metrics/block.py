@@ -38,6 +38,7 @@ from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LAB
 from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, SeriesRange, metric_and_job, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind
 from ingest.storage.parts.cancellation import check_wanted
+from ingest.time_units import NS_PER_MS
 
 SAMPLES: Final = "samples.parquet"
 HISTOGRAMS: Final = "histograms.parquet"
@@ -45,7 +46,6 @@ _COLUMNS: Final[dict[str, Columns]] = {SAMPLES: FLOAT_COLUMNS, HISTOGRAMS: HISTO
 #: Floats of a row group, the unit of reading, or their weight in histograms. The largest have nearly twice as many.
 ROW_GROUP_SAMPLES: Final = 1 << 16
 _COMPRESSION_LEVEL: Final = 6
-_MS_NS: Final = 1_000_000
 _EVER: Final = -(2**62), 2**62
 
 
@@ -95,8 +95,8 @@ class SamplesFile:
             tenant=identity.tenant,
             owner=identity.owner,
             created_at_ns=identity.created_at_ns,
-            min_time_ns=min(times_ms) * _MS_NS,
-            max_time_ns=max(times_ms) * _MS_NS,
+            min_time_ns=min(times_ms) * NS_PER_MS,
+            max_time_ns=max(times_ms) * NS_PER_MS,
             level=identity.level,
             sources=identity.sources or (identity.ulid,),
             stats=BlockStats(series=series, rows=0, profiles=0, samples=samples),
@@ -198,7 +198,7 @@ class SampleBlock:
 
         No sample is read: those of a row group are taken to be spread evenly over its series and the block's time.
         """
-        first_ms, last_ms = self.min_time_ns // _MS_NS, self.max_time_ns // _MS_NS
+        first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)
         for name in self.files:
             for file, group, _, series in self._matching(name, matchers, is_scan=True):
@@ -226,7 +226,7 @@ class SampleBlock:
         for name in self.files:
             for part in self._read(name, (), _EVER):
                 series, samples = series + len(part.series), samples + len(part)
-                times_ns = part.times_ms * _MS_NS
+                times_ns = part.times_ms * NS_PER_MS
                 is_ascending = np.diff(part.times_ms) > 0
                 is_ascending[part.offsets[1:-1] - 1] = True  # where the next series begins
                 with reading(self.part_id, name):

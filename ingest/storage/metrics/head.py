@@ -25,10 +25,10 @@ from ingest.storage.metrics.record import SampleRecord
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, labels_of, together
 from ingest.storage.metrics.union import F64, Run
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
+from ingest.time_units import NS_PER_MS
 
 #: Samples that lie as they came; so many are put in order together.
 CHUNK_SAMPLES: Final = 1 << 17
-_MS_NS: Final = 1_000_000
 
 #: Of series that are asked for again and again, so many at most.
 _identity = lru_cache(1 << 14)(identity_of)
@@ -121,7 +121,7 @@ class SampleHead:
                 else:
                     self._recent.append(columns)
                     self._recent_count += len(samples)
-                self._extend_range(int(samples.times_ms.min()) * _MS_NS, int(samples.times_ms.max()) * _MS_NS)
+                self._extend_range(int(samples.times_ms.min()) * NS_PER_MS, int(samples.times_ms.max()) * NS_PER_MS)
                 self.row_count += len(samples)
             if self._recent_count >= CHUNK_SAMPLES:
                 self._chunks.append(_Chunk.of(len(self._index), _joined(self._recent)))

@@ -14,9 +14,9 @@ from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.metrics.samples import labels_of
+from ingest.time_units import NS_PER_MS
 
 _EVER: Final = (-(2**62), 2**62)
-_MS_NS: Final = 1_000_000
 
 
 def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeries]:
@@ -31,6 +31,8 @@ def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSer
             bucket.download(block_key(prefix, ulid, name), copy / name)
         block = SampleBlock(Block.open(copy))
         for found in block.read((), *_EVER):
-            firsts, lasts = (found.times_ms[places] * _MS_NS for places in (found.offsets[:-1], found.offsets[1:] - 1))
+            firsts, lasts = (
+                found.times_ms[places] * NS_PER_MS for places in (found.offsets[:-1], found.offsets[1:] - 1)
+            )
             columns = (found.counts.tolist(), firsts.tolist(), lasts.tolist())
             yield from map(ListedSeries, map(labels_of, found.series), *columns)

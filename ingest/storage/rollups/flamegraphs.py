@@ -27,6 +27,7 @@ from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
 from ingest.storage.rollups.write_options import rollup_file
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: Most nodes of the tree of a whole block, besides those that stand for others: as many as a flame graph shows.
 BLOCK_NODES: Final = 8192
@@ -36,7 +37,7 @@ HOUR_NODES: Final = 512
 MAX_ENTRIES: Final = 1 << 20
 #: Nodes after which a row group ends, by the length of what its trees are of. Less would make footers large, more lets
 #: questions read much of other services; hours are read where nothing else is left.
-ROW_GROUP_NODES: Final = {schema.DAY_NS: 1 << 13, schema.HOUR_NS: 1 << 17}
+ROW_GROUP_NODES: Final = {NS_PER_DAY: 1 << 13, NS_PER_HOUR: 1 << 17}
 
 
 def write_flamegraphs(block: Block, kept: Collection[str], path: Path) -> None:
@@ -93,8 +94,8 @@ class _Sums:
         self._texts = pa.array([*names, OTHER, ""], pa.string())
         self._parents, self._names = tree.symbols.node_parent, tree.symbols.node_location.copy()
         self._names[0] = len(names) + 1
-        self._first_hour = block.min_time_ns // schema.HOUR_NS
-        self._hours = block.max_time_ns // schema.HOUR_NS - self._first_hour + 1
+        self._first_hour = block.min_time_ns // NS_PER_HOUR
+        self._hours = block.max_time_ns // NS_PER_HOUR - self._first_hour + 1
         self._keys = key_columns(groups)
         self.gauges = GaugeCells(block, groups, self._series_group, self._hours)
         self._section = sections_of(groups)
@@ -104,7 +105,7 @@ class _Sums:
 
     def add(self, series: I64, time_ns: I64, samples: RowGroupSamples) -> None:
         """Add the rows of a row group: the series and the time of each, and their samples."""
-        cells = self._series_group[series] * self._hours + time_ns // schema.HOUR_NS - self._first_hour
+        cells = self._series_group[series] * self._hours + time_ns // NS_PER_HOUR - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)
         keys = np.repeat(cells, np.diff(samples.offsets)) * len(self._parents) + self._node_map[samples.node]
         self._waiting.append(_summed(keys, samples.value))
@@ -117,7 +118,7 @@ class _Sums:
         keys, values = _summed(*(np.concatenate(column) for column in zip(*self._waiting, strict=True)))
         self._waiting, self.entries = [], 0
         cells, nodes = np.divmod(keys, len(self._parents))
-        whole, hours = _RowGroup(schema.DAY_NS), _RowGroup(schema.HOUR_NS)
+        whole, hours = _RowGroup(NS_PER_DAY), _RowGroup(NS_PER_HOUR)
         for first, end in _runs(self._section[cells // self._hours]):
             for tree, is_hour in self._trees(cells[first:end], nodes[first:end], values[first:end]):
                 group = hours if is_hour else whole
@@ -143,7 +144,7 @@ class _Sums:
                 group = int(cells[first]) // self._hours
                 whole = group * self._hours, (group + 1) * self._hours
                 profiles = int(self._profiles[slice(*whole)].sum())
-                day_ns = self._first_hour * schema.HOUR_NS // schema.DAY_NS * schema.DAY_NS
+                day_ns = self._first_hour * NS_PER_HOUR // NS_PER_DAY * NS_PER_DAY
                 cut = self._cut(parents, names, places[first:end], values[first:end], BLOCK_NODES)
                 yield _Tree(group, day_ns, whole, profiles, *cut), False
         most = HOUR_NODES if self._hours > 1 else BLOCK_NODES
@@ -151,7 +152,7 @@ class _Sums:
             cell = int(cells[first])
             group, hour = divmod(cell, self._hours)
             cut = self._cut(parents, names, places[first:end], values[first:end], most)
-            time_ns = (self._first_hour + hour) * schema.HOUR_NS
+            time_ns = (self._first_hour + hour) * NS_PER_HOUR
             yield _Tree(group, time_ns, (cell, cell + 1), int(self._profiles[cell]), *cut), True
 
     def _cut(self, parents: U32, names: U32, places: U32, values: I64, most: int) -> tuple[U32, U32, I64]:

@@ -24,6 +24,7 @@ from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
 from ingest.storage.rollups.write_options import rollup_file
+from ingest.time_units import NS_PER_HOUR
 
 #: Sums kept in memory before they are written: 40 bytes each, and as much again to sort them.
 MAX_ENTRIES: Final = 1 << 20
@@ -64,8 +65,8 @@ class _Sums:
         self._scratch: tuple[I64, NDArray[np.bool_], U32] = (
             np.zeros(nodes, np.int64), np.zeros(nodes, np.bool_), np.zeros(nodes, np.uint32),
         )  # fmt: skip
-        self._first_hour = block.min_time_ns // schema.HOUR_NS
-        self._hours = block.max_time_ns // schema.HOUR_NS - self._first_hour + 1
+        self._first_hour = block.min_time_ns // NS_PER_HOUR
+        self._hours = block.max_time_ns // NS_PER_HOUR - self._first_hour + 1
         # In the order of the text, so that the bounds of a row group tell which functions are in it.
         order = sorted(range(len(names)), key=names.__getitem__)
         self._rank = np.zeros(len(names) + 1, np.int64)  # that of the profiles as a whole is 0
@@ -78,7 +79,7 @@ class _Sums:
 
     def add(self, row_group: I64, time_ns: I64, samples: Any) -> None:
         """Add the rows of a row group: the group and the time of each, and their samples."""
-        cells = row_group * self._hours + time_ns // schema.HOUR_NS - self._first_hour
+        cells = row_group * self._hours + time_ns // NS_PER_HOUR - self._first_hour
         nodes = self._node_map[samples.node]
         found = function_sums(
             cells, np.argsort(cells, kind="stable"), samples.offsets[:-1], samples.offsets[1:], nodes, samples.value,
@@ -115,7 +116,7 @@ class _Sums:
                 profile_type,
                 self._texts.take(pa.array(function)),
                 labels,
-                pa.array((cell % self._hours + self._first_hour) * schema.HOUR_NS),
+                pa.array((cell % self._hours + self._first_hour) * NS_PER_HOUR),
                 *(pa.array(scaled_values(column, factor)) for column in (self_value, total_value)),
                 pa.array(profiles),
                 *(column.take(pa.array(place)) for column in self.gauges.columns(cell_ranges)),

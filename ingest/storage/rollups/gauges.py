@@ -26,6 +26,7 @@ from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.weighting import processes, scaled_values, unit_of
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.groups import RollupGroup, sections_of
+from ingest.time_units import NS_PER_HOUR
 
 
 class GaugeCells:
@@ -51,12 +52,12 @@ class GaugeCells:
                 with_unmarked_samples(process[series], rows.time_ns, series, block.series.labels),
                 rows.time_ns,
                 block.durations(rows.row_index),
-                block.min_time_ns // schema.HOUR_NS * schema.HOUR_NS,
+                block.min_time_ns // NS_PER_HOUR * NS_PER_HOUR,
             )
             weights = (end_ns - start_ns).astype(np.float64)
             self._unit_ns[own] = unit_ns = unit_of(weights, rows.total)
             factors.append((rows.row_index, weights / unit_ns))
-            hour = rows.time_ns // schema.HOUR_NS - block.min_time_ns // schema.HOUR_NS
+            hour = rows.time_ns // NS_PER_HOUR - block.min_time_ns // NS_PER_HOUR
             cell = series_group[series] * hours + hour
             np.add.at(self._totals, cell, rows.total)
             np.add.at(self._integrals, cell, rows.total * weights)
@@ -107,7 +108,7 @@ def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: 
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
     own_end_ns = distinct_ns.copy()
     np.maximum.at(own_end_ns, index, end_ns)
-    hour_ns = distinct_ns // schema.HOUR_NS * schema.HOUR_NS
+    hour_ns = distinct_ns // NS_PER_HOUR * NS_PER_HOUR
     is_first = np.append(True, distinct_process[1:] != distinct_process[:-1])
     previous_end_ns = np.roll(running_maximum(distinct_process, own_end_ns), 1)
     continues = np.where(
@@ -116,4 +117,4 @@ def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: 
         (np.roll(distinct_ns, 1) < hour_ns) & (previous_end_ns >= distinct_ns),
     )
     hour_ns = hour_ns[index]
-    return np.where(continues[index], hour_ns, time_ns), hour_ns + np.minimum(end_ns - hour_ns, schema.HOUR_NS)
+    return np.where(continues[index], hour_ns, time_ns), hour_ns + np.minimum(end_ns - hour_ns, NS_PER_HOUR)

@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.rollups import schema
+from ingest.time_units import NS_PER_HOUR
 
 _compute: Any = pc
 
@@ -84,7 +85,7 @@ def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
     if wanted.function is not None:
         chosen = _compute.or_kleene(chosen, _compute.equal(function, wanted.function))
     chosen = _compute.and_(chosen, _compute.equal(table["profile_type"], wanted.profile_type))
-    first_ns = wanted.start_ns // schema.HOUR_NS * schema.HOUR_NS
+    first_ns = wanted.start_ns // NS_PER_HOUR * NS_PER_HOUR
     in_range = _compute.and_(
         _compute.greater_equal(table["time_ns"], pa.scalar(first_ns, pa.int64())),
         _compute.less(table["time_ns"], pa.scalar(wanted.end_ns, pa.int64())),

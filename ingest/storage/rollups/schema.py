@@ -6,8 +6,6 @@ from typing import Any, Final
 
 import pyarrow as pa
 
-HOUR_NS: Final = 3600 * 10**9
-DAY_NS: Final = 24 * HOUR_NS
 FUNCTIONS_1H: Final = "functions_1h.parquet"
 FLAMEGRAPHS_1H: Final = "flamegraphs_1h.parquet"
 COSTS: Final = "costs.parquet"

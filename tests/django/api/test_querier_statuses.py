@@ -11,7 +11,8 @@ import pytest
 from django.test import Client
 
 from ingest.api.connect.querier import SERVICE
-from ingest.profiles.limits import DAY_NS, Limits
+from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_DAY
 from ingest.wiring import processes
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.site.fakes import default_settings
@@ -93,7 +94,7 @@ def site() -> Iterator[Client]:
     """The site in front of a querier with one empty ingester."""
     sources = MemorySources()
     sources.add("a")
-    limits = Limits(max_query_lookback_ns=7 * DAY_NS, max_query_length_ns=DAY_NS)
+    limits = Limits(max_query_lookback_ns=7 * NS_PER_DAY, max_query_length_ns=NS_PER_DAY)
     with processes.override(querier=sources.querier(limits), tenant_settings=default_settings()):
         yield Client(raise_request_exception=True)
 

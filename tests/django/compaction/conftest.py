@@ -12,7 +12,7 @@ import pytest
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
 from ingest.adapters.catalogue.orm_retention import OrmRetention
-from ingest.compaction.plan import HOUR_NS, PlanLimits
+from ingest.compaction.plan import PlanLimits
 from ingest.compaction.planner import Planner
 from ingest.compaction.ports import CompactionCatalogue, LocalSource, Merger
 from ingest.compaction.worker import Compactor, JobResult, Scratch
@@ -22,11 +22,12 @@ from ingest.storage.block.meta import COMPACTED, FORMATS, BlockFile, BlockMeta, 
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_HOUR
 from tests.support.storage.memory_bucket import MemoryBucket
 
-START_NS = 20_000 * 24 * HOUR_NS
-MINUTE_NS = HOUR_NS // 60
-DELAY_NS, GRACE_NS, HELD_NS = 12 * HOUR_NS, HOUR_NS // 4, 2 * HOUR_NS
+START_NS = 20_000 * 24 * NS_PER_HOUR
+MINUTE_NS = NS_PER_HOUR // 60
+DELAY_NS, GRACE_NS, HELD_NS = 12 * NS_PER_HOUR, NS_PER_HOUR // 4, 2 * NS_PER_HOUR
 ROWS = "profiles.parquet"
 
 
@@ -66,7 +67,7 @@ class SetMerger:
         windows: dict[int, list[int]] = {}
         for time in times:
             windows.setdefault(time * MINUTE_NS // window_ns, []).append(time)
-        level = 2 if window_ns == HOUR_NS else 3
+        level = 2 if window_ns == NS_PER_HOUR else 3
         return [write_block(scratch, self._name(), COMPACTED, level, level_1, inside) for inside in windows.values()]
 
     def _name(self) -> str:
@@ -100,7 +101,7 @@ class Scene:
 
     folder: Path
     bucket: MemoryBucket = field(default_factory=MemoryBucket)
-    now_ns: int = START_NS + 12 * HOUR_NS
+    now_ns: int = START_NS + 12 * NS_PER_HOUR
     merger: Merger = field(default_factory=SetMerger)
     free_bytes: int = 1 << 40
     renew_seconds: float = 3600
@@ -122,7 +123,7 @@ class Scene:
 
     def plan(self) -> Sequence[int]:
         """Plan, and return the jobs that are sent."""
-        return Planner(self.jobs, PlanLimits(HOUR_NS, 1 << 20, 50), at_once=1).round()
+        return Planner(self.jobs, PlanLimits(NS_PER_HOUR, 1 << 20, 50), at_once=1).round()
 
     def run(
         self, job: int, catalogue: CompactionCatalogue | None = None, bucket: Bucket | None = None

@@ -12,7 +12,7 @@ import pytest
 from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_compaction import LEASE_SECONDS, MAX_FAILURES
-from ingest.compaction.plan import DAY_NS, HOURS_STAY_NS, PlanLimits
+from ingest.compaction.plan import HOURS_STAY_NS, PlanLimits
 from ingest.compaction.planner import Planner
 from ingest.compaction.ports import Claim, CompactionDatabaseError, LocalSource
 from ingest.models import BlockRecord, CompactionJob
@@ -20,13 +20,14 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_DAY
 from tests.django.compaction.conftest import START_NS, Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
 
 PROFILES = list(range(40, 100))
 LEASE_NS = LEASE_SECONDS * 10**9
 #: After it the hours of a day are merged.
-DAYS_NS = HOURS_STAY_NS + DAY_NS
+DAYS_NS = HOURS_STAY_NS + NS_PER_DAY
 
 
 class Meddling(SetMerger):

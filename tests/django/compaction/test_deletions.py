@@ -15,11 +15,11 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.administration.types import Actor
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import HOUR_NS
 from ingest.models import AuditEntry, BlockRecord, ProfileDeletion
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.storage.block.meta import FORMATS
 from ingest.storage.block.reader import Block
+from ingest.time_units import NS_PER_HOUR
 from tests.django.compaction.conftest import DELAY_NS, MINUTE_NS, START_NS, Scene
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples
@@ -88,10 +88,10 @@ def test_a_merge_that_is_due_leaves_them_out(scene: Bucket) -> None:
 
 
 def test_merged_blocks_are_rewritten_if_they_hold_them_and_only_then(scene: Bucket) -> None:
-    scene.now_ns = START_NS + 5 * HOUR_NS  # hours are over, the day is not
+    scene.now_ns = START_NS + 5 * NS_PER_HOUR  # hours are over, the day is not
     scene.compact()
     before = scene.states()
-    untouched = BlockRecord.objects.get(state="kept", min_time_ns__gte=START_NS + HOUR_NS).ulid
+    untouched = BlockRecord.objects.get(state="kept", min_time_ns__gte=START_NS + NS_PER_HOUR).ulid
     assert scene.stored() == [0, 1, 2, 3, 70, 72]
     scene.delete(LEAKY)
     assert scene.compact() == ["done", "done"]

@@ -18,7 +18,6 @@ from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention, OrmMetrics
 from ingest.adapters.catalogue.rule_shares import rule_shares
 from ingest.administration.types import Actor
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import DAY_NS, HOUR_NS
 from ingest.compaction.worker import Compactor, JobResult, Scratch
 from ingest.models import MetricBlockRecord, ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
@@ -33,6 +32,7 @@ from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.samples import merged
 from ingest.storage.metrics.series_list import listed_metrics
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.django.compaction.conftest import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
@@ -106,7 +106,9 @@ class Metrics(Scene):
     def delete(self, selector: str) -> ProfileDeletion:
         matchers = parse_selector(selector)
         assert isinstance(matchers, tuple)
-        row = save_deletion(new_deletion("team-a", matchers, START_NS, START_NS + HOUR_NS), Actor("ada", "192.0.2.1"))
+        row = save_deletion(
+            new_deletion("team-a", matchers, START_NS, START_NS + NS_PER_HOUR), Actor("ada", "192.0.2.1")
+        )
         ProfileDeletion.objects.filter(pk=row.pk).update(created_ms=self.now_ns // 10**6)
         self.now_ns += 2 * 60 * 10**9
         return row
@@ -132,7 +134,7 @@ def test_replicas_become_one_and_hours_a_day(scene: Metrics) -> None:
     assert set(scene.compact()) == {"done"}
     assert [block.meta.level for block in scene.blocks()] == [2, 2, 2]
     assert scene.stored() == {"up": list(range(180)), "go_gc": list(range(180))}
-    scene.now_ns += 4 * DAY_NS
+    scene.now_ns += 4 * NS_PER_DAY
     assert scene.compact() == ["done"]
     assert [block.meta.level for block in scene.blocks()] == [3]
     assert scene.stored() == {"up": list(range(180)), "go_gc": list(range(180))}
@@ -177,7 +179,7 @@ def test_a_deletion_that_names_metrics_holds_at_once_and_leaves_the_bucket(scene
     deleted = OrmMetrics().deletions("team-a", *EVER)
     assert len(deleted) == 2, "one without a name is for profiles alone"
     blocks = [SampleBlock(block) for block in scene.blocks()]
-    request = partial(ReadRequest, tenant="team-a", matchers="[]", start_ns=START_NS, end_ns=START_NS + HOUR_NS)
+    request = partial(ReadRequest, tenant="team-a", matchers="[]", start_ns=START_NS, end_ns=START_NS + NS_PER_HOUR)
     assert execute_sample_read(request(ReadOp.SAMPLES, deleted=list(deleted)), blocks, []).rows == 60
     series = execute_sample_read(request(ReadOp.SAMPLE_SERIES, deleted=list(deleted)), blocks, [])
     assert distinct_labels([series]) == [(("__name__", "go_gc"),)]

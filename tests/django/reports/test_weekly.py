@@ -16,8 +16,9 @@ from ingest.adapters.alerting.report_records import OrmLedger
 from ingest.models import BlockRecord
 from ingest.querier.types import UnavailableError
 from ingest.reports.report import Report
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
 from ingest.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
+from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes
 from ingest.wiring.reports import send_weekly
 from tests.support.clients.scripted_server import Answer, Script, serving
@@ -63,9 +64,9 @@ def told(script: Script) -> list[tuple[str, int]]:
 
 def test_on_monday_morning_each_tenant_is_told_once(settings: Any) -> None:
     with chat(settings, TAKEN, site_url="https://profiles.example") as (script, _):
-        for now_ms in (MONDAY_MS - 60_000, MONDAY_MS, MONDAY_MS + 60_000, MONDAY_MS + WEEK_MS - 60_000):
+        for now_ms in (MONDAY_MS - 60_000, MONDAY_MS, MONDAY_MS + 60_000, MONDAY_MS + MS_PER_WEEK - 60_000):
             send_weekly(now_ms)
-    before = END_MS - WEEK_MS
+    before = END_MS - MS_PER_WEEK
     assert told(script) == [("a", before), ("b", before), ("a", END_MS), ("b", END_MS)]
     assert json.loads(script.requests[2][2])["text"].splitlines() == [
         "All services: a week, Mon 2024-01-01 00:00 to Mon 2024-01-08 00:00 UTC · tenant a",

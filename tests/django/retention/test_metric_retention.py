@@ -12,12 +12,12 @@ from ingest.adapters.catalogue.catalogue_rebuild import rebuild_catalogue
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention, OrmMetrics
 from ingest.models import MetricBlockRecord
-from ingest.profiles.limits import DAY_NS
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics.block import write_samples
+from ingest.time_units import NS_PER_DAY
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.remote_write import named
 
@@ -28,7 +28,7 @@ EVER = (-(2**62), 2**62)
 @pytest.mark.django_db
 def test_a_block_is_found_after_its_upload_and_a_rebuild_until_retention_deletes_it(tmp_path: Path, settings) -> None:  # type: ignore[no-untyped-def]
     now_ms = time.time_ns() // 10**6
-    samples = named({"up": [(now_ms - 2 * DAY_NS // 10**6, 1.0)]})
+    samples = named({"up": [(now_ms - 2 * NS_PER_DAY // 10**6, 1.0)]})
     meta = write_samples(samples, BlockIdentity(ULID, "team-a", "ingester-1", 7), tmp_path)
     bucket, catalogue = MemoryBucket(), OrmCatalogue()
     ship_block(tmp_path / ULID, bucket, meta.folder, lambda meta: catalogue.add(meta, "team-a/metrics"))
@@ -43,7 +43,7 @@ def test_a_block_is_found_after_its_upload_and_a_rebuild_until_retention_deletes
 
     retention = Retention(OrmMetricRetention(), bucket, 0, 0, time.time_ns, 0, metrics_folder)
     assert retention.round(10**10).marked == 0, "everything is kept by default"
-    settings.LIMITS = replace(settings.LIMITS, compactor_blocks_retention_period_ns=DAY_NS)
+    settings.LIMITS = replace(settings.LIMITS, compactor_blocks_retention_period_ns=NS_PER_DAY)
     assert retention.round(10**10).marked == 1
     assert list(OrmMetrics().blocks("team-a", *EVER)) == []
     assert (retention.round(10**10).deleted, bucket.objects) == (1, {})

@@ -16,7 +16,7 @@ from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.compaction import rollups as making
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
+from ingest.compaction.plan import PlanLimits
 from ingest.compaction.planner import Planner
 from ingest.compaction.rollups import rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
@@ -28,7 +28,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.fanout import QueryFanout
-from ingest.querier.history import HOUR_MS, FunctionHistory, History, HistoryQuery
+from ingest.querier.history import FunctionHistory, History, HistoryQuery
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
@@ -38,23 +38,24 @@ from ingest.reading.messages import ReadOp, ReadReply, ReadRequest
 from ingest.retention.service import Retention
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.fs import escape_component
+from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples
 
 TENANT = "team-a"
-START_NS = 20_000 * DAY_NS
+START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 1_000_000
 TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 PERIOD = "compactor_blocks_retention_period"
-DELAY_NS, GRACE_NS, HELD_NS = 12 * HOUR_NS, HOUR_NS // 4, 2 * HOUR_NS
+DELAY_NS, GRACE_NS, HELD_NS = 12 * NS_PER_HOUR, NS_PER_HOUR // 4, 2 * NS_PER_HOUR
 
 
 def profile(minute: int, value: int = 1, version: str = "1.5") -> Group:
     """Return a profile of a minute of the first day; ``work`` has ten times the value, and ``main`` half of that."""
     labels = (("__name__", "process_cpu"), ("pod", str(minute)), ("service_name", "shop"), ("version", version))
     found = samples(main__work=(value, 10 * value), main=(value, 5 * value))
-    return Group(found, minute, START_NS + minute * HOUR_NS // 60, labels)
+    return Group(found, minute, START_NS + minute * NS_PER_HOUR // 60, labels)
 
 
 class NoNames:
@@ -73,7 +74,7 @@ class Scene:
 
     folder: Path
     bucket: MemoryBucket = field(default_factory=MemoryBucket)
-    now_ns: int = START_NS + 2 * DAY_NS
+    now_ns: int = START_NS + 2 * NS_PER_DAY
     new_ulid: Callable[[], str] = field(default_factory=ulids)
     asked: list[tuple[ReadOp, int]] = field(default_factory=list)  #: of the bucket, and of how many blocks
 
@@ -98,13 +99,13 @@ class Scene:
             make_rollups or making.RollupBuilder(OrmRollups(), self.bucket, ["version"]).make,
         )
         outcomes = []
-        while planned := Planner(jobs, PlanLimits(HOUR_NS, 1 << 30, 50), at_once=1).round():
+        while planned := Planner(jobs, PlanLimits(NS_PER_HOUR, 1 << 30, 50), at_once=1).round():
             outcomes += [done.outcome for job in planned if (done := compactor.run(job)) is not None]
         return outcomes
 
     def retain(self, days: float) -> None:
         """Let days pass and run rounds of retention until nothing more is due."""
-        self.now_ns += round(days * DAY_NS)
+        self.now_ns += round(days * NS_PER_DAY)
         for _ in range(4):
             self.now_ns += DELAY_NS
             for records, folder_of in ((OrmRetention, escape_component), (OrmRollupRetention, rollups_folder)):
@@ -114,24 +115,31 @@ class Scene:
 
     def keep_blocks(self, days: int) -> None:
         """Set how long the tenant keeps its blocks."""
-        Tenant.objects.create(name=TENANT, **{PERIOD: column_value(BY_COLUMN[PERIOD], days * DAY_NS)})
+        Tenant.objects.create(name=TENANT, **{PERIOD: column_value(BY_COLUMN[PERIOD], days * NS_PER_DAY)})
 
     def history(self, function: str = "work", **more: object) -> FunctionHistory:
         """Return the history of a function over the first two days, by the hour."""
-        given = {"matchers": (), "start_ms": START_MS, "end_ms": START_MS + 48 * HOUR_MS - 1, "step_ms": HOUR_MS}
+        given = {
+            "matchers": (),
+            "start_ms": START_MS,
+            "end_ms": START_MS + 48 * MS_PER_HOUR - 1,
+            "step_ms": MS_PER_HOUR,
+        }
         given["profile_type"] = parse_profile_type(TYPE)
         query = HistoryQuery(tenants=(TENANT,), function=function, **{**given, **more})
         return self.service().of(query)
 
     def service(self) -> History:
-        return History(OrmRollups(), self.bucket, ["version"], HOUR_MS, lambda: self.now_ns // 1_000_000, 60, lambda: 0)
+        return History(
+            OrmRollups(), self.bucket, ["version"], MS_PER_HOUR, lambda: self.now_ns // 1_000_000, 60, lambda: 0
+        )
 
     def flame_graph(self, first_minute: int, last_minute: int, selector: str = "{}") -> QueryResult[FlameGraph]:
         """Return the flame graph of the profiles from one minute to another."""
         return self.querier().merge_stacktraces(self.selection(first_minute, last_minute, selector), 0)
 
     def selection(self, first_minute: int, last_minute: int, selector: str = "{}") -> Selection:
-        times = (START_MS + minute * HOUR_MS // 60 for minute in (first_minute, last_minute))
+        times = (START_MS + minute * MS_PER_HOUR // 60 for minute in (first_minute, last_minute))
         matchers = parse_selector(selector)
         assert isinstance(matchers, tuple)
         return Selection((TENANT,), matchers, parse_profile_type(TYPE), *times)
@@ -160,14 +168,14 @@ class Scene:
     def missing(self) -> list[tuple[int, int]]:
         """Return the hours of the first two days that the history says are missing, as numbers from their beginning."""
         return [
-            ((span.from_ms - START_MS) // HOUR_MS, (span.until_ms - START_MS) // HOUR_MS)
+            ((span.from_ms - START_MS) // MS_PER_HOUR, (span.until_ms - START_MS) // MS_PER_HOUR)
             for span in self.history().missing
         ]
 
     def totals(self) -> dict[int, int]:
         """Return the total of ``work`` by the hour of the first day."""
         return {
-            (point.timestamp_ms - START_MS) // HOUR_MS: point.total_value
+            (point.timestamp_ms - START_MS) // MS_PER_HOUR: point.total_value
             for line in self.history().lines
             for point in line.points
         }

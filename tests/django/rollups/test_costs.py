@@ -12,9 +12,9 @@ import pytest
 from django.test import Client
 
 from ingest.models import BlockRecord, RollupRecord
-from ingest.querier.history import HOUR_MS
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups.schema import COSTS
+from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
 from tests.django.rollups.conftest import DAY_NS, HOUR_NS, START_MS, START_NS, TENANT, TYPE, Scene
 from tests.support.profiles.python_stacks import python_stack
@@ -23,7 +23,7 @@ from tests.support.storage.pushes import Group, Sample
 
 #: Both ends of the range; profiles begin with it.
 HOURS = 96
-RANGE = {"from": START_MS, "until": START_MS + HOURS * HOUR_MS}
+RANGE = {"from": START_MS, "until": START_MS + HOURS * MS_PER_HOUR}
 #: CPU time of one of the four profiles of a service that makes one core on average.
 CORE_NS = HOURS * HOUR_NS // 4
 
@@ -137,7 +137,7 @@ def test_a_function_has_its_services_and_callers(days: Scene) -> None:
 
 
 def test_averages_begin_with_the_first_profile(days: Scene) -> None:
-    found = ask(days, **{"from": START_MS - 20 * 24 * HOUR_MS})
+    found = ask(days, **{"from": START_MS - 20 * 24 * MS_PER_HOUR})
     assert (found["from_ms"], found["cores"]) == (START_MS, 7)
 
 
@@ -187,7 +187,7 @@ def test_the_average_of_a_service_begins_with_its_own_first_profile(scene: Scene
     scene.upload([shop, replace(mail, time_ns=START_NS + HOUR_NS // 2)])
     scene.compact()
     found = ask(scene, service="mail")
-    assert (found["from_ms"], "rollups" in found["sources"]["asked"]) == (START_MS + HOUR_MS // 2, True)
+    assert (found["from_ms"], "rollups" in found["sources"]["asked"]) == (START_MS + MS_PER_HOUR // 2, True)
 
 
 def test_costs_remain_when_retention_has_deleted_every_profile(days: Scene) -> None:

@@ -12,11 +12,11 @@ from django.apps import apps
 from django.db.models import Model
 
 from ingest.adapters.catalogue.deletion_records import new_deletion
-from ingest.compaction.plan import HOUR_NS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import parse_selector
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
+from ingest.time_units import NS_PER_HOUR
 from tests.django.rollups.conftest import DAY_NS, START_NS, TENANT, Scene, profile
 from tests.support.storage.pushes import read_names
 
@@ -66,7 +66,7 @@ def merged_blocks(scene: Scene) -> int:
 
 
 def delete(scene: Scene, selector: str, first_minute: int, last_minute: int) -> None:
-    minute_ns = HOUR_NS // 60
+    minute_ns = NS_PER_HOUR // 60
     times = (START_NS + minute * minute_ns for minute in (first_minute, last_minute + 1))
     row = new_deletion(TENANT, parse_selector(selector), *times)
     row.created_ms = scene.now_ns // 10**6
@@ -115,7 +115,7 @@ def test_deleted_profiles_are_in_no_flame_graph_before_and_after_they_are_remove
     delete(week, '{pod="10"}', 0, DAY)
     left = 15 * (len(MINUTES) - 1)
     assert (week.flame_graph(0, WEEK).value.total, merged_blocks(week)) == (left, 1)
-    week.now_ns += HOUR_NS
+    week.now_ns += NS_PER_HOUR
     assert week.compact() == ["done"]
     assert (week.flame_graph(0, WEEK).value.total, merged_blocks(week)) == (left, 0)
 
@@ -135,7 +135,7 @@ def test_hours_stay_when_the_profiles_go(week: Scene) -> None:
 def test_of_deleted_blocks_hours_are_left_out_that_may_have_deleted_profiles(week: Scene) -> None:
     week.keep_blocks(days=30)
     delete(week, '{pod="none"}', 0, DAY)
-    week.now_ns += HOUR_NS
+    week.now_ns += NS_PER_HOUR
     assert week.compact() == ["done"]
     week.retain(days=40)
     assert week.flame_graph(0, WEEK).value.total == 15 * len(MINUTES), "a merge saw that none is deleted"

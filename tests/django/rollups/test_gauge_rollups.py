@@ -13,9 +13,9 @@ from ingest.compaction.rebuild import MAX_REBUILDS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType
-from ingest.querier.history import HOUR_MS
 from ingest.reading.messages import ReadOp
 from ingest.storage.rollups import schema
+from ingest.time_units import MS_PER_HOUR
 from tests.django.rollups.conftest import DAY_NS, START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 
@@ -79,7 +79,7 @@ def test_it_is_what_instances_hold_together(week: Scene) -> None:
 
 
 def test_the_history_of_a_function_has_averages(week: Scene) -> None:
-    for step_ms in (HOUR_MS, 24 * HOUR_MS):
+    for step_ms in (MS_PER_HOUR, 24 * MS_PER_HOUR):
         [line] = week.history("cache", profile_type=TYPE, step_ms=step_ms).lines
         assert {(one.self_value, one.total_value, one.whole) for one in line.points} == {(120, 120, 150)}
 

@@ -6,15 +6,15 @@ import pytest
 
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
 from ingest.administration.types import Actor
-from ingest.compaction.plan import HOUR_NS
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import Matcher, parse_selector
-from ingest.querier.history import HOUR_MS, HistoryPoint, Span
+from ingest.querier.history import HistoryPoint, Span
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.parts.cancellation import reading_while
 from ingest.storage.rollups.schema import FUNCTIONS_1H
+from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
 from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
 
@@ -27,8 +27,8 @@ def test_three_copies_count_once_and_the_answer_names_the_hours_that_may_lack_pr
     assert line.labels == (("version", "1.5"),)
     assert line.points == [
         HistoryPoint(START_MS, 20, 20, 30, 2),
-        HistoryPoint(START_MS + HOUR_MS, 10, 10, 15, 1),
-        HistoryPoint(START_MS + 10 * HOUR_MS, 10, 10, 15, 1),
+        HistoryPoint(START_MS + MS_PER_HOUR, 10, 10, 15, 1),
+        HistoryPoint(START_MS + 10 * MS_PER_HOUR, 10, 10, 15, 1),
     ]
     assert scene.missing() == [(47, 48)], "the last hour may be on ingesters only"
 
@@ -74,16 +74,16 @@ def test_a_late_replica_stays_if_the_compacted_block_is_damaged(scene: Scene) ->
     scene.upload([profile(7)], owners="c")
     assert scene.compact() == ["done"]
     assert BlockRecord.objects.filter(level=2, min_time_ns=profile(7).time_ns).count() == 1
-    assert scene.history().repeated == (Span(START_MS, START_MS + HOUR_MS),)
+    assert scene.history().repeated == (Span(START_MS, START_MS + MS_PER_HOUR),)
 
 
 def test_deleted_profiles_leave_the_history_at_once(scene: Scene) -> None:
     scene.upload([profile(0), profile(1), profile(70), profile(2, version="1.6")])
     scene.compact()
-    deletion = new_deletion(TENANT, parse_selector('{pod="1",version="1.5"}'), START_NS, START_NS + HOUR_NS)
+    deletion = new_deletion(TENANT, parse_selector('{pod="1",version="1.5"}'), START_NS, START_NS + NS_PER_HOUR)
     save_deletion(deletion, Actor("admin", "test"))
     assert (scene.totals(), scene.missing()) == ({0: 10, 1: 10}, [(0, 1), (47, 48)])
-    scene.now_ns = deletion.created_ms * 10**6 + HOUR_NS
+    scene.now_ns = deletion.created_ms * 10**6 + NS_PER_HOUR
     scene.compact()
     assert (scene.totals(), scene.missing()) == ({0: 20, 1: 10}, [])
 

@@ -7,7 +7,7 @@ from django.test import Client
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.models import BlockRecord, RollupRecord
-from ingest.querier.history import HOUR_MS
+from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
 from tests.django.rollups.conftest import DAY_NS, START_MS, TENANT, TYPE, Scene, profile
 from tests.support.reading.memory_sources import MemorySources
@@ -19,7 +19,7 @@ def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> Non
     scene.upload([profile(1500)])
     scene.now_ns += DAY_NS
     scene.compact()
-    asked = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * HOUR_MS}
+    asked = {"function": "work", "profile_type": TYPE, "from": START_MS, "until": START_MS + 48 * MS_PER_HOUR}
     with processes.override(history=scene.service()):
         before = Client().get("/api/v1/history", asked)
         RollupRecord.objects.update(tenant="anonymous")
@@ -29,13 +29,13 @@ def test_the_rest_route_answers_for_a_service_of_the_tenant(scene: Scene) -> Non
     assert (before.status_code, before.json()["series"]) == (200, []), "these are another tenant's"
     assert found.status_code == 200, found.content
     point = {"self_value": 10, "total_value": 10, "whole": 15, "profiles": 1}
-    days = [{"timestamp_ms": START_MS + day * 24 * HOUR_MS, **point} for day in (0, 1)]
+    days = [{"timestamp_ms": START_MS + day * 24 * MS_PER_HOUR, **point} for day in (0, 1)]
     assert found.json() == {
         "unit": "nanoseconds",
         "in_use": False,
-        "step_ms": 24 * HOUR_MS,
+        "step_ms": 24 * MS_PER_HOUR,
         "from_ms": START_MS,
-        "until_ms": START_MS + 49 * HOUR_MS,
+        "until_ms": START_MS + 49 * MS_PER_HOUR,
         "missing": [],
         "repeated": [],
         "series": [{"labels": {}, "points": days}],
@@ -50,13 +50,13 @@ def test_releases_of_a_month_are_read_from_sums(scene: Scene) -> None:
     scene.compact()
     RollupRecord.objects.update(tenant="anonymous")
     BlockRecord.objects.update(tenant="anonymous")
-    month = {"profile_type": TYPE, "from": START_MS, "until": START_MS + 4 * 24 * HOUR_MS}
+    month = {"profile_type": TYPE, "from": START_MS, "until": START_MS + 4 * 24 * MS_PER_HOUR}
     parts = {"history": scene.service(), "querier": MemorySources().querier(), "tenant_settings": default_settings()}
     with processes.override(**parts):
         found = Client().get("/api/v1/releases", {**month, "query": '{service_name="shop"}'}).json()
     assert found["label"] == "version"
     assert found["releases"] == [
-        {"service_name": "shop", "value": "1.5", "first_seen_ms": START_MS + 20 * HOUR_MS, "before": "1.4"}
+        {"service_name": "shop", "value": "1.5", "first_seen_ms": START_MS + 20 * MS_PER_HOUR, "before": "1.4"}
     ]
 
 

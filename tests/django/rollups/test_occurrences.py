@@ -9,7 +9,7 @@ from django.test import Client
 
 from ingest.models import BlockRecord, ProfileDeletion, RollupRecord
 from ingest.querier import occurrences
-from ingest.querier.history import HOUR_MS
+from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
 from tests.django.rollups.conftest import DAY_NS, START_MS, START_NS, TYPE, Scene, profile
 
@@ -28,7 +28,9 @@ def merged(scene: Scene) -> Scene:
 
 def ask(scene: Scene, **asked: object) -> dict[str, Any]:
     with processes.override(history=scene.service()):
-        found = Client().get("/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * HOUR_MS - 1, **asked})
+        found = Client().get(
+            "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR - 1, **asked}
+        )
     return {"status": found.status_code, **found.json()}
 
 
@@ -36,8 +38,8 @@ def hours(found: dict[str, Any]) -> list[tuple[str, str, int, int, int]]:
     """Return function, release, first and last hour, and profiles of each line."""
     return [
         (
-            one["function"], one["labels"]["version"], (one["from_ms"] - START_MS) // HOUR_MS,
-            (one["until_ms"] - START_MS) // HOUR_MS, one["profiles"],
+            one["function"], one["labels"]["version"], (one["from_ms"] - START_MS) // MS_PER_HOUR,
+            (one["until_ms"] - START_MS) // MS_PER_HOUR, one["profiles"],
         )
         for one in found["occurrences"]
     ]  # fmt: skip
@@ -74,7 +76,7 @@ def test_deleted_profiles_are_not_found(merged: Scene) -> None:
     )
     found = ask(merged, function="work")
     assert hours(found) == [("work", "1.5", 1, 2, 1), ("work", "1.6", 10, 26, 2)]
-    assert found["missing"] == [{"from_ms": START_MS, "until_ms": START_MS + HOUR_MS}]
+    assert found["missing"] == [{"from_ms": START_MS, "until_ms": START_MS + MS_PER_HOUR}]
 
 
 def test_a_name_that_says_too_little_is_refused(merged: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

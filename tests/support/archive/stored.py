@@ -8,7 +8,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from ingest.storage.block.reader import Block
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample
@@ -56,7 +57,7 @@ def merge(
     ``rule``: selector of the retention rule of all series.
     """
     blocks = [Block.open(source) for source in sources]
-    done = compact(blocks, HOUR_NS, folder, ulids(first_ulid), rule_for=lambda _: rule)
+    done = compact(blocks, NS_PER_HOUR, folder, ulids(first_ulid), rule_for=lambda _: rule)
     for source in () if with_sources else sources:
         shutil.rmtree(source)
     return [folder / meta.ulid for meta in done]

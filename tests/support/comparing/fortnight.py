@@ -6,20 +6,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from ingest.profiles.labels.labels import row_labels
-from ingest.querier.history import HOUR_MS
 from ingest.reports.report import Report, Reporter
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
+from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.site.fakes import MemoryQuerier, Row
 
 #: A Monday, 00:00 UTC.
 END_MS = 1_704_672_000_000
-WEEK = Period.of(END_MS - WEEK_MS, END_MS)
+WEEK = Period.of(END_MS - MS_PER_WEEK, END_MS)
 BOTH, LAST = range(-168, 168), range(168)
 #: Cores by function, each called from ``serve``.
 USUAL = {"parse": 1.0, "render": 1.0}
 SLOWER = {**USUAL, "load_tax_rate": 2.0}
-_HOUR_NS = HOUR_MS * 1_000_000
+_HOUR_NS = MS_PER_HOUR * 1_000_000
 
 
 @dataclass
@@ -38,8 +38,8 @@ class Fortnight:
         raw = Profile([Sample(frames[name], (value,)) for name, value in values.items()]).encode()
         named = tuple(sorted({"__name__": "process_cpu", "service_name": service, **labels}.items()))
         series = row_labels(named, "cpu", "nanoseconds", "cpu", "nanoseconds")
-        start_ms = self.end_ms - WEEK_MS + HOUR_MS // 2
-        self.rows += [Row(self.tenant, series, start_ms + hour * HOUR_MS, stacks, raw) for hour in hours]
+        start_ms = self.end_ms - MS_PER_WEEK + MS_PER_HOUR // 2
+        self.rows += [Row(self.tenant, series, start_ms + hour * MS_PER_HOUR, stacks, raw) for hour in hours]
         return self
 
     def release(self, service: str, hour: int, cores: Mapping[str, float] = SLOWER, **labels: str) -> Fortnight:
@@ -50,5 +50,5 @@ class Fortnight:
     def report(self, service: str = "", querier: MemoryQuerier | None = None, has_time: bool = True) -> Report:
         """Return the report of the last week."""
         asked = querier or MemoryQuerier(self.rows, self.end_ms)
-        week = Period.of(self.end_ms - WEEK_MS, self.end_ms)
+        week = Period.of(self.end_ms - MS_PER_WEEK, self.end_ms)
         return Reporter(asked, self.tenant, "version", (), lambda: has_time).report(service, week)

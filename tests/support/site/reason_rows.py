@@ -17,9 +17,9 @@ from django.contrib.auth.models import User
 from ingest.adapters.write_path.redis_memory import PUSHES_BELOW, RedisMemory
 from ingest.administration.types import ActionOutcome, ActionResult
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.profiles.limits import HOUR_NS
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
+from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.profiles.pprof_model import Profile, Sample
@@ -212,7 +212,7 @@ ROWS = (
     Row(Reason.RATE_LIMITED, "resource_exhausted", 8, everywhere(429), 3, "rejected", used_up, "a used-up rate"),
     Row(
         Reason.NOT_IN_INGESTION_WINDOW, "invalid_argument", 3, everywhere(400), 3, "rejected",
-        pushed(NAMED, marked_profile("mark-old", NOW_NS - HOUR_NS)), "a profile of an hour ago",
+        pushed(NAMED, marked_profile("mark-old", NOW_NS - NS_PER_HOUR)), "a profile of an hour ago",
     ),
     Row(
         Reason.MAX_LABEL_NAMES_PER_SERIES, "invalid_argument", 3, everywhere(400), 3, "rejected",
@@ -236,7 +236,7 @@ ROWS = (
     ),
     Row(
         Reason.QUERY_LIMIT, "invalid_argument", 3, everywhere(400), 0, "",
-        asked(NOW_MS - 90_000_000, NOW_MS, max_query_length_ns=24 * HOUR_NS), "25 hours where a day is allowed",
+        asked(NOW_MS - 90_000_000, NOW_MS, max_query_length_ns=24 * NS_PER_HOUR), "25 hours where a day is allowed",
     ),
     Row(
         Reason.SAMPLES_LIMIT, "invalid_argument", 3, everywhere(400), 3, "rejected",

@@ -18,7 +18,7 @@ from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.orm_rollups import OrmRollupRetention, OrmRollups
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.compaction.merger import BlockMerger
-from ingest.compaction.plan import DAY_NS, HOUR_NS, PlanLimits
+from ingest.compaction.plan import PlanLimits
 from ingest.compaction.planner import Planner
 from ingest.compaction.rollups import RollupBuilder, rollups_folder
 from ingest.compaction.worker import Compactor, Scratch
@@ -39,11 +39,12 @@ from ingest.reading.slices import joined, sliced
 from ingest.retention.service import Retention
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import DISK, Files, escape_component
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import Group, push
 
 OWNERS = ("a", "b", "c")
-START_NS = 20_000 * DAY_NS + 10 * HOUR_NS
-HELD_NS, DELAY_NS, GRACE_NS = 2 * HOUR_NS, 12 * HOUR_NS, HOUR_NS // 4
+START_NS = 20_000 * NS_PER_DAY + 10 * NS_PER_HOUR
+HELD_NS, DELAY_NS, GRACE_NS = 2 * NS_PER_HOUR, 12 * NS_PER_HOUR, NS_PER_HOUR // 4
 MIB = 1 << 20
 
 
@@ -85,9 +86,9 @@ class Installation:
         """Open the store of an ingester. One that was open goes without a word: all it has is in its log."""
         if owner in self.stores:
             self.stores[owner].close()
-        config = StoreConfig(owner, self.folder / owner, 64 * MIB, 512 * MIB, HOUR_NS, MIB, 256 * MIB, 0)
+        config = StoreConfig(owner, self.folder / owner, 64 * MIB, 512 * MIB, NS_PER_HOUR, MIB, 256 * MIB, 0)
         self.stores[owner] = IngesterStore(
-            config, lambda: self.now_ns, self.new_ulid, 7, lambda _: 2 * HOUR_NS, self.files
+            config, lambda: self.now_ns, self.new_ulid, 7, lambda _: 2 * NS_PER_HOUR, self.files
         )
         self.stores[owner].open()
 
@@ -117,7 +118,7 @@ class Installation:
             RollupBuilder(self._watched(OrmRollups()), bucket, ["version"]).make,
         )
         outcomes = []
-        while planned := Planner(jobs, PlanLimits(HOUR_NS, 1 << 30, 50), at_once=2).round():
+        while planned := Planner(jobs, PlanLimits(NS_PER_HOUR, 1 << 30, 50), at_once=2).round():
             outcomes += [done.outcome for job in planned if (done := compactor.run(job)) is not None]
         return outcomes
 

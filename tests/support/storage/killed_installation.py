@@ -22,11 +22,11 @@ from django.apps import apps
 from django.db import connection
 from ulid import ULID
 
-from ingest.compaction.plan import DAY_NS, HOUR_NS
 from ingest.models import BlockRecord, CompactionJob, Tenant, column_value
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.types import Selection
 from ingest.storage.files.fs import DISK
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.installation import DELAY_NS, OWNERS, START_NS, Installation, Watched
 from tests.support.storage.pushes import Group, read_names, samples
 
@@ -53,7 +53,7 @@ def upload(one: Installation) -> None:
 
 
 def delete(one: Installation) -> None:
-    one.delete(TENANT, '{service_name="deleted"}', START_NS - HOUR_NS, START_NS + HOUR_NS)
+    one.delete(TENANT, '{service_name="deleted"}', START_NS - NS_PER_HOUR, START_NS + NS_PER_HOUR)
 
 
 def retain(one: Installation) -> None:
@@ -79,7 +79,7 @@ def opened(folder: Path, hours: int, called: Callable[[str], None] = lambda _: N
     connection.close()
     connection.settings_dict["NAME"] = folder / "catalogue.sqlite"
     files = Watched(DISK, called)
-    return Installation(folder, lambda: str(ULID()), START_NS + hours * HOUR_NS, called, files)
+    return Installation(folder, lambda: str(ULID()), START_NS + hours * NS_PER_HOUR, called, files)
 
 
 def prepare(folder: Path) -> None:
@@ -103,7 +103,7 @@ def prepare(folder: Path) -> None:
 def profiles(one: Installation) -> dict[str, int]:
     """Return how often each profile counts in a query."""
     now_ms = one.now_ns // 10**6
-    every = Selection((TENANT,), (), None, now_ms - 30 * DAY_NS // 10**6, now_ms)
+    every = Selection((TENANT,), (), None, now_ms - 30 * NS_PER_DAY // 10**6, now_ms)
     return {names[-1]: value for names, value in read_names(one.querier().merge_by_name(every, None).value).items()}
 
 
@@ -114,7 +114,7 @@ def go_on(folder: Path, number: int, change: int) -> None:
     for owner in OWNERS:
         assert one.maintain(owner, evict=True)
     for _ in range(6):
-        one.now_ns += DAY_NS
+        one.now_ns += NS_PER_DAY
         one.compact()
         one.retain()
         if not (CompactionJob.objects.exists() or BlockRecord.objects.exclude(state="kept").exists()):

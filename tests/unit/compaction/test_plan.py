@@ -10,33 +10,26 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.compaction.plan import (
-    DAY_NS,
-    HOUR_NS,
-    HOURS_BYTES,
-    MANY,
-    WINDOW_NS,
-    CompactionCandidate,
-    PlanLimits,
-    plan_jobs,
-    turn_ns,
-)
+from ingest.compaction.plan import HOURS_BYTES, MANY, WINDOW_NS, CompactionCandidate, PlanLimits, plan_jobs, turn_ns
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
-SETTLE_NS = HOUR_NS
-DAY = 20_000 * DAY_NS  #: a midnight
+SETTLE_NS = NS_PER_HOUR
+DAY = 20_000 * NS_PER_DAY  #: a midnight
 MIB = 1 << 20
 BOUNDS = PlanLimits(SETTLE_NS, 1000, 50)
 
 
 def block(ulid: str, level: int, first_hour: float, last_hour: float, size: int = 10) -> CompactionCandidate:
-    return CompactionCandidate(ulid, level, DAY + round(first_hour * HOUR_NS), DAY + round(last_hour * HOUR_NS), size)
+    return CompactionCandidate(
+        ulid, level, DAY + round(first_hour * NS_PER_HOUR), DAY + round(last_hour * NS_PER_HOUR), size
+    )
 
 
 def planned(
     blocks: Iterable[CompactionCandidate], hour: float, busy: Iterable[str] = (), bounds: PlanLimits = BOUNDS
 ) -> list[str]:
     """Return each job as ``level: its sources``."""
-    jobs = plan_jobs(blocks, set(busy), DAY + round(hour * HOUR_NS), bounds)
+    jobs = plan_jobs(blocks, set(busy), DAY + round(hour * NS_PER_HOUR), bounds)
     return [f"{job.level}: {' '.join(job.sources)}" for job in jobs]
 
 
@@ -115,7 +108,7 @@ def test_small_jobs_go_first_tenants_alternate_and_nobody_waits_for_ever() -> No
     small, large = turn_ns(0, 0, MIB), turn_ns(0, 0, 600 * MIB)
     assert small < large
     assert turn_ns(0, 0, MIB) < turn_ns(0, 1, MIB)
-    assert large < turn_ns(HOUR_NS, 0, MIB)
+    assert large < turn_ns(NS_PER_HOUR, 0, MIB)
 
 
 @dataclass
@@ -132,7 +125,7 @@ class Model:
         self.profiles[name], self.levels[name] = frozenset(times), level
 
     def blocks(self) -> list[CompactionCandidate]:
-        minute = HOUR_NS // 60
+        minute = NS_PER_HOUR // 60
         return [
             CompactionCandidate(
                 name, self.levels[name], DAY + min(times) * minute, DAY + max(times) * minute, len(times)
@@ -148,7 +141,7 @@ class Model:
         for job in jobs:
             assert sum(len(self.profiles[ulid]) for ulid in job.sources) == job.size_bytes <= bounds.job_bytes
             merged = frozenset().union(*(self.profiles.pop(ulid) for ulid in job.sources))
-            minutes = WINDOW_NS[job.level] * 60 // HOUR_NS
+            minutes = WINDOW_NS[job.level] * 60 // NS_PER_HOUR
             self.written += len(merged)
             for _, times in itertools.groupby(sorted(merged), key=lambda time: time // minutes):
                 self.put(job.level, times)
@@ -170,7 +163,7 @@ def test_planning_ends_loses_nothing_and_leaves_few_blocks(
             model.put(1, range(first, first + count))
     everything = frozenset().union(*model.profiles.values())
     bounds, rounds = PlanLimits(SETTLE_NS, job_bytes, jobs), 0
-    while model.merge(DAY + 10 * DAY_NS, bounds):
+    while model.merge(DAY + 10 * NS_PER_DAY, bounds):
         rounds += 1
         assert rounds < 1000
     assert frozenset().union(*model.profiles.values()) == everything
@@ -184,7 +177,7 @@ def test_late_profiles_do_not_rewrite_their_day_each_time() -> None:
     for late in range(200):
         for _ in range(3):
             model.put(1, [late * 7])
-        while model.merge(DAY + 10 * DAY_NS, PlanLimits(SETTLE_NS, 10**6, 50)):
+        while model.merge(DAY + 10 * NS_PER_DAY, PlanLimits(SETTLE_NS, 10**6, 50)):
             pass
     assert model.written < 200 * 12
     assert len(model.profiles) < 40

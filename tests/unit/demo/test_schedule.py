@@ -8,13 +8,14 @@ from collections import defaultdict
 import pytest
 
 from ingest.demo.library import load_recordings
-from ingest.demo.schedule import DAY_SECONDS, SECOND_NS, STREAMS, Push, schedule
+from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, schedule
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_SECOND
 
 RECORDINGS = load_recordings()
 END_NS = 1_795_215_000_123_456_789
-START_NS = END_NS - 58 * 60 * SECOND_NS
+START_NS = END_NS - 58 * 60 * NS_PER_SECOND
 INTERVAL_SECONDS = 15
 
 
@@ -37,22 +38,22 @@ def test_every_stream_pushes_once_per_interval() -> None:
 
     assert len(by_series) == len(STREAMS)
     for times in by_series.values():
-        assert {later - earlier for earlier, later in itertools.pairwise(times)} == {INTERVAL_SECONDS * SECOND_NS}
+        assert {later - earlier for earlier, later in itertools.pairwise(times)} == {INTERVAL_SECONDS * NS_PER_SECOND}
 
 
 def test_a_second_run_a_minute_later_repeats_what_both_cover() -> None:
-    minute_ns = 60 * SECOND_NS
+    minute_ns = 60 * NS_PER_SECOND
     later = pushes(START_NS + minute_ns, END_NS + minute_ns)
 
-    assert [push for push in later if push.time_ns < END_NS - INTERVAL_SECONDS * SECOND_NS] == [
+    assert [push for push in later if push.time_ns < END_NS - INTERVAL_SECONDS * NS_PER_SECOND] == [
         push
         for push in pushes()
-        if push.time_ns >= later[0].time_ns and push.time_ns < END_NS - INTERVAL_SECONDS * SECOND_NS
+        if push.time_ns >= later[0].time_ns and push.time_ns < END_NS - INTERVAL_SECONDS * NS_PER_SECOND
     ]
 
 
 @pytest.mark.parametrize(
-    "cut_ns", [START_NS + 1, START_NS + 61 * SECOND_NS, END_NS - 7 * SECOND_NS, END_NS - 1], ids=str
+    "cut_ns", [START_NS + 1, START_NS + 61 * NS_PER_SECOND, END_NS - 7 * NS_PER_SECOND, END_NS - 1], ids=str
 )
 def test_following_on_neither_skips_nor_repeats(cut_ns: int) -> None:
     assert [*pushes(START_NS, cut_ns), *pushes(cut_ns, END_NS)] == pushes()
@@ -62,7 +63,7 @@ def test_both_versions_of_the_checkout_are_in_any_hour() -> None:
     for shift in range(0, 7200, 300):
         seen = {
             dict(push.labels).get("version")
-            for push in pushes(START_NS + shift * SECOND_NS, END_NS + shift * SECOND_NS)
+            for push in pushes(START_NS + shift * NS_PER_SECOND, END_NS + shift * NS_PER_SECOND)
         }
         assert {"1.4.0", "1.5.0"} <= seen
 
@@ -70,7 +71,7 @@ def test_both_versions_of_the_checkout_are_in_any_hour() -> None:
 def test_the_load_rises_and_falls_over_the_day_of_the_shop() -> None:
     loads = [
         push.recording.load
-        for push in pushes(END_NS - DAY_SECONDS * SECOND_NS)
+        for push in pushes(END_NS - DAY_SECONDS * NS_PER_SECOND)
         if push.recording.kind == "go_cpu" and ("region", "eu-west") in push.labels
     ]
     quarter = len(loads) // 8

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import pytest
 
 from ingest.distributor.types import Outcome, RawSeries
-from ingest.profiles.limits import HOUR_NS, MINUTE_NS
 from ingest.profiles.reasons import Reason, http_status
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import decode_record, iter_records
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.writing.scripted_ingesters import NOW_NS, ScriptedIngesters, always
 
@@ -46,8 +46,8 @@ def test_a_push_without_profiles_is_refused_as_a_whole(
             Reason.LABEL_VALUE_TOO_LONG,
             id="a label value of a byte too many",
         ),
-        pytest.param(at(NOW_NS - HOUR_NS), Reason.NOT_IN_INGESTION_WINDOW, id="an hour old"),
-        pytest.param(at(NOW_NS + 10 * MINUTE_NS), Reason.NOT_IN_INGESTION_WINDOW, id="ten minutes early"),
+        pytest.param(at(NOW_NS - NS_PER_HOUR), Reason.NOT_IN_INGESTION_WINDOW, id="an hour old"),
+        pytest.param(at(NOW_NS + 10 * NS_PER_MINUTE), Reason.NOT_IN_INGESTION_WINDOW, id="ten minutes early"),
     ],
 )
 def test_a_profile_that_breaks_a_rule_is_refused_with_400(
@@ -62,8 +62,8 @@ def test_a_profile_that_breaks_a_rule_is_refused_with_400(
     ("time_ns", "stored_ns"),
     [
         pytest.param(0, NOW_NS, id="without a time it is of now"),
-        pytest.param(NOW_NS - HOUR_NS + 1, NOW_NS - HOUR_NS + 1, id="just young enough"),
-        pytest.param(NOW_NS + 10 * MINUTE_NS - 1, NOW_NS + 10 * MINUTE_NS - 1, id="just not too early"),
+        pytest.param(NOW_NS - NS_PER_HOUR + 1, NOW_NS - NS_PER_HOUR + 1, id="just young enough"),
+        pytest.param(NOW_NS + 10 * NS_PER_MINUTE - 1, NOW_NS + 10 * NS_PER_MINUTE - 1, id="just not too early"),
     ],
 )
 def test_a_profile_within_the_window_is_sent_with_its_time(

@@ -17,13 +17,14 @@ from ingest.importing.discovery import DiscoveredSources
 from ingest.importing.service import Importer, Receipt
 from ingest.importing.source import UnreadableSourceError
 from ingest.importing.staging import MemoryLimits
-from ingest.profiles.limits import DAY_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.promql.series import Labels
 from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.metrics.samples import labels_of, merged
+from ingest.time_units import NS_PER_DAY
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
 
 needs_promtool = pytest.mark.skipif(PROMTOOL is None, reason="no promtool on this machine")
@@ -243,7 +244,7 @@ def test_what_is_wrong_in_a_text_is_named_with_its_line(target: Target, content:
 
 def test_samples_beyond_retention_and_limits_are_counted_and_left_out(target: Target) -> None:
     target.limits = replace(
-        Limits(), compactor_blocks_retention_period_ns=5 * DAY_NS, compactor_retention_rules='{__name__="kept"} 30d'
+        Limits(), compactor_blocks_retention_period_ns=5 * NS_PER_DAY, compactor_retention_rules='{__name__="kept"} 30d'
     )
     lines = [f"a 1 {MIDNIGHT}", f"a 2 {NOW}", f"kept 3 {MIDNIGHT}", f"a 4 {NOW}000", f'a{{b="{"c" * 9999}"}} 5 {NOW}']
     left_out = target.text("\n".join(lines)).left_out
@@ -268,6 +269,8 @@ def test_a_receipt_holds_for_the_same_content_labels_and_retention(target: Targe
     [source] = found(copy).sources
     assert target.importer.receipt(source) == receipt
     assert replace(target, labels=(("cluster", "eu"),)).importer.receipt(source) is None
-    assert replace(target, limits=Limits(compactor_blocks_retention_period_ns=DAY_NS)).importer.receipt(source) is None
+    assert (
+        replace(target, limits=Limits(compactor_blocks_retention_period_ns=NS_PER_DAY)).importer.receipt(source) is None
+    )
     copy.write_text(f"a 2 {NOW}\n# EOF\n")
     assert target.importer.receipt(source) is None

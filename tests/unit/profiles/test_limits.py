@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.limits import DEFAULT_LIMITS, HOUR_NS, MIB, MINUTE_NS, Limits, strictest
+from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits, strictest
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
 
 
 @pytest.mark.parametrize(
@@ -23,8 +24,8 @@ from ingest.profiles.limits import DEFAULT_LIMITS, HOUR_NS, MIB, MINUTE_NS, Limi
         ("max_profile_stacktrace_depth", 1000),
         ("max_profile_stacktrace_sample_labels", 100),
         ("max_profile_symbol_value_length", 65_535),
-        ("reject_older_than_ns", HOUR_NS),
-        ("reject_newer_than_ns", 10 * MINUTE_NS),
+        ("reject_older_than_ns", NS_PER_HOUR),
+        ("reject_newer_than_ns", 10 * NS_PER_MINUTE),
         ("ingestion_body_limit_bytes", 256 * MIB),
         ("max_flamegraph_nodes_default", 8192),
         ("max_flamegraph_nodes_max", 1_048_576),

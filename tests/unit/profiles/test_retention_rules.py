@@ -5,15 +5,16 @@ from __future__ import annotations
 import pytest
 
 from ingest.profiles.labels.selector import parse_selector
-from ingest.profiles.limits import DAY_NS, DEFAULT_LIMITS, Limits
+from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import Periods, parse_retention_rules, periods_of
+from ingest.time_units import NS_PER_DAY
 
 HEAP = '{__type__="inuse_space"}'
 RULES = f'{{env="staging"}} 3d\r\n\n  {HEAP}  2w \n{{team="audit"}} 0'
 
 
-def periods(rules: str, otherwise_ns: int = 30 * DAY_NS) -> Periods:
+def periods(rules: str, otherwise_ns: int = 30 * NS_PER_DAY) -> Periods:
     return periods_of(Limits(compactor_blocks_retention_period_ns=otherwise_ns, compactor_retention_rules=rules))
 
 
@@ -33,10 +34,10 @@ def test_the_first_rule_that_matches_counts(labels: tuple[tuple[str, str], ...],
 def test_a_compacted_block_has_the_period_of_its_rule_as_it_is_now() -> None:
     found = periods(RULES)
     assert [found.of(3, selector) for selector in ('{env="staging"}', HEAP, '{team="audit"}', "")] == [
-        3 * DAY_NS, 14 * DAY_NS, 0, 30 * DAY_NS,
+        3 * NS_PER_DAY, 14 * NS_PER_DAY, 0, 30 * NS_PER_DAY,
     ]  # fmt: skip
-    assert periods('{env="staging"} 5d').of(2, '{env="staging"}') == 5 * DAY_NS
-    assert periods("").of(2, '{env="staging"}') == 30 * DAY_NS, "the rule was removed"
+    assert periods('{env="staging"} 5d').of(2, '{env="staging"}') == 5 * NS_PER_DAY
+    assert periods("").of(2, '{env="staging"}') == 30 * NS_PER_DAY, "the rule was removed"
 
 
 @pytest.mark.parametrize(
@@ -46,7 +47,7 @@ def test_a_compacted_block_has_the_period_of_its_rule_as_it_is_now() -> None:
 def test_a_block_of_an_ingester_stays_as_long_as_any_of_its_profiles_may(
     rules: str, otherwise_days: int, days: int
 ) -> None:
-    assert periods(rules, otherwise_days * DAY_NS).of(1, "") == days * DAY_NS
+    assert periods(rules, otherwise_days * NS_PER_DAY).of(1, "") == days * NS_PER_DAY
 
 
 @pytest.mark.parametrize(

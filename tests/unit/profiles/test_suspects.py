@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.profiles.limits import HOUR_NS, MINUTE_NS, SECOND_NS
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.suspects import Suspect, suspect_time
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
 GOOD = Profile([Sample((("main", "a.py", 1),), (1,))])
@@ -35,9 +35,11 @@ def suspects(profile: Profile) -> tuple[Suspect, ...]:
         pytest.param(replace(GOOD, duration_ns=0), (Suspect.NO_DURATION,), id="time without a duration"),
         pytest.param(replace(GOOD, duration_ns=0, types=HEAP), (), id="memory needs no duration"),
         pytest.param(replace(GOOD, time_ns=0), (), id="no time is now"),
-        pytest.param(replace(GOOD, time_ns=NOW_NS // SECOND_NS), (Suspect.TIME_1970,), id="seconds for nanoseconds"),
+        pytest.param(
+            replace(GOOD, time_ns=NOW_NS // NS_PER_SECOND), (Suspect.TIME_1970,), id="seconds for nanoseconds"
+        ),
         pytest.param(replace(GOOD, time_ns=NOW_NS // 10**6), (Suspect.TIME_1970,), id="milliseconds for nanoseconds"),
-        pytest.param(replace(GOOD, time_ns=NOW_NS + 2 * MINUTE_NS), (Suspect.CLOCK_SKEW,), id="from the future"),
+        pytest.param(replace(GOOD, time_ns=NOW_NS + 2 * NS_PER_MINUTE), (Suspect.CLOCK_SKEW,), id="from the future"),
         pytest.param(
             replace(GOOD, samples=[], time_ns=1), (Suspect.NO_SAMPLES, Suspect.TIME_1970), id="more than one thing"
         ),
@@ -50,12 +52,12 @@ def test_a_sign(profile: Profile, expected: tuple[Suspect, ...]) -> None:
 @pytest.mark.parametrize(
     ("age_ns", "duration_ns", "is_odd"),
     [
-        pytest.param(-MINUTE_NS, 0, False, id="a minute ahead is right"),
-        pytest.param(-MINUTE_NS - 1, 0, True, id="more is not"),
-        pytest.param(10 * MINUTE_NS, 0, False, id="ten minutes behind is right"),
-        pytest.param(10 * MINUTE_NS + 1, 0, True, id="more is not either"),
-        pytest.param(HOUR_NS, 50 * MINUTE_NS, False, id="it counts from the end of the profile"),
-        pytest.param(HOUR_NS, -50 * MINUTE_NS, True, id="a negative duration is none"),
+        pytest.param(-NS_PER_MINUTE, 0, False, id="a minute ahead is right"),
+        pytest.param(-NS_PER_MINUTE - 1, 0, True, id="more is not"),
+        pytest.param(10 * NS_PER_MINUTE, 0, False, id="ten minutes behind is right"),
+        pytest.param(10 * NS_PER_MINUTE + 1, 0, True, id="more is not either"),
+        pytest.param(NS_PER_HOUR, 50 * NS_PER_MINUTE, False, id="it counts from the end of the profile"),
+        pytest.param(NS_PER_HOUR, -50 * NS_PER_MINUTE, True, id="a negative duration is none"),
     ],
 )
 def test_clocks_may_differ_a_little(age_ns: int, duration_ns: int, is_odd: bool) -> None:

@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.profiles.limits import HOUR_NS, MINUTE_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
 MAIN = ("main", "a.go", 1)
@@ -82,13 +83,15 @@ def test_a_limit_refuses_what_is_above_it_and_nothing_else(limits: dict[str, int
 @pytest.mark.parametrize(
     ("age_ns", "limits", "expected"),
     [
-        pytest.param(HOUR_NS - 1, {}, None, id="just young enough"),
-        pytest.param(HOUR_NS, {}, Reason.NOT_IN_INGESTION_WINDOW, id="just too old"),
-        pytest.param(1 - 10 * MINUTE_NS, {}, None, id="just old enough"),
-        pytest.param(-10 * MINUTE_NS, {}, Reason.NOT_IN_INGESTION_WINDOW, id="just too new"),
-        pytest.param(HOUR_NS, {"reject_older_than_ns": 0}, None, id="any age when it is off"),
-        pytest.param(-HOUR_NS, {"reject_newer_than_ns": 0}, None, id="any future when it is off"),
-        pytest.param(HOUR_NS, {"reject_newer_than_ns": 0}, Reason.NOT_IN_INGESTION_WINDOW, id="old when new is off"),
+        pytest.param(NS_PER_HOUR - 1, {}, None, id="just young enough"),
+        pytest.param(NS_PER_HOUR, {}, Reason.NOT_IN_INGESTION_WINDOW, id="just too old"),
+        pytest.param(1 - 10 * NS_PER_MINUTE, {}, None, id="just old enough"),
+        pytest.param(-10 * NS_PER_MINUTE, {}, Reason.NOT_IN_INGESTION_WINDOW, id="just too new"),
+        pytest.param(NS_PER_HOUR, {"reject_older_than_ns": 0}, None, id="any age when it is off"),
+        pytest.param(-NS_PER_HOUR, {"reject_newer_than_ns": 0}, None, id="any future when it is off"),
+        pytest.param(
+            NS_PER_HOUR, {"reject_newer_than_ns": 0}, Reason.NOT_IN_INGESTION_WINDOW, id="old when new is off"
+        ),
     ],
 )
 def test_the_ingestion_window_excludes_its_bounds(age_ns: int, limits: dict[str, int], expected: Reason | None) -> None:
@@ -140,7 +143,7 @@ FAULTS = (
 def test_of_any_two_faults_the_one_whose_rule_comes_first_is_told(first: int, later: int) -> None:
     added, limits, words = FAULTS[first]
     more, other_limits, _ = FAULTS[later]
-    data = replace(GOOD, time_ns=NOW_NS - HOUR_NS // 2).encode() + more + added
+    data = replace(GOOD, time_ns=NOW_NS - NS_PER_HOUR // 2).encode() + more + added
     result = judge(data, replace(Limits(), **{**limits, **other_limits}))
     assert isinstance(result, Rejection)
     assert words in result.message

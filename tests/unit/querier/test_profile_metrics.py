@@ -11,14 +11,15 @@ from ingest.profiles.stacks.columns import SampleType
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.series import QueryError
 from ingest.promql.syntax import parse
-from ingest.querier.history import HOUR_MS, FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
+from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.profile_metrics import ProfileMetrics
+from ingest.time_units import MS_PER_HOUR
 from tests.support.reading.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 
 MINUTE_MS = 60_000
 CPU_ID = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-END_MS = NOW_MS // HOUR_MS * HOUR_MS
+END_MS = NOW_MS // MS_PER_HOUR * MS_PER_HOUR
 NOW = Range(END_MS, END_MS)
 
 
@@ -32,8 +33,8 @@ class Hours:
 
     def of(self, query: HistoryQuery) -> FunctionHistory:
         assert {matcher.name for matcher in query.matchers} <= self.labels
-        half = HOUR_MS * 10**6 // 2
-        point = HistoryPoint(END_MS - HOUR_MS, half, 2 * half, 4 * half, 9)
+        half = MS_PER_HOUR * 10**6 // 2
+        point = HistoryPoint(END_MS - MS_PER_HOUR, half, 2 * half, 4 * half, 9)
         line = HistoryLine((("service_name", "shop"), ("version", "1.5")), [point])
         return FunctionHistory((line,), Span(query.start_ms, query.end_ms), self.missing)
 
@@ -76,14 +77,14 @@ def test_cpu_time_becomes_cores_with_all_labels_of_the_series(sources: MemorySou
 def test_memory_is_what_is_in_use_however_many_profiles_say_it(sources: MemorySources) -> None:
     asked = 'sum by (host) (profile_value{profile_type=~"memory:.*"})'
     assert ask(sources, asked) == {(("host", "0"),): [100.0], (("host", "1"),): [300.0]}
-    missing = [Span(END_MS - HOUR_MS, END_MS)]
+    missing = [Span(END_MS - MS_PER_HOUR, END_MS)]
     named = 'sum(profile_function_total{function="main",profile_type=~"memory:.*"})'
     assert ask(sources, named, missing=missing) == {(): [400.0]}
 
 
 def test_a_function_has_its_cores_by_hour_and_by_release(sources: MemorySources) -> None:
     query = f'profile_function_{{}}{{{{function="work",profile_type="{CPU_ID}"}}}}'
-    when = Range(END_MS - HOUR_MS + 5 * MINUTE_MS, END_MS, 10 * MINUTE_MS)
+    when = Range(END_MS - MS_PER_HOUR + 5 * MINUTE_MS, END_MS, 10 * MINUTE_MS)
     (own,) = ask(sources, f"sum by (version) ({query.format('self')})", when).items()
     assert own == ((("version", "1.5"),), [0.5] * 6)
     share = f"{query.format('total')} / on (service_name) {query.format('self')}"
@@ -91,7 +92,7 @@ def test_a_function_has_its_cores_by_hour_and_by_release(sources: MemorySources)
 
 
 def test_hours_without_sums_are_told_by_the_profiles(sources: MemorySources) -> None:
-    missing = [Span(END_MS - HOUR_MS, END_MS)]
+    missing = [Span(END_MS - MS_PER_HOUR, END_MS)]
     labels = (("__name__", "process_cpu"), ("service_name", "shop"), ("version", "1.6"))
     for number, stacks in enumerate(({"main__load": 10**8}, {"main__load__parse": 2 * 10**8}, {"main": 10**8})):
         time_ns = (END_MS - MINUTE_MS) * 10**6
@@ -112,7 +113,7 @@ def test_a_function_is_not_looked_for_in_hundreds_of_releases(sources: MemorySou
         sources.add("a", Group(samples(main=1), 100 + number, (END_MS - MINUTE_MS) * 10**6, labels, CPU))
     query = f'profile_function_self{{function="main",profile_type="{CPU_ID}"}}'
     with pytest.raises(QueryError, match="too many services and releases"):
-        ask(sources, query, missing=[Span(END_MS - HOUR_MS, END_MS)])
+        ask(sources, query, missing=[Span(END_MS - MS_PER_HOUR, END_MS)])
 
 
 @pytest.mark.parametrize("seconds", [15, 60, 120, 300])
@@ -126,7 +127,7 @@ def test_one_core_is_one_core_while_pods_and_releases_replace_each_other(metric:
         busy = samples(main=(1, seconds * 10**9))
         sources.add("ab"[number % 2], Group(busy, number, (END_MS - ago * 1000) * 10**6, labels, CPU, seconds * 10**9))
     when = Range(END_MS - 20 * MINUTE_MS, END_MS, MINUTE_MS)
-    found = ask(sources, f'sum({metric}profile_type="{CPU_ID}"}})', when, [Span(END_MS - HOUR_MS, END_MS)])
+    found = ask(sources, f'sum({metric}profile_type="{CPU_ID}"}})', when, [Span(END_MS - MS_PER_HOUR, END_MS)])
     assert found == {(): pytest.approx([1.0] * 21, abs=1e-4)}
 
 
@@ -145,6 +146,6 @@ def test_a_metric_of_functions_asks_for_one(sources: MemorySources) -> None:
 
 def test_the_labels_of_what_matches_are_listed(sources: MemorySources) -> None:
     metrics = ProfileMetrics(sources.querier(), Hours(), (TENANT,))
-    found = metrics.label_sets([[]], END_MS - HOUR_MS, END_MS)
+    found = metrics.label_sets([[]], END_MS - MS_PER_HOUR, END_MS)
     assert {dict(one).get("pod") for one in found} == {"a", "b", None}
     assert {dict(one)["__name__"] for one in found} == {"profile_value"}

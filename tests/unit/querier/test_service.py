@@ -11,17 +11,18 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.limits import DAY_NS, HOUR_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)
 DAY_MS = 24 * HOUR_MS
-A_DAY_OF_A_WEEK = Limits(max_query_lookback_ns=7 * DAY_NS, max_query_length_ns=DAY_NS)
+A_DAY_OF_A_WEEK = Limits(max_query_lookback_ns=7 * NS_PER_DAY, max_query_length_ns=NS_PER_DAY)
 
 
 def selection(start_ms: int, end_ms: int) -> Selection:
@@ -76,7 +77,7 @@ def test_a_range_that_nobody_would_read_is_refused_and_not_called_empty(sources:
 
 
 def test_a_range_that_reaches_beyond_the_lookback_is_moved_up(sources: MemorySources) -> None:
-    limits = Limits(max_query_lookback_ns=2 * HOUR_NS, max_query_length_ns=DAY_NS)
+    limits = Limits(max_query_lookback_ns=2 * NS_PER_HOUR, max_query_length_ns=NS_PER_DAY)
     answer = sources.querier(limits).merge_stacktraces(selection(1000, NOW_MS), 0)
     assert answer.value.total == 7
 

@@ -7,8 +7,9 @@ from collections.abc import Collection
 import pytest
 
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.limits import HOUR_NS, Limits
+from ingest.profiles.limits import Limits
 from ingest.querier.types import QueryRejectedError, Selection
+from ingest.time_units import NS_PER_HOUR
 from tests.support.reading.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.reading.tenant_sources import TenantSources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
@@ -89,7 +90,7 @@ def test_the_smallest_positive_limit_counts(left: int, right: int, nodes: int) -
 
 
 def test_the_shortest_range_counts() -> None:
-    querier = two_tenants().querier({"right": Limits(max_query_length_ns=HOUR_NS // 2)})
+    querier = two_tenants().querier({"right": Limits(max_query_length_ns=NS_PER_HOUR // 2)})
     assert querier.merge_stacktraces(over("left"), 0).profiles == 2
     with pytest.raises(QueryRejectedError, match="max_query_length"):
         querier.merge_stacktraces(over("left", "right"), 0)

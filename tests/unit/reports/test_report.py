@@ -6,13 +6,13 @@ import pytest
 
 from ingest.profiles.comparison.comparison import ComparisonVerdict
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.history import HOUR_MS
 from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport, UnavailableError
 from ingest.reports.document import Document
 from ingest.reports.report import MOST_COMPARED, MOST_DRAWN, Report
 from ingest.reports.report_document import report_document
-from ingest.reports.usage import WEEK_MS, Period
+from ingest.reports.usage import Period
 from ingest.reports.wording import Style, visible
+from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.site.fakes import MemoryQuerier
 
@@ -187,7 +187,7 @@ def test_a_week_before_that_the_limits_forbid_is_unknown() -> None:
     assert (report.cores, report.cores_before) == (pytest.approx(2), None)
 
 
-@pytest.mark.parametrize("length_ms", [1000, HOUR_MS, WEEK_MS, WEEK_MS + 1000, 92 * 24 * HOUR_MS])
+@pytest.mark.parametrize("length_ms", [1000, MS_PER_HOUR, MS_PER_WEEK, MS_PER_WEEK + 1000, 92 * 24 * MS_PER_HOUR])
 def test_a_period_ends_where_it_is_asked_to_and_has_all_of_the_range(length_ms: int) -> None:
     period = Period.of(END_MS - length_ms, END_MS)
     assert period.until_ms == END_MS

@@ -16,10 +16,10 @@ import numpy as np
 
 from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.stacks.columns import I64
+from ingest.time_units import NS_PER_US
 
 _TYPES: Final = ("cpu-time", "wall-time", "wall-samples")
 _THREAD: Final = "thread name"
-_NS_PER_US: Final = 1000
 
 
 def with_short_threads(decoded: DecodedProfile, values: I64, threads: Mapping[str, tuple[int, int]]) -> I64:
@@ -35,7 +35,7 @@ def with_short_threads(decoded: DecodedProfile, values: I64, threads: Mapping[st
     rows = np.flatnonzero((thread >= 0) & (values[:, cpu] > 0))
     thread = thread[rows]
 
-    took, lived = (np.array(list(threads.values()), np.float64) * _NS_PER_US).T
+    took, lived = (np.array(list(threads.values()), np.float64) * NS_PER_US).T
     sampled = np.bincount(thread, values[rows, cpu], len(threads))
     period = values[:, wall].sum() / max(1, values[:, count].sum())
     true = np.where(sampled > 0, took, 0.0)

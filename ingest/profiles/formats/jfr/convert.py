@@ -21,8 +21,8 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.message import encode_message
 from ingest.profiles.reasons import Rejection
+from ingest.time_units import NS_PER_SECOND
 
-_SECOND_NS = 1_000_000_000
 #: What the profiler sampled by, when the recording says so.
 _LABEL_EVENT = "jfr_event"
 _GUESSED_INTERVAL = (
@@ -65,7 +65,7 @@ def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits
 
 def _period_ns(sample_rate: int) -> int:
     """Return the time that one sample stands for; 0 when there is no rate."""
-    return _SECOND_NS // sample_rate if sample_rate else 0
+    return NS_PER_SECOND // sample_rate if sample_rate else 0
 
 
 def _gunzipped(part: bytes, limits: Limits) -> bytes:

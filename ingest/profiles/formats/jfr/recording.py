@@ -33,6 +33,7 @@ from ingest.profiles.formats.jfr.number_kernels import INT, LATIN1, REFERENCE, U
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of
 from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE_SETTINGS, WALL_INTERVAL, ProfilerRun
 from ingest.profiles.stacks.columns import I64
+from ingest.time_units import NS_PER_SECOND
 
 #: A location is its function and its line in one number.
 _LINE_BITS = 32
@@ -42,7 +43,6 @@ _LOCATION_BYTES = 8
 _MAX_NAMES_RATIO = 8
 _MAX_NS = (1 << 63) - 1
 _MOST_FLOAT_NS = float((1 << 63) - 1024)
-_SECOND_NS = 1_000_000_000
 #: Settings of a chunk that are read one by one; a profiler writes one at its start.
 _MAX_SETTINGS = 10_000
 
@@ -140,7 +140,7 @@ def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
         numbers = [
             threads.setdefault(one, len(threads)) for one in zip(keys.tolist(), _thread_names(chunk, keys), strict=True)
         ]
-        since_ns = (ticks - header.start_ticks) * (_SECOND_NS / (header.ticks_per_second or _SECOND_NS))
+        since_ns = (ticks - header.start_ticks) * (NS_PER_SECOND / (header.ticks_per_second or NS_PER_SECOND))
         time_ns = np.clip(since_ns + float(header.start_ns - chunks[0].start_ns), -_MOST_FLOAT_NS, _MOST_FLOAT_NS)
         columns = kind, np.array(numbers, np.int64)[of_event], tables.stacks_of(chunk, np.ascontiguousarray(stack))
         parts.append(np.stack((*columns, np.rint(time_ns).astype(np.int64)), axis=1))
@@ -287,10 +287,10 @@ class _Tables:
 
 def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
     """Return the values of events, those that are ticks as nanoseconds."""
-    if chunk.ticks_per_second in (0, _SECOND_NS):
+    if chunk.ticks_per_second in (0, NS_PER_SECOND):
         return value
     is_ticks = np.array([one.is_ticks for one in EVENT_TYPES])[kind]
-    time_ns = np.rint(value * (_SECOND_NS / chunk.ticks_per_second))
+    time_ns = np.rint(value * (NS_PER_SECOND / chunk.ticks_per_second))
     # What is out of range stays too large to be summed, and is refused as that.
     return np.where(is_ticks, np.clip(time_ns, -_MOST_FLOAT_NS, _MOST_FLOAT_NS).astype(np.int64), value)
 

@@ -31,9 +31,10 @@ from ingest.profiles.formats.trace_events import (
     spans_of,
 )
 from ingest.profiles.formats.tracks import Track, Tracks
-from ingest.profiles.formats.v8.tree import MICROSECOND_NS, CallFrame, Node, add_samples
+from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_US
 
 _PROFILE_EVENTS = ("Profile", "ProfileChunk", "CpuProfile")
 _THREAD_NAME = "thread_name"
@@ -189,7 +190,7 @@ def _threads(events: list[_Event]) -> list[_Thread]:
         part = decode_json(bytes(event.args), _Arguments).data
         start_us = part.start_time or part.cpu_profile.start_time
         if isinstance(start_us, int | float) and abs(start_us) < _MAX_START_US:
-            thread.start_ns = round(start_us * MICROSECOND_NS)
+            thread.start_ns = round(start_us * NS_PER_US)
         thread.nodes += part.cpu_profile.nodes
         thread.samples += part.cpu_profile.samples
         thread.deltas_us += part.time_deltas or part.cpu_profile.time_deltas

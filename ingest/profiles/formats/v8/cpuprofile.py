@@ -16,10 +16,11 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Tracks
-from ingest.profiles.formats.v8.tree import MICROSECOND_NS, CallFrame, Node, add_samples, places_of
+from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples, places_of
 from ingest.profiles.formats.v8.wrapped import unwrapped
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
+from ingest.time_units import NS_PER_US
 
 _SECOND_US = 1_000_000
 _MAX_DURATION_US = 9e15
@@ -65,7 +66,7 @@ def convert_cpuprofile(
         add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
     else:
         _add_hits(tree, nodes, duration_us)
-    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), round(duration_us * MICROSECOND_NS))
+    pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), round(duration_us * NS_PER_US))
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]
 
 
@@ -79,7 +80,7 @@ def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:
         raise malformed("the profile has neither samples nor the time it took")
     for node in nodes:
         if node.id in places:
-            tree.add(places[node.id], round(duration_us * MICROSECOND_NS * node.hit_count / hits))
+            tree.add(places[node.id], round(duration_us * NS_PER_US * node.hit_count / hits))
 
 
 def _nodes_below(head: _Head) -> list[Node]:

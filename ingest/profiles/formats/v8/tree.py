@@ -15,8 +15,7 @@ import msgspec
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
-
-MICROSECOND_NS = 1000
+from ingest.time_units import NS_PER_US
 
 _ROOT_NAME = "(root)"
 _ANONYMOUS = "(anonymous)"
@@ -58,7 +57,7 @@ def add_samples(
         raise malformed("a time between samples is out of range: it makes more than 64 bits of nanoseconds")
     places = places_of(nodes, tree, root)
     seen = [place_of(places, ident) for ident in samples]
-    timestamps_ns = [round(one * MICROSECOND_NS) for one in accumulate(deltas_us)]
+    timestamps_ns = [round(one * NS_PER_US) for one in accumulate(deltas_us)]
     # Clocks of several cores differ by microseconds, and V8 writes samples as they come.
     in_order = sorted(range(len(seen)), key=timestamps_ns.__getitem__)
     for one, following in pairwise(in_order):

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from ingest.profiles.limits import DAY_NS, DEFAULT_LIMITS, HOUR_NS, MIB, Limits
+from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 
 def test_the_defaults_break_no_rule() -> None:
@@ -66,11 +67,15 @@ def kept_for(period_ns: int, **changes: Any) -> Limits:
     ("limits", "is_refused"),
     [
         pytest.param(kept_for(0), False, id="for ever"),
-        pytest.param(kept_for(HOUR_NS + HELD_NS), False, id="the shortest"),
-        pytest.param(kept_for(HOUR_NS + HELD_NS - 1), True, id="shorter"),
+        pytest.param(kept_for(NS_PER_HOUR + HELD_NS), False, id="the shortest"),
+        pytest.param(kept_for(NS_PER_HOUR + HELD_NS - 1), True, id="shorter"),
         pytest.param(kept_for(1), True, id="next to nothing"),
-        pytest.param(kept_for(DAY_NS, reject_older_than_ns=DAY_NS), True, id="no longer than profiles are taken"),
-        pytest.param(kept_for(2 * DAY_NS, reject_older_than_ns=DAY_NS), False, id="longer than profiles are taken"),
+        pytest.param(
+            kept_for(NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), True, id="no longer than profiles are taken"
+        ),
+        pytest.param(
+            kept_for(2 * NS_PER_DAY, reject_older_than_ns=NS_PER_DAY), False, id="longer than profiles are taken"
+        ),
         pytest.param(kept_for(HELD_NS, reject_older_than_ns=0), False, id="where every age is taken"),
         pytest.param(kept_for(HELD_NS - 1, reject_older_than_ns=0), True, id="while ingesters may have them"),
     ],
@@ -81,14 +86,14 @@ def test_a_retention_period_covers_the_way_of_a_profile_into_the_bucket(limits: 
 
 
 def test_the_period_of_a_rule_covers_it_too() -> None:
-    limits = kept_for(30 * DAY_NS, compactor_retention_rules='{a="1"} 3d\n{env="staging"} 1h\n{a="2"} 0')
+    limits = kept_for(30 * NS_PER_DAY, compactor_retention_rules='{a="1"} 3d\n{env="staging"} 1h\n{a="2"} 0')
     sentence = retention_contradiction(limits, HELD_NS)
     assert sentence is not None
     assert 'the period of {env="staging"} (1h) is below 140m' in sentence
 
 
 def test_a_refused_retention_period_names_both_times() -> None:
-    sentence = retention_contradiction(kept_for(HOUR_NS), HELD_NS)
+    sentence = retention_contradiction(kept_for(NS_PER_HOUR), HELD_NS)
     assert sentence is not None
     assert "compactor_blocks_retention_period (1h) is below 140m" in sentence
     assert sentence.endswith(".")

@@ -15,7 +15,8 @@ from ingest.storage.block import stack_totals
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
-from ingest.storage.merge.compact import DAY_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_DAY
 from tests.support.archive.stored import queries
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.merging import ulids
@@ -111,7 +112,7 @@ def block(request: pytest.FixtureRequest, head: Head, tmp_path_factory: pytest.T
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "merged, with totals":
             patch.setattr(stack_totals, "LEAST_SAMPLES", 1)
-        [merged] = compact([Block.open(directory / ULID)], DAY_NS, directory, ulids())
+        [merged] = compact([Block.open(directory / ULID)], NS_PER_DAY, directory, ulids())
     return directory / merged.ulid
 
 

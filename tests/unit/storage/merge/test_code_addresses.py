@@ -10,8 +10,9 @@ from ingest.profiles.stacks.projection import function_names
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.parts.part import Part
+from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import Location, plain, with_build_id
 from tests.support.storage.merging import ulids
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push
@@ -42,5 +43,5 @@ def test_head_block_and_merged_block_tell_the_same_places(tmp_path: Path) -> Non
         write_block(head.snapshot().content(), BlockIdentity(ulid, "team-a", "ingester-1", 5), tmp_path)
         blocks.append(Block.open(tmp_path / ulid))
         assert names(head.snapshot()) == names(blocks[-1]) == {"main", f"shop+{address:#x}\0{BUILD_ID}\0a"}
-    (meta,) = compact(blocks, HOUR_NS, tmp_path, new_ulid)
+    (meta,) = compact(blocks, NS_PER_HOUR, tmp_path, new_ulid)
     assert names(Block.open(tmp_path / meta.ulid)) == names(blocks[0]) | names(blocks[1])

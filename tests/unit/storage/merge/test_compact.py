@@ -14,7 +14,8 @@ from ingest.storage.block import symbol_groups, writer
 from ingest.storage.block.meta import COMPACTED, FORMATS
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.bounds import BOUNDS, Bounds
-from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, everything, ulids
 from tests.support.storage.pushes import Group, Sample, by_names, read_stacks
@@ -37,7 +38,7 @@ def group(number: int) -> Group:
     found = [Sample(plain("main", f"f{number % 5}"), (number + 1, 0)), Sample(plain("main", "shared"), (1, 10))]
     if number % 4 == 1:
         found.append(Sample(plain("main", f"own-{number}", "leaf"), (2, 3), span=number, trace=number << 64 | 7))
-    times_ns = (-HOUR_NS - 1, -1, 0, 5, HOUR_NS - 1, HOUR_NS, 30 * HOUR_NS + 3)
+    times_ns = (-NS_PER_HOUR - 1, -1, 0, 5, NS_PER_HOUR - 1, NS_PER_HOUR, 30 * NS_PER_HOUR + 3)
     return Group(tuple(found), number, times_ns[number % 7], labels, duration_ns=number, period=number * 3)
 
 
@@ -54,7 +55,7 @@ def merged(replicas: list[list[int]], window_ns: int, bounds: Bounds, folder: Pa
 @settings(max_examples=7, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     replicas=st.lists(st.lists(st.integers(0, 60), unique=True, max_size=20), min_size=1, max_size=4),
-    window_ns=st.sampled_from((HOUR_NS, DAY_NS)),
+    window_ns=st.sampled_from((NS_PER_HOUR, NS_PER_DAY)),
     bounds=st.sampled_from((BOUNDS, SMALL)),
 )
 def test_replicas_that_differ_become_blocks_with_every_profile_once(
@@ -73,7 +74,7 @@ def test_replicas_that_differ_become_blocks_with_every_profile_once(
 
 def test_three_equal_replicas_become_one_block_that_says_where_it_is_from(tmp_path: Path) -> None:
     numbers = [number for number in range(60) if number % 7 in (2, 3, 4) and number % 4 != 1]
-    sources, [output] = merged([numbers, numbers, numbers], HOUR_NS, BOUNDS, tmp_path)
+    sources, [output] = merged([numbers, numbers, numbers], NS_PER_HOUR, BOUNDS, tmp_path)
     meta = output.meta
     assert everything(output) == everything(sources[0])
     assert (meta.level, meta.owner, meta.tenant, meta.version) == (2, COMPACTED, "team-a", 1)
@@ -82,30 +83,30 @@ def test_three_equal_replicas_become_one_block_that_says_where_it_is_from(tmp_pa
 
 
 def test_an_output_is_merged_again_with_what_came_later(tmp_path: Path) -> None:
-    sources, outputs = merged([[2, 3, 9], [3, 10]], HOUR_NS, BOUNDS, tmp_path)
+    sources, outputs = merged([[2, 3, 9], [3, 10]], NS_PER_HOUR, BOUNDS, tmp_path)
     late = block_of([group(11), group(3), group(4)], tmp_path, "01K9")
-    [day] = compact([*outputs, late], DAY_NS, tmp_path, ulids(50))
+    [day] = compact([*outputs, late], NS_PER_DAY, tmp_path, ulids(50))
     assert (day.level, day.sources) == (3, (*(source.part_id for source in sources), "01K9"))
     wanted = {key: row for block in (*sources, late) for key, row in everything(block).items()}
     assert everything(Block.open(tmp_path / day.ulid)) == wanted
 
 
 def test_a_stack_that_services_share_is_one_in_an_answer_over_all(tmp_path: Path) -> None:
-    sources, [output] = merged([[2, 3, 9, 10, 16, 17]], HOUR_NS, BOUNDS, tmp_path)
+    sources, [output] = merged([[2, 3, 9, 10, 16, 17]], NS_PER_HOUR, BOUNDS, tmp_path)
     assert read_stacks(output) == read_stacks(sources[0])
     assert by_names(read_stacks(output))[("main", "shared")] == 66
 
 
 def test_nothing_becomes_nothing(tmp_path: Path) -> None:
-    assert merged([[], []], HOUR_NS, BOUNDS, tmp_path)[1] == []
-    assert compact([], HOUR_NS, tmp_path, ulids()) == ()
+    assert merged([[], []], NS_PER_HOUR, BOUNDS, tmp_path)[1] == []
+    assert compact([], NS_PER_HOUR, tmp_path, ulids()) == ()
 
 
 def test_equal_sources_make_equal_files_in_whatever_order_they_come(tmp_path: Path) -> None:
     sources = [block_of(map(group, numbers), tmp_path, f"01K{at}") for at, numbers in enumerate([range(40), range(50)])]
     folders = [tmp_path / "first", tmp_path / "second"]
     for folder, blocks in zip(folders, (sources, sources[::-1]), strict=True):
-        compact(blocks, HOUR_NS, folder, ulids())
+        compact(blocks, NS_PER_HOUR, folder, ulids())
     first, second = (
         {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
         for folder in folders

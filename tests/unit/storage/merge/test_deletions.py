@@ -8,8 +8,9 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.storage.block.reader import Block
-from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.merging import block_of, everything, ulids
 from tests.support.storage.pushes import Group, samples
 
@@ -18,15 +19,15 @@ LEAKY = matchers_to_json([Matcher("service_name", "=", "leaky")])
 
 def group(number: int) -> Group:
     labels = (("__name__", "process_cpu"), ("service_name", "leaky" if number % 2 else "sound"))
-    return Group(samples(**{f"main__secret{number}": (1, 10)}), number, number * HOUR_NS // 8, labels)
+    return Group(samples(**{f"main__secret{number}": (1, 10)}), number, number * NS_PER_HOUR // 8, labels)
 
 
 def test_deleted_profiles_and_their_function_names_are_gone(tmp_path: Path) -> None:
     new_ulid = ulids()
     sources = [block_of(map(group, numbers), tmp_path, new_ulid()) for numbers in (range(12), range(4, 20))]
     everywhere = {key: row for source in sources for key, row in everything(source).items()}
-    deletion = Deletion(LEAKY, 3 * HOUR_NS // 8, 9 * HOUR_NS // 8)
-    metas = compact(sources, DAY_NS, tmp_path / "out", new_ulid, deletions=[deletion])
+    deletion = Deletion(LEAKY, 3 * NS_PER_HOUR // 8, 9 * NS_PER_HOUR // 8)
+    metas = compact(sources, NS_PER_DAY, tmp_path / "out", new_ulid, deletions=[deletion])
     [output] = [Block.open(tmp_path / "out" / meta.ulid) for meta in metas]
     wanted = {
         key: row
@@ -41,4 +42,4 @@ def test_deleted_profiles_and_their_function_names_are_gone(tmp_path: Path) -> N
 
 def test_blocks_of_which_all_is_deleted_become_nothing(tmp_path: Path) -> None:
     source = block_of(map(group, (1, 3)), tmp_path, "01K")
-    assert compact([source], HOUR_NS, tmp_path, ulids(), deletions=[Deletion(LEAKY, 0, HOUR_NS)]) == ()
+    assert compact([source], NS_PER_HOUR, tmp_path, ulids(), deletions=[Deletion(LEAKY, 0, NS_PER_HOUR)]) == ()

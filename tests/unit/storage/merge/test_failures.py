@@ -13,9 +13,10 @@ from ingest.storage.block import writer
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.bounds import BOUNDS
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.merge.errors import CompactionMismatchError, CompactionTooLargeError
 from ingest.storage.merge.merged import MergedContent
+from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.merging import block_of, everything, ulids
@@ -28,7 +29,7 @@ SMALL, LARGE = "01J0000000000000000000SMAL", "01J0000000000000000000LARG"
 def blocks(tmp_path: Path) -> list[Block]:
     """Return a small and a large block; the large one has rows in three hours."""
     stacks = tuple(Sample(plain("main", f"f{at}", "x" * 100 + str(at)), (1, 2)) for at in range(50))
-    large = [Group(stacks, number, number % 3 * HOUR_NS) for number in range(1, 21)]
+    large = [Group(stacks, number, number % 3 * NS_PER_HOUR) for number in range(1, 21)]
     return [
         block_of([Group(samples(main__work=1), 100)], tmp_path / "sources", SMALL),
         block_of(large, tmp_path / "sources", LARGE),
@@ -53,7 +54,7 @@ def test_a_block_that_does_not_fit_is_refused_before_any_of_its_data_is_read(
     for name in ("_load_series", "_row_columns", "symbols"):
         monkeypatch.setattr(Block, name, read)
     with pytest.raises(CompactionTooLargeError, match=why) as refused:
-        compact(blocks[::-1], HOUR_NS, tmp_path / "out", ulids(), bounds=replace(BOUNDS, **{bound: most}))
+        compact(blocks[::-1], NS_PER_HOUR, tmp_path / "out", ulids(), bounds=replace(BOUNDS, **{bound: most}))
     assert refused.value.block == LARGE
     assert not (tmp_path / "out").exists()
 
@@ -65,7 +66,7 @@ def test_more_than_fits_at_one_moment_of_one_service_is_refused(
     crowd = [Group(samples(main__work=1), number, 7) for number in range(9)]
     block = block_of(crowd, tmp_path / "sources", LARGE)
     with pytest.raises(CompactionTooLargeError, match="more than 17 rows at one timestamp of one service") as refused:
-        compact([block], HOUR_NS, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
+        compact([block], NS_PER_HOUR, tmp_path, ulids(), bounds=replace(BOUNDS, rows=17, rows_read=17))
     assert refused.value.block == LARGE
 
 
@@ -85,7 +86,7 @@ def test_what_is_too_large_for_one_output_is_divided_by_service_first(
     ]  # fmt: skip
     sources = [block_of(groups[at::2], tmp_path, f"01J{at}") for at in range(2)]
     bounds = replace(BOUNDS, **{"rows_read": 30, bound: most})
-    metas = compact(sources, HOUR_NS, tmp_path, ulids(), bounds=bounds)
+    metas = compact(sources, NS_PER_HOUR, tmp_path, ulids(), bounds=bounds)
     outputs = [Block.open(tmp_path / meta.ulid) for meta in metas]
     assert [output.series.label_values("service_name") for output in outputs] == [["service-0"], ["service-1"]]
     assert [everything(output) for output in outputs] == [everything(source) for source in sources]
@@ -98,7 +99,7 @@ def test_damage_in_a_source_is_told_by_its_name(blocks: list[Block], tmp_path: P
     data[60] ^= 0xFF  # in the first page or its header
     path.write_bytes(data)
     with pytest.raises(BlockDamagedError) as damaged:
-        compact(blocks, HOUR_NS, tmp_path / "out", ulids())
+        compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     assert damaged.value.block == LARGE
     assert left(tmp_path) == []
 
@@ -117,7 +118,7 @@ def test_a_disk_that_is_full_at_the_second_output_leaves_nothing_of_the_first(
         return taken[-1]
 
     with pytest.raises(OSError, match="No space left"):
-        compact(blocks, HOUR_NS, tmp_path / "out", name, files=files)
+        compact(blocks, NS_PER_HOUR, tmp_path / "out", name, files=files)
     assert len(taken) == 2
     assert left(tmp_path) == []
 
@@ -138,15 +139,15 @@ def test_an_output_that_differs_from_the_sources_is_noticed_and_removed(
 
     spoil("total", 1)
     with pytest.raises(CompactionMismatchError, match="do not sum to total_value"):
-        compact(blocks, HOUR_NS, tmp_path / "out", ulids())
+        compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     monkeypatch.undo()
     spoil("id_lo", np.uint64(1))
     with pytest.raises(CompactionMismatchError, match="do not hold what their sources do"):
-        compact(blocks, HOUR_NS, tmp_path / "out", ulids())
+        compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     monkeypatch.undo()
     monkeypatch.setattr("ingest.storage.merge.compact.windows_of", lambda *_: [0, 1])
     with pytest.raises(CompactionMismatchError, match=f"of 40 rows of {LARGE} read"):
-        compact(blocks, HOUR_NS, tmp_path / "out", ulids())
+        compact(blocks, NS_PER_HOUR, tmp_path / "out", ulids())
     assert left(tmp_path) == []
 
 

@@ -11,7 +11,8 @@ import pytest
 from ingest.profiles.stacks.columns import SampleType
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample
@@ -31,7 +32,7 @@ def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
         found = tuple(Sample(stack, (1 + number,)) for stack in stacks)
         groups.append(Group(found, number, number, labels, (SampleType("cpu", "nanoseconds"),)))
     sources = [block_of(groups[at::2], tmp_path, f"01J{at}") for at in range(2)]
-    [meta] = compact(sources, HOUR_NS, tmp_path, ulids())
+    [meta] = compact(sources, NS_PER_HOUR, tmp_path, ulids())
     return Block.open(tmp_path / meta.ulid)
 
 

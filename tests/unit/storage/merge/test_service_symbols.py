@@ -11,7 +11,8 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.storage.block import symbol_groups, writer
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.damaged_pages import damage_pages
 from tests.support.storage.merging import block_of, ulids
@@ -38,7 +39,7 @@ def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
         for labels in [(("__name__", "cpu"), ("service_name", service))]
         for number in range(STACKS)
     ]
-    [meta] = compact([block_of(groups, tmp_path, "01J0")], HOUR_NS, tmp_path, ulids())
+    [meta] = compact([block_of(groups, tmp_path, "01J0")], NS_PER_HOUR, tmp_path, ulids())
     return Block.open(tmp_path / meta.ulid)
 
 

@@ -14,7 +14,8 @@ from ingest.storage.block import stack_totals, symbol_groups
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
-from ingest.storage.merge.compact import HOUR_NS, compact
+from ingest.storage.merge.compact import compact
+from ingest.time_units import NS_PER_HOUR
 from ingest.verification.check_block import check_block
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.damaged_pages import damage_pages
@@ -41,7 +42,7 @@ def block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Block:
         )
         for number in range(PROFILES)
     ]
-    [meta] = compact([block_of(groups, tmp_path, "01J0")], HOUR_NS, tmp_path, ulids())
+    [meta] = compact([block_of(groups, tmp_path, "01J0")], NS_PER_HOUR, tmp_path, ulids())
     return Block.open(tmp_path / meta.ulid)
 
 
@@ -111,7 +112,7 @@ def test_a_service_without_totals_is_read_beside_one_that_has_them(
         for at, (service, stacks) in enumerate({"a": 50, "b": 2, "c": 50}.items())
         for number in range(50)
     ]
-    [meta] = compact([block_of(groups, tmp_path, "01J0")], HOUR_NS, tmp_path, ulids())
+    [meta] = compact([block_of(groups, tmp_path, "01J0")], NS_PER_HOUR, tmp_path, ulids())
     merged = Block.open(tmp_path / meta.ulid)
     assert by_names(read_stacks(merged)) == by_names(read_stacks(Block.open(tmp_path / "01J0")))
     check_block(merged)
@@ -119,6 +120,6 @@ def test_a_service_without_totals_is_read_beside_one_that_has_them(
 
 def test_a_block_with_few_samples_a_stack_has_no_totals(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     groups = [Group((Sample(plain("main", f"f{number}"), (1, 1)),), number, number) for number in range(50)]
-    [meta] = compact([block_of(groups, tmp_path, "01J0")], HOUR_NS, tmp_path, ulids())
+    [meta] = compact([block_of(groups, tmp_path, "01J0")], NS_PER_HOUR, tmp_path, ulids())
     names = pq.ParquetFile(tmp_path / meta.ulid / "stacks.parquet").schema_arrow.names
     assert names == ["stack_id", "parent_id", "location_id"]

@@ -12,18 +12,18 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge import samples as merge
-from ingest.storage.merge.compact import HOUR_NS
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics import block as blocks
 from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.samples import merged
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_HOUR
 from tests.support.storage.merging import ulids
 from tests.support.writing.remote_write import Spelled, named, spelled
 
 #: Never regenerated: buckets outlive the version that wrote their blocks.
 GOLDEN = Path(__file__).parent / "golden"
-HOUR_MS = HOUR_NS // 10**6
+HOUR_MS = NS_PER_HOUR // 10**6
 EVER = (-(2**62), 2**62)
 
 
@@ -50,11 +50,11 @@ def test_whatever_the_sources_hold_is_there_once(tmp_path: Path, monkeypatch: py
             samples[name] = [(time, float(time)) for time in times]
             expected[name] = sorted({*expected.get(name, []), *samples[name]})
         sources.append(block_of(samples, number, tmp_path))
-    metas = compact_metrics(sources, HOUR_NS, tmp_path / "merged", ulids(100))
+    metas = compact_metrics(sources, NS_PER_HOUR, tmp_path / "merged", ulids(100))
     made = [Block.open(tmp_path / "merged" / meta.ulid) for meta in metas]
     assert {key: sorted(points) for key, points in content(*made).items()} == expected
-    assert sorted(meta.min_time_ns // HOUR_NS for meta in metas) == [0, 1, 2]
-    assert all(meta.min_time_ns // HOUR_NS == meta.max_time_ns // HOUR_NS for meta in metas)
+    assert sorted(meta.min_time_ns // NS_PER_HOUR for meta in metas) == [0, 1, 2]
+    assert all(meta.min_time_ns // NS_PER_HOUR == meta.max_time_ns // NS_PER_HOUR for meta in metas)
     assert sum(meta.stats.samples for meta in metas) == sum(map(len, expected.values()))
     assert {(meta.level, meta.owner, meta.created_at_ns, len(meta.sources)) for meta in metas} == {
         (2, "(compacted)", 0, 7)
@@ -72,7 +72,7 @@ def test_a_block_of_format_1_is_read_and_merged_into_one_in_which_each_job_lies_
     earlier = Block.open(GOLDEN / "format-1" / "01J0000000000000000000001A")
     assert content(earlier) == expected
     new = {"up;instance=i0;job=j0": [(3, 0.0), (4, 0.5)], "up;instance=i7;job=j0": [(1, 7.0)]}
-    [meta] = compact_metrics([earlier, block_of(new, 1, tmp_path)], HOUR_NS, tmp_path / "merged", ulids(100))
+    [meta] = compact_metrics([earlier, block_of(new, 1, tmp_path)], NS_PER_HOUR, tmp_path / "merged", ulids(100))
     found = content(Block.open(tmp_path / "merged" / meta.ulid))
     assert found == {**expected, **new, "up;instance=i0;job=j0": [(1, 0.0), (2, 0.0), (3, 0.0), (4, 0.5)]}
     assert [name.partition("job=")[2] for name in found] == ["j1", "", *["j0"] * 3, *["j1"] * 2, *["j2"] * 2]
@@ -83,7 +83,7 @@ def test_series_of_different_retention_rules_lie_apart_and_deleted_samples_are_l
     deleted = Deletion(matchers_to_json([Matcher("__name__", "=", "up"), Matcher("pod", "=", "a")]), 0, 5 * 10**6)
     metas = compact_metrics(
         [source],
-        HOUR_NS,
+        NS_PER_HOUR,
         tmp_path / "merged",
         ulids(100),
         rule_for=lambda labels: "go" if dict(labels)["__name__"].startswith("go") else "",

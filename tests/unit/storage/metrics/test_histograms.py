@@ -19,7 +19,6 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge import samples as merge
-from ingest.storage.merge.compact import HOUR_NS
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics import block as blocks
 from ingest.storage.metrics.block import HISTOGRAMS, SampleBlock, write_samples
@@ -28,6 +27,7 @@ from ingest.storage.metrics.order import place_of
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import Samples
 from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_HOUR
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
 from tests.support.writing.native_histograms import SpelledHistograms, named_histograms, spelled_kinds
@@ -35,7 +35,7 @@ from tests.support.writing.remote_write import named
 
 #: Never regenerated: buckets outlive the version that wrote their blocks.
 GOLDEN = Path(__file__).parent / "golden" / "histograms-1" / f"01K{1:023d}"
-HOUR_MS = HOUR_NS // 10**6
+HOUR_MS = NS_PER_HOUR // 10**6
 EVER = (-(2**62), 2**62)
 WIDE = Histogram.parse("{{schema:3 count:9 sum:-2.5 z_bucket:2 z_bucket_w:0.001 buckets:[5 0 1] n_buckets:[1]}}")
 CUSTOM = Histogram.parse("{{schema:-53 count:2 sum:1 custom_values:[1 2] buckets:[0 2] counter_reset_hint:gauge}}")
@@ -133,10 +133,10 @@ def test_merged_blocks_have_each_once_in_order_and_nothing_deleted(
         sources.append(block_of(number, tmp_path, floats, *[named_histograms(native)] * (number > 0)))
     expected = content(*sources)
     gone = next(name for name in expected if name.startswith("m"))
-    deletion = Deletion(matchers_to_json([Matcher("__name__", "=", gone)]), 0, 2 * HOUR_NS)
+    deletion = Deletion(matchers_to_json([Matcher("__name__", "=", gone)]), 0, 2 * NS_PER_HOUR)
     metas = compact_metrics(
         sources,
-        HOUR_NS,
+        NS_PER_HOUR,
         tmp_path / "merged",
         ulids(100),
         rule_for=lambda labels: "rule" if labels[0][1] == "up" or labels[0][1].endswith("1") else "",

@@ -16,7 +16,7 @@ from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.rollups import flamegraphs
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
-from ingest.storage.rollups.schema import DAY_NS, HOUR_NS
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import read_names
 from tests.unit.storage.rollups.test_functions import CPU_TYPE, KEPT, day_block
 
@@ -27,7 +27,7 @@ Sums = dict[tuple[str, ...], int]
 @pytest.fixture(autouse=True)
 def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "ROW_GROUP_SAMPLES", 7)
-    monkeypatch.setattr(flamegraphs, "ROW_GROUP_NODES", {DAY_NS: 30, HOUR_NS: 30})
+    monkeypatch.setattr(flamegraphs, "ROW_GROUP_NODES", {NS_PER_DAY: 30, NS_PER_HOUR: 30})
 
 
 def written(block: Block, folder: Path) -> FlameGraphFile:
@@ -49,7 +49,7 @@ def of_rows(block: Block, cell: RollupCell) -> tuple[Sums, int]:
 
 
 @pytest.mark.parametrize("most_entries", [1 << 20, 20], ids=["whole", "in pieces"])
-@pytest.mark.parametrize("step_ns", [HOUR_NS, DAY_NS])
+@pytest.mark.parametrize("step_ns", [NS_PER_HOUR, NS_PER_DAY])
 def test_each_tree_is_the_sum_of_its_rows(
     day: Block, step_ns: int, most_entries: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -67,8 +67,8 @@ def test_each_tree_is_the_sum_of_its_rows(
 
 def test_the_block_of_an_hour_has_it_once(tmp_path: Path) -> None:
     file = written(day_block(range(8), tmp_path), tmp_path)
-    assert sum(cell.profiles for cell in file.cells(HOUR_NS, CPU_TYPE, None)) == 8
-    assert list(file.cells(DAY_NS, CPU_TYPE, None)) == []
+    assert sum(cell.profiles for cell in file.cells(NS_PER_HOUR, CPU_TYPE, None)) == 8
+    assert list(file.cells(NS_PER_DAY, CPU_TYPE, None)) == []
 
 
 def test_small_frames_become_others_and_the_sum_stays(
@@ -76,7 +76,7 @@ def test_small_frames_become_others_and_the_sum_stays(
 ) -> None:
     monkeypatch.setattr(flamegraphs, "BLOCK_NODES", 3)
     file = written(day, tmp_path)
-    cells = list(file.cells(DAY_NS, CPU_TYPE, SERVICE))
+    cells = list(file.cells(NS_PER_DAY, CPU_TYPE, SERVICE))
     kept = of_file(file, cells)
     whole = Counter[tuple[str, ...]]()
     for cell in cells:

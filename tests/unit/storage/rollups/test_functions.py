@@ -18,11 +18,12 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.files.object_file import ObjectFile
-from ingest.storage.merge.compact import DAY_NS, HOUR_NS, compact
+from ingest.storage.merge.compact import compact
 from ingest.storage.rollups import functions
 from ingest.storage.rollups.occurrences import FunctionSearch, read_occurrences
 from ingest.storage.rollups.reader import RollupQuery, read_function
 from ingest.storage.rollups.schema import GAUGES, SCHEMA
+from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
@@ -54,7 +55,7 @@ def group(number: int) -> Group:
         ("__name__", "cpu"), ("pod", str(number % 4)), ("service_name", f"service-{number % 2}"),
         ("version", str(number % 5 // 2)),
     )  # fmt: skip
-    return Group(tuple(found), number, number * HOUR_NS // 8 + 3, labels)
+    return Group(tuple(found), number, number * NS_PER_HOUR // 8 + 3, labels)
 
 
 def counted(groups: Iterable[Group]) -> Sums:
@@ -65,7 +66,7 @@ def counted(groups: Iterable[Group]) -> Sums:
         kept = tuple(pair for pair in one.labels if pair[0] in KEPT)
         for at, sample_type in enumerate(CPU):
             profile_type = f"cpu:{sample_type.name}:{sample_type.unit}:cpu:nanoseconds"
-            key = (labels["service_name"], profile_type, kept, one.time_ns // HOUR_NS * HOUR_NS)
+            key = (labels["service_name"], profile_type, kept, one.time_ns // NS_PER_HOUR * NS_PER_HOUR)
             present: set[str | None] = set()
             for sample in one.samples:
                 names = [name for place in sample.stack for name, _, _ in reversed(place.functions)]
@@ -92,7 +93,7 @@ def read(path: Path) -> tuple[Sums, int]:
 
 def day_block(numbers: Iterable[int], folder: Path) -> Block:
     new_ulid = ulids()
-    [meta] = compact([block_of(map(group, numbers), folder, new_ulid())], DAY_NS, folder, new_ulid)
+    [meta] = compact([block_of(map(group, numbers), folder, new_ulid())], NS_PER_DAY, folder, new_ulid)
     return Block.open(folder / meta.ulid)
 
 
@@ -135,14 +136,14 @@ def test_bounds_of_row_groups_tell_where_a_function_is(written: Path) -> None:
 
 
 def test_the_rows_of_one_function_and_the_whole_are_read(written: Path) -> None:
-    wanted = RollupQuery("leaf", CPU_TYPE, "service-1", 2 * HOUR_NS + 1, 4 * HOUR_NS)
+    wanted = RollupQuery("leaf", CPU_TYPE, "service-1", 2 * NS_PER_HOUR + 1, 4 * NS_PER_HOUR)
     found = {
         (one.service, CPU_TYPE, one.labels, one.time_ns, None if one.is_whole else "leaf"): (
             one.self_value, one.total_value, one.profiles,
         )
         for one in read_function(written, wanted)
     }  # fmt: skip
-    hours = (2 * HOUR_NS, 3 * HOUR_NS)
+    hours = (2 * NS_PER_HOUR, 3 * NS_PER_HOUR)
     every = counted(map(group, range(96))).items()
     assert found == {
         key: value for key, value in every
@@ -153,10 +154,12 @@ def test_the_rows_of_one_function_and_the_whole_are_read(written: Path) -> None:
 @pytest.mark.parametrize("name", ["f", "leaf", "le", "f1", "", "zz"])
 @pytest.mark.parametrize("is_prefix", [False, True])
 def test_occurrences_are_those_in_the_rows(written: Path, name: str, is_prefix: bool) -> None:
-    table = read_occurrences(written, FunctionSearch(name, is_prefix, 2 * HOUR_NS, 9 * HOUR_NS), ["version", "region"])
+    table = read_occurrences(
+        written, FunctionSearch(name, is_prefix, 2 * NS_PER_HOUR, 9 * NS_PER_HOUR), ["version", "region"]
+    )
     expected: dict[tuple[str, str, str, str], list[tuple[int, int]]] = defaultdict(list)
     for (service, profile_type, labels, hour, function), (_, _, profiles) in counted(map(group, range(96))).items():
-        if function and (function == name or (is_prefix and function.startswith(name))) and 2 <= hour / HOUR_NS < 9:
+        if function and (function == name or (is_prefix and function.startswith(name))) and 2 <= hour / NS_PER_HOUR < 9:
             expected[function, service, profile_type, dict(labels)["version"]].append((hour, profiles))
     found = {
         (row["function"], row["service_name"], row["profile_type"], row["label version"]): (
@@ -189,7 +192,7 @@ def test_a_reader_of_one_function_fetches_little_of_a_large_file(tmp_path: Path)
     pq.write_table(table, tmp_path / "functions", row_group_size=10_000)
     bucket = CountingBucket()
     size_bytes = bucket.put("functions", tmp_path / "functions")
-    wanted = RollupQuery("f123456", CPU_TYPE, None, 0, HOUR_NS)
+    wanted = RollupQuery("f123456", CPU_TYPE, None, 0, NS_PER_HOUR)
     found = list(read_function(ObjectFile(bucket, "functions", size_bytes), wanted))
     assert [(one.is_whole, one.total_value) for one in found] == [(True, random[0]), (False, random[123_456])]
     assert bucket.fetched_bytes < size_bytes / 5
