@@ -1,0 +1,1 @@
+"""Access control without a framework: API tokens, roles, scopes, and the limit on failed sign-ins."""

@@ -1,0 +1,1 @@
+"""Backup and restore of the bucket, the SQL database and the settings."""

@@ -1,0 +1,1 @@
+"""Uploaded debug information, and symbolization of native code with it."""

@@ -1,0 +1,1 @@
+"""The write path before the ingesters: validation, rate and series limits, placement, batching and quorum acks."""

@@ -1,0 +1,1 @@
+"""Import of Prometheus TSDB blocks and OpenMetrics files directly into the bucket."""

@@ -1,0 +1,1 @@
+"""The push inbox: the outcome of each tenant's recent pushes, and known problems of the agents that sent them."""

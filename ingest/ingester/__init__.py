@@ -1,0 +1,1 @@
+"""The ingester: write-ahead log, heads, local blocks, upload, replay and shutdown."""

@@ -1,0 +1,1 @@
+"""Support for numba kernels: decorators, the content-addressed compilation cache, and warm-up."""

@@ -1,0 +1,1 @@
+"""What the ``manage.py`` commands share: option types, prompts and progress output."""

@@ -1,0 +1,1 @@
+"""Wire formats of metrics: Prometheus remote write and read, TSDB chunks, and native histograms as columns."""

@@ -1,0 +1,1 @@
+"""Weekly reports and comparison reports as documents, independent of the output format."""

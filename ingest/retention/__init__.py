@@ -1,0 +1,1 @@
+"""Deletion of blocks that are older than their tenant's retention period."""

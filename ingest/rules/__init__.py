@@ -1,0 +1,1 @@
+"""Recording and alerting rules: parsing, evaluation, alert states, templates and notifications."""

@@ -1,0 +1,1 @@
+"""``phlareweb.open`` and ``phlare sql``: stored blocks as DuckDB views, without a server."""

@@ -1,0 +1,1 @@
+"""``manage.py up``: the supervisor that runs all processes on one machine."""

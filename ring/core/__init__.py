@@ -1,0 +1,1 @@
+"""Pure ring logic: tokens, replica sets, quorums, zones, shuffle sharding and the lifecycle state machine."""

@@ -1,0 +1,1 @@
+"""Authentication and tenant resolution of requests, for every transport."""

@@ -1,0 +1,3 @@
+"""Pyroscope's Connect services, which agents, Grafana and profilecli call: push, query, debug information and
+settings.
+"""

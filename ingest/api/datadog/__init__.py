@@ -1,0 +1,1 @@
+"""The intake endpoint of Datadog's profilers."""

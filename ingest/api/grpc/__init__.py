@@ -1,0 +1,1 @@
+"""gRPC and gRPC-Web transports for the methods in :mod:`ingest.api.services`."""

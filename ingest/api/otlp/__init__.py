@@ -1,0 +1,1 @@
+"""OTLP endpoints for profiles and metrics, over HTTP and gRPC."""

@@ -1,0 +1,1 @@
+"""The Prometheus and Mimir APIs: PromQL, remote write and read, cardinality, rules and Alertmanager."""

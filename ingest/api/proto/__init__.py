@@ -1,0 +1,1 @@
+"""Protocol Buffers definitions and the modules generated from them."""

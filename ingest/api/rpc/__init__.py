@@ -1,0 +1,1 @@
+"""What Connect, gRPC and gRPC-Web share: method dispatch, codecs and errors."""

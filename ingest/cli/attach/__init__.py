@@ -1,0 +1,1 @@
+"""``phlare attach``: profiles a running Python process from outside."""

@@ -1,0 +1,1 @@
+"""The programs from which the demo's profiles were recorded."""

@@ -1,0 +1,1 @@
+"""Conversion of OpenTelemetry metrics to Prometheus series."""

@@ -1,0 +1,1 @@
+"""Truncation and layout of flame graphs, and of the difference between two."""

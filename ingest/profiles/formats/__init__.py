@@ -1,0 +1,1 @@
+"""Format detection and conversion of other profilers' output to pprof."""

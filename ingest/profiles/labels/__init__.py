@@ -1,0 +1,1 @@
+"""Series labels, profile types, selectors and relabelling."""

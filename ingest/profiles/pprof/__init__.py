@@ -1,0 +1,1 @@
+"""pprof as columns: decoding, validation, normalisation and encoding."""

@@ -1,0 +1,1 @@
+"""Descriptions, bounds and consistency rules of the per-tenant limits."""

@@ -1,0 +1,1 @@
+"""Immutable Parquet blocks of profiles: writer, reader, metadata and upload."""

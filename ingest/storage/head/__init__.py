@@ -1,0 +1,1 @@
+"""The head: a tenant's recent profiles in memory."""

@@ -1,0 +1,1 @@
+"""Merging blocks into larger ones that contain each profile or sample once."""

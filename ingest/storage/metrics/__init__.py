@@ -1,0 +1,1 @@
+"""Heads, blocks and WAL records of metric samples."""

@@ -1,0 +1,1 @@
+"""Roll-ups: small per-block summaries by function, flame graph and library, which outlive their blocks."""

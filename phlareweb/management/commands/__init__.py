@@ -1,0 +1,1 @@
+"""``manage.py`` commands that build and run the server."""

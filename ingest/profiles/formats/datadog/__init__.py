@@ -1,0 +1,1 @@
+"""Conversion of uploads from Datadog's profilers."""

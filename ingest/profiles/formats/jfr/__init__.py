@@ -1,0 +1,1 @@
+"""Parser of Java Flight Recorder files, and their conversion to pprof."""

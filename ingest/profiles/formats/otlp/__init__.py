@@ -1,0 +1,1 @@
+"""Conversion of OpenTelemetry profiles to pprof."""

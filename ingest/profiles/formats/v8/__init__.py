@@ -1,0 +1,1 @@
+"""Conversion of V8 CPU and heap profiles (Chrome, Node, Deno, Bun)."""
