@@ -31,6 +31,10 @@ def sources() -> list[Path]:
     return [path for package in PACKAGES for path in sorted((ROOT / package).rglob("*.py")) if is_ours(path)]
 
 
+def packages() -> list[Path]:
+    return [path for path in sources() if path.name == "__init__.py"]
+
+
 class Function(NamedTuple):
     place: str
     imports: frozenset[str]
@@ -73,8 +77,12 @@ def test_packages_re_export_nothing():
     """Imports in an ``__init__.py`` are how cycles begin. What notebooks use is loaded when it is, programs that are
     profiled have one name to import, and Django looks for tables in one module.
     """
-    found = [path for path in sources() if path.name == "__init__.py" and path.read_text(encoding="utf-8").strip()]
+    found = [path for path in packages() if len(ast.parse(path.read_bytes()).body) > 1]
     assert set(found) == {ROOT / f"{name}/__init__.py" for name in ("phlareweb", "phlareweb/agent", "ingest/models")}
+
+
+def test_every_package_says_what_it_holds():
+    assert [path for path in packages() if not ast.get_docstring(ast.parse(path.read_bytes()))] == []
 
 
 def test_nothing_is_left_for_later():

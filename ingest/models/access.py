@@ -61,7 +61,9 @@ class ApiToken(models.Model):
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
             raise ValidationError(
                 {
-                    "expires_at": f"{format_timestamp(self.expires_at)} UTC is in the past. Write a later time, or now+90d."
+                    "expires_at": (
+                        f"{format_timestamp(self.expires_at)} UTC is in the past. Write a later time, or now+90d."
+                    )
                 }
             )
         if not (self.can_push or self.can_query or self.can_admin):

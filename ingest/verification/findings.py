@@ -20,11 +20,17 @@ class BlockProblemKind(StrEnum):
 
 ADVICE: Mapping[BlockProblemKind, str] = {
     BlockProblemKind.LOST: "Put its folder back from a backup. Without one, run `catalogue set-aside` to forget it.",
-    BlockProblemKind.DAMAGED: "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries.",
+    BlockProblemKind.DAMAGED: (
+        "Put its folder back from a backup. Without one, `catalogue set-aside` leaves it out of queries."
+    ),
     BlockProblemKind.DIFFERENT: "Run `catalogue rebuild`: the bucket is right.",
     BlockProblemKind.UNLISTED: "No query sees it yet. A worker adds it within an hour, `catalogue rebuild` at once.",
-    BlockProblemKind.UNFINISHED: "Delete its folder if the ingester that began the upload is gone; else it goes on by itself.",
-    BlockProblemKind.OVERDUE: "See that beat and a general worker run, and look for `retention_left_something` in their logs.",
+    BlockProblemKind.UNFINISHED: (
+        "Delete its folder if the ingester that began the upload is gone; else it goes on by itself."
+    ),
+    BlockProblemKind.OVERDUE: (
+        "See that beat and a general worker run, and look for `retention_left_something` in their logs."
+    ),
 }
 
 

@@ -74,7 +74,8 @@ def day_of(services: int, start_ns: int) -> Head:
         groups = tuple(
             ProfileGroup(
                 (("__name__", "process_cpu"), ("service_name", f"service-{service}")),
-                random.bytes(16), time_ns, NS_PER_HOUR, 1, (kind,), kind, nodes[service], usual[service].astype(np.int64),
+                random.bytes(16), time_ns, NS_PER_HOUR, 1, (kind,), kind, nodes[service],
+                usual[service].astype(np.int64),
                 np.zeros(0, np.uint64),
             )
             for service in range(services)

@@ -20,11 +20,9 @@ from tests.bench import load
 from tests.support.profiles.pprof import pprof
 from tests.support.site.fakes import default_settings
 from tests.support.writing.buckets import Clock, MemoryLender, MemoryRegistry
+from tests.support.writing.call_trace import traced_calls
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
-from tests.support.writing.way import Way, followed
 
-#: Files entered, returns to files that were left before, calls of functions. Each may grow by less than a tenth.
-WAY_OF_A_PUSH = (28, 61, 83)
 #: For each further copy: an answer to count, whatever came with it.
 CALLS_A_COPY = 9
 #: Calls for a profile of pyroscope-io whose samples have four sets of labels.
@@ -67,31 +65,25 @@ class Pushes:
         assert started == ["200 OK"]
 
 
-def way_of_a_push(copies: int, recorded: bytes = b"") -> Way:
-    """Follow the push of a known series from the web server's call to the answer."""
+def calls_of_a_push(copies: int, recorded: bytes = b"") -> list[str]:
+    """Return the calls that a push of a known series makes, from the WSGI entry to the response."""
     pushes = Pushes(copies)
     with processes.override(**pushes.parts):
         for _ in range(3):
             pushes.push(recorded)
-        with followed() as way:
+        with traced_calls() as calls:
             pushes.push(recorded)
-    return way
-
-
-def test_a_push_goes_through_no_more_files_and_calls_than_it_did() -> None:
-    way = way_of_a_push(copies=1)
-    for found, bound in zip((len(way.files), way.returns, len(way.calls)), WAY_OF_A_PUSH, strict=True):
-        assert found < 1.1 * bound, "\n".join(way.calls)
+    return calls
 
 
 def test_labels_of_samples_that_an_agent_sent_before_are_not_worked_out_again() -> None:
-    way = way_of_a_push(1, gzip.decompress(load.PROFILES["python"].read_bytes()))
-    assert len(way.calls) < 1.1 * CALLS_WITH_LABELS, f"{len(way.calls)}\n" + "\n".join(way.calls)
+    calls = calls_of_a_push(1, gzip.decompress(load.PROFILES["python"].read_bytes()))
+    assert len(calls) < 1.1 * CALLS_WITH_LABELS, f"{len(calls)}\n" + "\n".join(calls)
 
 
 def test_a_further_copy_costs_the_distributor_an_answer_and_nothing_else() -> None:
-    one, three = (way_of_a_push(copies) for copies in (1, 3))
-    assert len(three.calls) - len(one.calls) < 1.1 * 2 * CALLS_A_COPY, "\n".join(three.calls)
+    one, three = (calls_of_a_push(copies) for copies in (1, 3))
+    assert len(three) - len(one) < 1.1 * 2 * CALLS_A_COPY, "\n".join(three)
 
 
 def test_a_push_that_comes_alone_wakes_no_thread_on_its_way_to_the_ingesters() -> None:

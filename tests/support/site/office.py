@@ -24,7 +24,8 @@ AS_YOU_WISH = ActionResult(ActionOutcome.DONE, "As you wish.", {"state": "set", 
 _TOLD = {
     "state": {IngesterCommand.GET_PREPARED, IngesterCommand.PREPARE_SHUTDOWN, IngesterCommand.CANCEL_SHUTDOWN},
     "unregister": {
-        IngesterCommand.GET_UNREGISTER, IngesterCommand.UNREGISTER, IngesterCommand.KEEP_REGISTERED, IngesterCommand.UNREGISTER_AS_CONFIGURED,
+        IngesterCommand.GET_UNREGISTER, IngesterCommand.UNREGISTER, IngesterCommand.KEEP_REGISTERED,
+        IngesterCommand.UNREGISTER_AS_CONFIGURED,
     },
 }  # fmt: skip
 

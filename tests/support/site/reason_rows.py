@@ -360,7 +360,8 @@ ROWS = (
     ),
     Row(
         Reason.NO_ANSWER, "deadline_exceeded", 4, {"rest": 504}, 0, "",
-        ordered("alive/shutdown", ActionResult(ActionOutcome.NO_ANSWER, "Nothing came.")), "an ingester that does not answer",
+        ordered("alive/shutdown", ActionResult(ActionOutcome.NO_ANSWER, "Nothing came.")),
+        "an ingester that does not answer",
     ),
     Row(
         Reason.NOT_FINISHED, "unavailable", 14, {"rest": 503}, 0, "",

@@ -92,7 +92,8 @@ FAULTS = {
         ["Pushes fail if Redis x is lost: it has the queues of a, b. Give each zone"],
     ),
     "two ingesters without zones on one Redis": (
-        facts(on("x", "y", "z", "x", zones=False)), HealthState.DEGRADED, ALL, ALL, ["x is lost: it has the queues of i0, i3"]
+        facts(on("x", "y", "z", "x", zones=False)), HealthState.DEGRADED, ALL, ALL,
+        ["x is lost: it has the queues of i0, i3"]
     ),
     "one copy survives no loss anyway": (facts(on("x", "x", "y", copies=1)), HealthState.OK, ALL, ALL, []),
     "the Redis of one zone is away": (
@@ -128,9 +129,12 @@ FAULTS = {
     "no worker": (facts(away={Service.WORKER: 5}), HealthState.DEGRADED, ALL, SOME, ["No worker"]),
     "no beat": (facts(away={Service.BEAT: 5}), HealthState.DEGRADED, ALL, ALL, ["periodic work", "beat"]),
     "two are too slow": (
-        facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL, ["i0, i2 are too slow"]
+        facts(words=dict.fromkeys(("i0", "i2"), IngesterReport(is_behind=True))), HealthState.DOWN, NONE, ALL,
+        ["i0, i2 are too slow"]
     ),
-    "nobody joined": (facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"]),
+    "nobody joined": (
+        facts(snapshot([])), HealthState.DOWN, NONE, NONE, ["No ingester has joined", "docs/deployment.md"],
+    ),
     "one of three joined": (
         facts(snapshot(spaced("A"))), HealthState.DOWN, NONE, ALL, ["has 1 instance: 2 copies are needed"]
     ),
@@ -138,12 +142,17 @@ FAULTS = {
     "nobody joined yet": (facts(snapshot([]), is_young=True), HealthState.STARTING, NONE, NONE, ["No ingester"]),
     "all start after a crash": (facts(three("SSS"), is_young=True), HealthState.STARTING, NONE, NONE, ["no heartbeat"]),
     "two replay their logs": (
-        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))), HealthState.STARTING, NONE, SOME,
+        facts(three("SSA"), words=dict.fromkeys(("i0", "i1"), IngesterReport(is_starting=True))), HealthState.STARTING,
+        NONE, SOME,
         ["i0, i1 are starting and replay"],
     ),
     "two are joining": (facts(three("JPA")), HealthState.STARTING, NONE, ALL, ["i0, i1 are joining"]),
-    "read-only is no start": (facts(three(read_only=(0, 1)), is_young=True), HealthState.DOWN, NONE, ALL, ["read-only"]),
-    "kernels are loaded": (facts(unprepared=("Loading.",), is_young=True), HealthState.STARTING, NONE, NONE, ["Loading."]),
+    "read-only is no start": (
+        facts(three(read_only=(0, 1)), is_young=True), HealthState.DOWN, NONE, ALL, ["read-only"],
+    ),
+    "kernels are loaded": (
+        facts(unprepared=("Loading.",), is_young=True), HealthState.STARTING, NONE, NONE, ["Loading."],
+    ),
 }  # fmt: skip
 
 
