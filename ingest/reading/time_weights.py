@@ -43,16 +43,16 @@ class TimedRows:
     rows: Rows
     start_ns: I64
     end_ns: I64  #: exclusive
-    density: NDArray[np.float64]  #: weight per nanosecond: 1 for a gauge, 1 / duration for a sum
+    unit_ns: I64  #: the time that has a weight of 1: a nanosecond for a gauge, the duration for a sum
 
     @property
     def weights(self) -> NDArray[np.float64]:
         """Weight of each row in the whole range."""
-        return (self.end_ns - self.start_ns) * self.density
+        return (self.end_ns - self.start_ns) / self.unit_ns
 
     def take(self, index: I64) -> TimedRows:
         """Return the rows at these positions, which ascend."""
-        return TimedRows(self.rows.take(index), self.start_ns[index], self.end_ns[index], self.density[index])
+        return TimedRows(self.rows.take(index), self.start_ns[index], self.end_ns[index], self.unit_ns[index])
 
 
 def timed_rows(
@@ -70,13 +70,13 @@ def timed_rows(
         np.concatenate((duration_ns, np.zeros(len(neighbour_ns), np.int64))),
         weighting.now_ns,
     )[: len(rows)]
-    start_ns, density = rows.time_ns, np.ones(len(rows))
+    start_ns, unit_ns = rows.time_ns, np.ones(len(rows), np.int64)
     if not weighting.is_gauge:
         # A step includes its last millisecond, but a profile that begins then has done nothing yet.
         delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
-        start_ns, end_ns, density = start_ns + delay_ns, end_ns + delay_ns, 1 / np.maximum(duration_ns, 1)
+        start_ns, end_ns, unit_ns = start_ns + delay_ns, end_ns + delay_ns, np.maximum(duration_ns, 1)
     start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)
-    return TimedRows(rows, start_ns, end_ns, density).take(np.flatnonzero(start_ns < end_ns))
+    return TimedRows(rows, start_ns, end_ns, unit_ns).take(np.flatnonzero(start_ns < end_ns))
 
 
 def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
@@ -113,7 +113,7 @@ class IntegralTimeline:
             row += batch.start
             since_ns = (step - first[row]) * request.step_ns - lead_ns[row]
             overlap_ns = np.minimum(since_ns + request.step_ns, length_ns[row]) - np.maximum(since_ns, 0)
-            more = group[row], step, total[row] * timed.density[row] * overlap_ns
+            more = group[row], step, total[row] * (overlap_ns / timed.unit_ns[row])
             self._integrals = _summed(*map(np.concatenate, zip(self._integrals, more, strict=True)))
         covered = group, timed.start_ns, timed.end_ns
         self._covered = union_by_key(*map(np.concatenate, zip(self._covered, covered, strict=True)))
