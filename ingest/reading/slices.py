@@ -78,7 +78,8 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
         costs=_all(reply.costs for reply in replies),
         weights=_all(reply.weights for reply in replies),
         in_band=all(reply.in_band for reply in replies),
-        is_filtered=all(reply.is_filtered for reply in replies if reply.rows),
+        is_filtered=any(reply.is_filtered for reply in replies)
+        and all(reply.is_filtered for reply in replies if reply.rows),
     )
 
 
