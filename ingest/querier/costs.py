@@ -1,4 +1,4 @@
-"""What libraries and functions cost in all services together, and the services and callers behind one of them."""
+"""CPU cost of libraries and functions across all services, with a breakdown by service and caller."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Order = Literal["self", "total"]
 
 #: A twelfth of a year.
 HOURS_OF_MONTH: Final = 730
-#: Averages are over no less, unless the range is shorter: the first profile holds time from before its moment.
+#: Minimum averaging period, unless the range is shorter, because the first profile covers time before its timestamp.
 _LEAST_MS: Final = 3_600_000
 _USUAL_CPU_TYPE: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 _compute: Any = pc
@@ -31,30 +31,30 @@ _compute: Any = pc
 
 @dataclass(frozen=True, slots=True)
 class CostQuery:
-    """A question about the profiles of CPU time in a selection, which has no profile type."""
+    """A query over all CPU profiles in a selection. The selection has no profile type."""
 
     selection: Selection
     choice: CostFilter
     order: Order
-    limit: int  #: rows of each list
+    limit: int  #: maximum rows per list
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """A row of a list, in cores on average. Of a caller, both numbers are those of what it calls."""
+    """One row of a cost list, in average cores. In a caller's row, both numbers are the cost of the callee."""
 
     library: str
-    function: str  #: of a service: the function with the most self time there
+    function: str  #: in a service's row: its function with the most self time
     self_cores: float
     total_cores: float
-    services: int | None  #: how many have it; None in the list of all functions
-    service: str  #: the one with the most of it; empty in the list of all functions
-    profile_type: str  #: that of the service
+    services: int | None  #: number of services that run it; None in the list of all functions
+    service: str  #: the service in which it costs most; empty in the list of all functions
+    profile_type: str  #: profile type of that service
 
 
 @dataclass(frozen=True, slots=True)
 class CostList:
-    """The largest rows, and how many there are."""
+    """The top rows of a list, and the total number of rows."""
 
     rows: tuple[Cost, ...] = ()
     count: int = 0
@@ -62,12 +62,12 @@ class CostList:
 
 @dataclass(frozen=True, slots=True)
 class CostReport:
-    """The lists of one view."""
+    """The cost lists of one view."""
 
-    from_ms: int  #: averages are from here to the end of the range; later than its start if profiles begin later
-    cores: float  #: of all services
+    from_ms: int  #: start of the averaging period; after the start of the range if the profiles begin later
+    cores: float  #: total of all services
     service_count: int
-    chosen: Cost | None = None  #: the library or function that was asked for, if it ran
+    chosen: Cost | None = None  #: the requested library or function, if it ran
     lists: dict[str, CostList] = field(default_factory=dict)  #: libraries, services, functions or callers
 
 
@@ -75,38 +75,38 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     """Return the costs in a selection. Raises QueryRejectedError and UnavailableError."""
     sel, choice = query.selection, query.choice
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
-    # Types are listed from profiles. Where retention has deleted all of them, roll-ups still have their costs.
+    # Profile types are listed from raw profiles. If retention has deleted all of those, roll-ups still have the costs.
     cpu_types = [one for one in types.value if one.is_cpu_time] or [_USUAL_CPU_TYPE]
     of_type = {one: replace(sel, profile_type=one) for one in cpu_types}
     lists = {one: querier.costs(of_type[one], CostFilter(CostView.LIBRARIES)) for one in of_type}
     tables = {one: added(decode_costs(reply.table) for reply in found.value) for one, found in lists.items()}
     chosen, times_ns, others = _one_type_a_service(tables)
-    answers = list(lists.values())
+    results = list(lists.values())
     if choice.view is CostView.LIBRARIES:
         table = added(_without(table, others[one]) for one, table in tables.items())
     else:
         more = [querier.costs(_leaving_out(of_type[one], others[one]), choice) for one in set(chosen.values())]
         table = added(decode_costs(reply.table) for found in more for reply in found.value)
-        answers += more
-    first_ms = min((reply.first_ns // NS_PER_MS for found in answers for reply in found.value), default=sel.start_ms)
+        results += more
+    first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
     from_ms = max(sel.start_ms, min(first_ms, sel.end_ms - _LEAST_MS))
     lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
     report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
-    sources = together([types.sources, *(one.sources for one in answers)])
+    sources = together([types.sources, *(one.sources for one in results)])
     return QueryResult(report, sources, sum(one.profiles for one in lists.values()))
 
 
 def monthly(cores: float, core_hour_price: float) -> float:
-    """Return the price of so many cores for a month."""
+    """Return the monthly price of ``cores`` CPU cores."""
     return cores * HOURS_OF_MONTH * core_hour_price
 
 
 def _one_type_a_service(
     tables: dict[ProfileType, Costs],
 ) -> tuple[dict[str, ProfileType], list[int], dict[ProfileType, list[str]]]:
-    """Return the type that counts of each service, the CPU time of each, and by type the services that count elsewhere.
+    """Choose one CPU profile type per service: if two profilers cover a service, the one with more CPU time wins.
 
-    Of two profilers that saw the same service, the one that saw more counts.
+    Returns the chosen type by service, the CPU time of each service, and the services to exclude from each type.
     """
     seen = [
         (row["self"], row["service"], one)
@@ -135,14 +135,14 @@ def _leaving_out(sel: Selection, services: Sequence[str]) -> Selection:
 
 @dataclass(frozen=True, slots=True)
 class _Lister:
-    """Makes the lists of a view."""
+    """Builds the cost lists of a view."""
 
     query: CostQuery
     range_ns: int
     types: dict[str, ProfileType]  #: by service
 
     def of(self, table: Costs) -> tuple[Cost | None, dict[str, CostList]]:
-        """Return what was chosen as a whole, and the lists."""
+        """Return the total of the selected library or function, and the lists."""
         choice = self.query.choice
         if choice.view is CostView.LIBRARIES:
             return None, {"libraries": self._list(table, ("library",), self.query.order)}

@@ -1,9 +1,9 @@
-"""Reads one selection from all sources so that each profile counts once.
+"""Reads a selection from all sources and deduplicates the replicas.
 
-The order of the questions carries the guarantee that nothing is missed while blocks move from ingesters to the bucket:
-ingesters are asked first and the catalogue after them, and an ingester only lets go of a block once the catalogue has
-it. Blocks that compaction replaced are in the catalogue's compacted blocks, whatever ingesters still hold of them. What
-is let go between two questions comes back as *gone*, and the reading starts again.
+The order of requests ensures that no data is missed while blocks move from ingesters to the bucket. Ingesters are
+queried before the catalogue, and an ingester drops a block only after the catalogue lists it. Blocks that compaction
+has replaced are read from the compacted blocks, even if ingesters still have them. A part that is dropped between two
+requests is reported as *gone*, and the read starts again.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ from ingest.reading.messages import (
     u64_column,
 )
 
-#: How often a reading starts again because a source failed or a part went away between two questions.
+#: A read is retried when a source fails or a part disappears between two requests.
 MAX_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
 class FanoutResult:
-    """The replies that together hold every row of the selection once, and who is missing from them."""
+    """Replies that together contain each selected row exactly once, and a report of the missing sources."""
 
     replies: tuple[ReadReply, ...]
     sources: SourceReport
@@ -59,11 +59,11 @@ class FanoutResult:
 
 
 class _StalePlanError(Exception):
-    """A source failed or a part went away after the plan was made: the plan has to be made again."""
+    """A source failed or a part disappeared after planning, so the read must be planned again."""
 
 
 class QueryFanout:
-    """Asks sources. Thread-safe: each reading keeps its own state."""
+    """Sends read requests to the ingesters and the bucket. Thread-safe: each read has its own state."""
 
     def __init__(
         self,
@@ -76,9 +76,10 @@ class QueryFanout:
         deletions: DeletionsOf = lambda _tenant, _start_ns, _end_ns: [],
         rollups: RollupQuerier | None = None,
     ) -> None:
-        """``max_blocks`` of the bucket are read for one query at most; one that needs more is refused.
+        """A query that needs more than ``max_blocks`` blocks from the bucket is rejected.
 
-        Without ``minimized`` every ingester is asked at once. ``deletions`` says what of a tenant and range is deleted.
+        Without ``minimized``, all ingesters are queried at once. ``deletions`` returns the deletions for a tenant and
+        time range.
         """
         self._membership = membership
         self._sources = sources
@@ -91,12 +92,12 @@ class QueryFanout:
         self._rotation = itertools.count()
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> QueryFanout:
-        """Return a gatherer with the same sources and another catalogue of blocks."""
+        """Return a fan-out with the same sources and a different block catalogue."""
         sources, seconds = self._sources, self._timeout_seconds
         return QueryFanout(self._membership, sources, catalogue, seconds, self._max_blocks, self._minimized, deletions)
 
     def rows(self, request: ReadRequest, rotation: int, from_rollups: bool = False) -> FanoutResult:
-        """Answer ``request`` (one that counts rows, without parts) over de-duplicated rows, or sums of them."""
+        """Run an aggregating ``request`` over the deduplicated rows or their roll-ups. It must not name any parts."""
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
         for attempt in range(MAX_ATTEMPTS):
@@ -107,56 +108,56 @@ class QueryFanout:
         raise UnavailableError("Data moved while the query was running. Try again.")
 
     def metadata(self, request: ReadRequest) -> FanoutResult:
-        """Answer ``request`` (PROJECT, LABEL_NAMES or LABEL_VALUES) from every source; nothing has to be counted."""
+        """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These need no deduplication."""
         reading = ReadSources(self._membership.read_set(request.tenant))
         request = self._without_deleted(request)
-        replies = self._ask_ingesters(reading, request.shared_by(len(reading.ingesters)))
-        answered = {part_id for reply in replies.values() for part_id in reply.whole}
+        replies = self._query_ingesters(reading, request.shared_by(len(reading.ingesters)))
+        covered = {part_id for reply in replies.values() for part_id in reply.whole}
         blocks = [
             block
             for block in self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)
-            if block.part_id not in answered
+            if block.part_id not in covered
         ]
         if blocks:
             self._check_blocks(len(blocks))
-            replies |= self._ask_bucket(reading, request, blocks)
+            replies |= self._query_bucket(reading, request, blocks)
         return FanoutResult(tuple(replies.values()), reading.report(), 0)
 
     def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
-        """Answer ``request`` (HELD) from the ingesters, and say what the catalogue knows of the bucket."""
+        """Run a HELD request on the ingesters. Also return the catalogue's totals for the bucket."""
         reading = ReadSources(self._membership.read_set(request.tenant))
-        replies = self._ask_ingesters(reading, request)
+        replies = self._query_ingesters(reading, request)
         totals = self._catalogue.totals(request.tenant, request.start_ns, request.end_ns)
         return FanoutResult(tuple(replies.values()), reading.report(), 0), totals
 
     def _without_deleted(self, request: ReadRequest) -> ReadRequest:
-        """Return the request with what its sources are to pass over."""
+        """Add the tenant's deletions to the request, so that sources skip the deleted rows."""
         deleted = self._deletions(request.tenant, *request.scan_range)
         return msgspec.structs.replace(request, deleted=list(deleted))
 
     def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
         reading.forget_damage()
-        # 1. Ask everybody what they hold: a digest per series. Some have answered the whole question as well.
-        told, ignored, blocks = self._digests(reading, request)
-        ahead = {source: reply for source, reply in told.items() if reply.rows or reply.values}
-        digests = {source: _digests_of(source, reply) for source, reply in told.items()}
+        # 1. Fetch a digest per series from every source. Some sources also run the full query ahead.
+        digest_replies, ignored, blocks = self._digests(reading, request)
+        ahead = {source: reply for source, reply in digest_replies.items() if reply.rows or reply.values}
+        digests = {source: _digests_of(source, reply) for source, reply in digest_replies.items()}
         counted = [one for each in digests.values() for one in each if one.part_id not in ignored]
-        if (wider := _without_sample_labels(request, told.values())) is not None:
+        if (wider := _without_sample_labels(request, digest_replies.values())) is not None:
             # The holds of gauge profiles also depend on the samples of the same processes that do not match.
             selected = np.concatenate([np.zeros(0, np.uint64), *(one.processes for one in counted)])
             request = wider
-            told, ignored, blocks = self._digests(reading, request)
-            every = (one for source, reply in told.items() for one in _digests_of(source, reply))
+            digest_replies, ignored, blocks = self._digests(reading, request)
+            every = (one for source, reply in digest_replies.items() for one in _digests_of(source, reply))
             counted = [one.only(np.isin(one.processes, selected)) for one in every if one.part_id not in ignored]
             counted = [one for one in counted if len(one.fingerprint)]
-        # 2. Plan from whom each profile is taken, so that none counts twice. What was answered ahead may be all of it.
+        # 2. Assign each profile to one source. The results that were read ahead may already cover the whole plan.
         plan = make_plan(counted, rotation, ahead)
         done = {source: reply for source, reply in ahead.items() if is_all_of(digests[source], plan)}
-        # 3. Compare single profiles where copies of a series differ.
+        # 3. Compare individual profiles where the replicas of a series differ.
         identities = self._identities(reading, request, plan, blocks) if plan.disputed else []
         reads = settle(plan, identities)
         layout = None if request.weighting is None else ProcessLayout(counted, reads)
-        # 4. Use the roll-ups that can stand in for rows.
+        # 4. Use roll-ups instead of rows where possible.
         summed = RollupResult()
         if self._rollups is not None and from_rollups:
             summed = self._rollups.answer(request, rows_of_blocks(counted, reads), blocks, layout, counted)
@@ -166,9 +167,9 @@ class QueryFanout:
         if layout is not None:
             wanted = layout.wanted_timestamps([read.part_id for read in rest])
             selections = layout.with_neighbours(selections, self._timestamps(reading, request, reads, wanted, blocks))
-        # 6. Read the rest by the plan.
+        # 6. Read the remaining rows as planned.
         planned = zip((read.source for read in rest), selections, strict=True)
-        replies = (*done.values(), *self._ask_parts(reading, request, planned, blocks).values(), *summed.replies)
+        replies = (*done.values(), *self._query_parts(reading, request, planned, blocks).values(), *summed.replies)
         if layout is not None:
             replies = tuple(layout.upgraded(request, reply) for reply in replies)
         return FanoutResult(replies, summed.report(reading.report()), sum(reply.rows for reply in replies))
@@ -176,20 +177,22 @@ class QueryFanout:
     def _digests(
         self, reading: ReadSources, request: ReadRequest
     ) -> tuple[dict[str, ReadReply], frozenset[str], dict[str, BlockRef]]:
-        """Return the digests of each source, the parts that do not count, and the blocks of the bucket."""
-        ask = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
+        """Return the digests of each source, the ids of the parts to ignore, and the blocks in the bucket."""
+        digest_request = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
         # Weights depend on the rows of all sources, so weighted rows cannot be read ahead.
-        replies = self._ask_ingesters(reading, ask, ahead=request.op if request.weighting is None else None)
+        replies = self._query_ingesters(
+            reading, digest_request, ahead=request.op if request.weighting is None else None
+        )
         tenant_and_range = request.tenant, *request.scan_range
-        # Before the blocks: what is replaced between the two questions is then seen twice, which the plan settles. The
-        # other way round neither the replaced nor those that replace them would be seen.
+        # List superseded blocks first. A block that is compacted between the two calls is then seen twice, and the plan
+        # deduplicates it. In the opposite order, both the block and its replacement could be missed.
         superseded = self._catalogue.superseded(*tenant_and_range)
         blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
         known = {digest.part_id for reply in replies.values() for digest in reply.digests}
         unknown = [block for part_id, block in blocks.items() if part_id not in known]
         self._check_blocks(len(unknown))
-        replies |= self._ask_bucket(reading, ask, unknown)
-        # What compacted blocks have replaced is all in them, and counts only while one of them cannot be read.
+        replies |= self._query_bucket(reading, digest_request, unknown)
+        # Compacted blocks contain all rows of superseded blocks, so those are needed only if a bucket read failed.
         ignored = frozenset() if reading.lacks_bucket else frozenset(superseded)
         return replies, ignored, blocks
 
@@ -208,7 +211,7 @@ class QueryFanout:
             (source, PartSelection(part_id, whole=u64_bytes(fingerprint)))
             for (source, part_id), fingerprint in plan.disputed.items()
         )
-        replies = self._ask_parts(reading, msgspec.structs.replace(request, op=ReadOp.IDENTITIES), disputed, blocks)
+        replies = self._query_parts(reading, msgspec.structs.replace(request, op=ReadOp.IDENTITIES), disputed, blocks)
         return [found for source, reply in replies.items() for found in _identities_of(source, reply)]
 
     def _timestamps(
@@ -225,10 +228,10 @@ class QueryFanout:
             for read in reads
             if read.part_id in wanted
         )
-        ask = msgspec.structs.replace(request, op=ReadOp.IDENTITIES, timestamps=True, functions=False)
-        return self._ask_parts(reading, ask, selections, blocks).values()
+        timestamp_request = msgspec.structs.replace(request, op=ReadOp.IDENTITIES, timestamps=True, functions=False)
+        return self._query_parts(reading, timestamp_request, selections, blocks).values()
 
-    def _ask_parts(
+    def _query_parts(
         self,
         reading: ReadSources,
         request: ReadRequest,
@@ -243,12 +246,12 @@ class QueryFanout:
             source: _for_parts(request, [blocks[one.part_id] for one in parts] if source == BUCKET else [], parts)
             for source, parts in by_source.items()
         }
-        return self._ask_planned(reading, requests)
+        return self._send_planned(reading, requests)
 
-    def _ask_planned(self, reading: ReadSources, requests: Mapping[str, ReadRequest]) -> dict[str, ReadReply]:
-        """Send the requests of a plan. Any failure means that the plan no longer holds."""
+    def _send_planned(self, reading: ReadSources, requests: Mapping[str, ReadRequest]) -> dict[str, ReadReply]:
+        """Send the requests of a plan. Any failure invalidates the plan and raises ``_StalePlanError``."""
         damage_before = reading.damage
-        replies = self._ask(reading, requests, can_do_without=_nobody)
+        replies = self._send(reading, requests, can_do_without=_none_pending)
         if reading.damage != damage_before:
             reading.give_up_damaged_sources()
             raise _StalePlanError
@@ -256,57 +259,60 @@ class QueryFanout:
             raise _StalePlanError
         return replies
 
-    def _ask(
+    def _send(
         self, reading: ReadSources, requests: Mapping[str, ReadRequest], can_do_without: CanDoWithout | None = None
     ) -> dict[str, ReadReply]:
-        """Ask; sources that do not answer are noted in the reading and left out."""
+        """Send the requests and return the replies. Sources that fail are recorded in ``reading`` and omitted."""
         if not requests:
             return {}
-        asked = self._sources.ask(requests, self._timeout_seconds, can_do_without or reading.can_do_without)
-        return self._noted(reading, asked)
+        responses = self._sources.ask(requests, self._timeout_seconds, can_do_without or reading.can_do_without)
+        return self._record_replies(reading, responses)
 
-    def _ask_ingesters(
+    def _query_ingesters(
         self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
     ) -> dict[str, ReadReply]:
-        """Ask all ingesters, or as few as hold every acknowledged write. Those whose copies are the first choice do
-        ``ahead`` at once, which saves another question where the copies turn out to agree.
+        """Query all ingesters or, with minimized reads, a quorum that has every acknowledged write.
+
+        The preferred replicas also run the ``ahead`` operation, which saves a round trip if the replicas agree.
         """
         requests = dict.fromkeys(reading.ingesters, request)
         if self._minimized is None:
             reading.expect(requests)
-            return self._ask(reading, requests)
+            return self._send(reading, requests)
         if not requests:
             return {}
-        asking = reading.asking(self._minimized, next(self._rotation))
+        tracker = reading.asking(self._minimized, next(self._rotation))
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
-            requests |= dict.fromkeys(asking.first(reading.apart) & requests.keys(), eager)
-        asked = self._minimized.sources.query_quorum(requests, self._timeout_seconds, asking)
-        reading.expect(asked)
-        return self._noted(reading, asked)
+            requests |= dict.fromkeys(tracker.first(reading.apart) & requests.keys(), eager)
+        responses = self._minimized.sources.query_quorum(requests, self._timeout_seconds, tracker)
+        reading.expect(responses)
+        return self._record_replies(reading, responses)
 
-    def _ask_bucket(
+    def _query_bucket(
         self, reading: ReadSources, request: ReadRequest, blocks: Sequence[BlockRef]
     ) -> dict[str, ReadReply]:
-        """Ask the bucket for these blocks, and all ingesters when it, or one of the blocks, cannot be read: each keeps
-        its blocks for a while after their upload.
+        """Read ``blocks`` from the bucket.
+
+        If the bucket or one of the blocks is unreadable, fall back to all ingesters, which retain their blocks for a
+        while after uploading them.
         """
         readable = reading.want_from_bucket(blocks)
         replies: dict[str, ReadReply] = {}
         if readable and not reading.has_lost(BUCKET):
-            replies = self._ask(reading, {BUCKET: _for_parts(request, readable)})
+            replies = self._send(reading, {BUCKET: _for_parts(request, readable)})
         if blocks and reading.lacks_bucket:
             held = msgspec.structs.replace(request, op=ReadOp.HELD)
-            found = self._ask(reading, dict.fromkeys(reading.ingesters, held))
+            found = self._send(reading, dict.fromkeys(reading.ingesters, held))
             reading.note_copies({part.part_id for reply in found.values() for part in reply.held})
             others = reading.not_asked
             reading.expect(reading.ingesters)
-            replies |= self._ask(reading, dict.fromkeys(others, request))
+            replies |= self._send(reading, dict.fromkeys(others, request))
         return replies
 
-    def _noted(self, reading: ReadSources, asked: Mapping[str, ReadReply | str]) -> dict[str, ReadReply]:
+    def _record_replies(self, reading: ReadSources, responses: Mapping[str, ReadReply | str]) -> dict[str, ReadReply]:
         replies: dict[str, ReadReply] = {}
-        for source, reply in asked.items():
+        for source, reply in responses.items():
             if isinstance(reply, str):
                 reading.lose(source, reply)
             else:
@@ -316,7 +322,6 @@ class QueryFanout:
 
 
 def _for_parts(request: ReadRequest, blocks: Sequence[BlockRef], parts: Sequence[PartSelection] = ()) -> ReadRequest:
-    """Return the request for these blocks and parts."""
     return msgspec.structs.replace(request, parts=list(parts), blocks=list(blocks))
 
 
@@ -333,9 +338,9 @@ def _without_sample_labels(request: ReadRequest, digests: Iterable[ReadReply]) -
     return msgspec.structs.replace(request, weighting=weighting)
 
 
-def _nobody(silent: Collection[str]) -> bool:
-    """Return True if no source is silent: a plan needs all its sources."""
-    return not silent
+def _none_pending(pending: Collection[str]) -> bool:
+    """Return True if no source is pending: a plan needs all of its sources."""
+    return not pending
 
 
 def _digests_of(source: str, reply: ReadReply) -> list[PartDigest]:

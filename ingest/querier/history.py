@@ -1,4 +1,4 @@
-"""History of a function over months: answered from roll-ups, which outlast the profiles."""
+"""Long-term history of a function, read from roll-ups, which are retained longer than profiles."""
 
 from __future__ import annotations
 
@@ -35,29 +35,29 @@ T = TypeVar("T")
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 #: Whole hours from 1970 until the largest time in int64 nanoseconds.
 _MOST_HOURS: Final = (2**63 - 1) // (MS_PER_HOUR * NS_PER_MS)
-#: Roll-ups that are fetched at once: what takes long is the way to the bucket and back.
+#: Number of roll-ups fetched concurrently. Round trips to the bucket dominate the latency.
 _AT_ONCE: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
 class StoredRollup:
-    """A file of sums in the bucket. Times are those of its oldest and newest profile, in Unix nanoseconds."""
+    """A roll-up file in the bucket, with the timestamps of its oldest and newest profile in Unix nanoseconds."""
 
     key: str
     size_bytes: int
     min_time_ns: int
     max_time_ns: int
-    deletions: tuple[Deletion, ...] = ()  #: that the sums may not reflect yet
+    deletions: tuple[Deletion, ...] = ()  #: deletions that the file may not reflect yet
 
 
 class RollupCatalogue(Protocol):
-    """List of the roll-ups. Raises UnavailableError."""
+    """Lists the stored roll-ups. All methods may raise UnavailableError."""
 
     def rollups(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredRollup]:
-        """Return the roll-ups with profiles of ``start_ns <= time < end_ns``."""
+        """Return the roll-ups that have profiles in ``start_ns <= time < end_ns``."""
 
     def first_ns(self, tenant: str) -> int | None:
-        """Return the time of the oldest profile that a roll-up of the tenant has; None without any."""
+        """Return the timestamp of the oldest profile in the tenant's roll-ups, or None if there are no roll-ups."""
 
     def without_rollup(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[tuple[int, int]]:
         """Return the times of the oldest and newest profile of each block in the range that has no roll-up."""
@@ -65,10 +65,13 @@ class RollupCatalogue(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class HistoryQuery:
-    """A function of some profiles. Times are Unix milliseconds, the end is inclusive; a step is whole hours."""
+    """A query for the history of a function.
+
+    Times are Unix milliseconds and the end is inclusive. The step is a whole number of hours.
+    """
 
     tenants: tuple[str, ...]
-    function: str | None  #: None: the profiles as a whole
+    function: str | None  #: None selects the totals of the profiles
     matchers: tuple[Matcher, ...]
     profile_type: ProfileType
     start_ms: int
@@ -79,18 +82,18 @@ class HistoryQuery:
 
 @dataclass(frozen=True, slots=True)
 class HistoryPoint:
-    """Sums of one step; of what is in use the average."""
+    """The sums for one step, or the time-weighted averages for a gauge."""
 
-    timestamp_ms: int  #: its start
+    timestamp_ms: int  #: start of the step
     self_value: int
-    total_value: int  #: with all that the function calls; recursion counts once
-    whole: int  #: of all profiles, with or without the function
-    profiles: int  #: in which the function is
+    total_value: int  #: includes callees; recursive calls are counted once
+    whole: int  #: total of all profiles, with or without the function
+    profiles: int  #: number of profiles that contain the function
 
 
 @dataclass(frozen=True, slots=True)
 class HistoryLine:
-    """One line of a history; steps without profiles are left out."""
+    """One time series of a history. Steps without profiles are omitted."""
 
     labels: Labels
     points: list[HistoryPoint]
@@ -98,35 +101,35 @@ class HistoryLine:
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Whole hours, in Unix milliseconds. The end is exclusive."""
+    """A range of whole hours, in Unix milliseconds. The end is exclusive."""
 
     from_ms: int
     until_ms: int
 
     @property
     def from_ns(self) -> int:
-        """Its start in Unix nanoseconds."""
+        """The start in Unix nanoseconds."""
         return self.from_ms * NS_PER_MS
 
     @property
     def until_ns(self) -> int:
-        """Its end in Unix nanoseconds."""
+        """The end in Unix nanoseconds."""
         return self.until_ms * NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
 class FunctionHistory:
-    """The lines in which the function is, or all where none was asked for, by their labels."""
+    """The time series that contain the function, sorted by labels. If the query names no function, all series."""
 
     lines: tuple[HistoryLine, ...]
-    span: Span  #: what the sums are of
-    missing: tuple[Span, ...]  #: hours of it whose sums may lack profiles, or all of them
-    repeated: tuple[Span, ...] = ()  #: hours of it whose sums may have profiles twice
+    span: Span  #: the queried range
+    missing: tuple[Span, ...]  #: hours for which some or all profiles may be missing
+    repeated: tuple[Span, ...] = ()  #: hours in which profiles may be counted twice
 
 
 @dataclass(slots=True)
 class _Step:
-    """Sums while they grow; those of a gauge are multiplied by their holds in nanoseconds."""
+    """Running sums for one step. Gauge values are multiplied by their hold time in nanoseconds."""
 
     self_value: int = 0
     total_value: int = 0
@@ -135,17 +138,17 @@ class _Step:
 
 
 class _Copies:
-    """Finds hours of a service of which two roll-ups tell whose profiles are from the same time.
+    """Detects hours of a service that two roll-ups with overlapping time ranges both cover.
 
-    One of them may be of copies that an ingester uploaded when the others had been merged.
+    One of the two may contain replicas that an ingester uploaded after the others had been compacted.
     """
 
     def __init__(self) -> None:
-        #: Time of the newest profile in what tells of an hour.
+        #: Newest profile timestamp among the roll-ups seen so far for each hour.
         self._until_ns: dict[tuple[str, str, Labels, int], int] = {}
 
     def add(self, tenant: str, rollup: StoredRollup, found: Iterable[HourSums]) -> Iterator[Span]:
-        """Yield the hours that an earlier roll-up told of; those of a tenant come ordered by their oldest profile."""
+        """Yield the hours that overlap an earlier roll-up. Add each tenant's roll-ups in order of ``min_time_ns``."""
         for hour in {(tenant, sums.service, sums.labels, sums.time_ns) for sums in found if sums.is_whole}:
             until_ns = self._until_ns.get(hour, rollup.min_time_ns - 1)
             if until_ns >= rollup.min_time_ns:
@@ -154,7 +157,7 @@ class _Copies:
 
 
 class History:
-    """Answers questions about functions. Thread-safe."""
+    """Runs function history queries against the roll-ups. Thread-safe."""
 
     def __init__(
         self,
@@ -166,7 +169,10 @@ class History:
         deadline_seconds: float,
         monotonic: Callable[[], float],
     ) -> None:
-        """``labels``: those that roll-ups keep beside the service. ``upload_ms``: how long profiles are in no block."""
+        """``labels`` are the labels that roll-ups store in addition to the service name.
+
+        ``upload_ms`` is how long it can take for a profile to reach a block.
+        """
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = frozenset((*_SERVICE_LABELS, *labels))
@@ -177,27 +183,31 @@ class History:
 
     @property
     def labels(self) -> frozenset[str]:
-        """The labels by which a history can be selected and divided."""
+        """The labels that a history query can filter and group by."""
         return self._labels
 
     def of(self, query: HistoryQuery) -> FunctionHistory:
         """Return the history of a function. Raises QueryRejectedError and UnavailableError."""
         self.check_labels([*(matcher.name for matcher in query.matchers), *query.group_by])
-        asked = whole_hours(query.start_ms, query.end_ms)
+        requested = whole_hours(query.start_ms, query.end_ms)
         services = [one.value for one in query.matchers if one.op == "=" and one.name in _SERVICE_LABELS]
         wanted = RollupQuery(
-            query.function, query.profile_type.id, services[0] if services else None, asked.from_ns, asked.until_ns
+            query.function,
+            query.profile_type.id,
+            services[0] if services else None,
+            requested.from_ns,
+            requested.until_ns,
         )
 
         def read(file: io.IOBase) -> list[HourSums]:
             return [sums for sums in read_function(file, wanted) if select_labels(query.matchers, _labels_of(sums))]
 
         lines: dict[Labels, dict[int, _Step]] = {}
-        present: dict[int, list[Coverage]] = defaultdict(list)  # of a gauge, by step
+        present: dict[int, list[Coverage]] = defaultdict(list)  # gauge coverage by step
         missing: list[Span] = []
         repeated: list[Span] = []
         copies = _Copies()
-        for tenant, rollup, stored in self.read_each(query.tenants, asked, read, missing):
+        for tenant, rollup, stored in self.read_each(query.tenants, requested, read, missing):
             found = _without_deleted(stored, rollup, query.profile_type, missing)
             repeated += copies.add(tenant, rollup, found)
             if query.profile_type.is_gauge:
@@ -209,21 +219,22 @@ class History:
         covered_ns = {start_ms: Coverage.union(spans).length_ns for start_ms, spans in present.items()}
         made = (HistoryLine(labels, _points(steps, covered_ns)) for labels, steps in sorted(lines.items()))
         shown = tuple(line for line in made if query.function is None or any(point.profiles for point in line.points))
-        return FunctionHistory(shown, asked, join_spans(missing, asked), join_spans(repeated, asked))
+        return FunctionHistory(shown, requested, join_spans(missing, requested), join_spans(repeated, requested))
 
     def read_each(
-        self, tenants: Sequence[str], asked: Span, read: Callable[[io.IOBase], list[T]], missing: list[Span]
+        self, tenants: Sequence[str], requested: Span, read: Callable[[io.IOBase], list[T]], missing: list[Span]
     ) -> Iterator[tuple[str, StoredRollup, list[T]]]:
-        """Yield the roll-ups with profiles of these hours, each with its tenant and what ``read`` finds in it.
+        """Yield the tenant, the roll-up and the result of ``read`` for each roll-up in the requested hours.
 
-        Hours that no roll-up tells of are added to ``missing``. Raises UnavailableError.
+        Hours without a readable roll-up are appended to ``missing``. Raises UnavailableError.
         """
-        # Before the roll-ups: what appears in between is there and said to be missing, never the other way around.
-        missing += [span for tenant in tenants for span in self._missing(tenant, asked)]
+        # List the gaps first. A roll-up that is written in between is then read but reported as missing, which is safer
+        # than the reverse.
+        missing += [span for tenant in tenants for span in self._missing(tenant, requested)]
         stored = [
             (tenant, one)
             for tenant in tenants
-            for one in self._catalogue.rollups(tenant, asked.from_ns, asked.until_ns)
+            for one in self._catalogue.rollups(tenant, requested.from_ns, requested.until_ns)
         ]
         until = self._monotonic() + self._deadline_seconds
         progress = current()
@@ -244,24 +255,25 @@ class History:
             pool.shutdown(cancel_futures=True)
 
     def check_labels(self, names: Sequence[str]) -> None:
-        """Raise QueryRejectedError if roll-ups do not keep one of these labels."""
+        """Raise QueryRejectedError if one of the labels is not stored in roll-ups."""
         if unknown := sorted(set(names) - self._labels):
-            kept = ", ".join(sorted(self._labels - {LABEL_PRIVATE_SERVICE_NAME}))
-            message = f"The history of functions does not know the label {unknown[0]}. It keeps: {kept}."
+            available = ", ".join(sorted(self._labels - {LABEL_PRIVATE_SERVICE_NAME}))
+            message = f"The history of functions does not know the label {unknown[0]}. It keeps: {available}."
             raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
 
-    def _missing(self, tenant: str, asked: Span) -> Iterable[Span]:
-        """Yield the times of a tenant without roll-ups: before the first one, and blocks that are not merged."""
+    def _missing(self, tenant: str, requested: Span) -> Iterable[Span]:
+        """Yield the ranges without roll-ups: before the first roll-up, uncompacted blocks, and recent data."""
         first_ns = self._catalogue.first_ns(tenant)
-        first_ms = asked.until_ms if first_ns is None else first_ns // NS_PER_MS
-        yield Span(asked.from_ms, first_ms // MS_PER_HOUR * MS_PER_HOUR)
-        for times_ns in self._catalogue.without_rollup(tenant, asked.from_ns, asked.until_ns):
+        first_ms = requested.until_ms if first_ns is None else first_ns // NS_PER_MS
+        yield Span(requested.from_ms, first_ms // MS_PER_HOUR * MS_PER_HOUR)
+        for times_ns in self._catalogue.without_rollup(tenant, requested.from_ns, requested.until_ns):
             yield _hours_of(*times_ns)
-        yield whole_hours(self._now_ms() - self._upload_ms, asked.until_ms - 1)
+        yield whole_hours(self._now_ms() - self._upload_ms, requested.until_ms - 1)
 
     def _read(self, rollup: StoredRollup, read: Callable[[io.IOBase], list[T]], until: float) -> list[T] | None:
-        """Return the rows that ``read`` finds in a roll-up; None if that is lost or damaged. Raises
-        UnavailableError.
+        """Return the result of ``read`` for a roll-up, or None if the file is missing or corrupt.
+
+        Raises UnavailableError after the deadline or if the bucket is unavailable.
         """
         if self._monotonic() > until:
             raise UnavailableError("The history was not read in time. Choose a service or a shorter range.")
@@ -275,7 +287,7 @@ class History:
 
 
 def whole_hours(first_ms: int, last_ms: int) -> Span:
-    """Return the hours that hold these moments and what is between them, as far as their ends fit an int64."""
+    """Round an inclusive range outward to whole hours. The end is capped to fit int64 nanoseconds."""
     return Span(first_ms // MS_PER_HOUR * MS_PER_HOUR, min(last_ms // MS_PER_HOUR + 1, _MOST_HOURS) * MS_PER_HOUR)
 
 
@@ -284,7 +296,7 @@ def _hours_of(min_time_ns: int, max_time_ns: int) -> Span:
 
 
 def join_spans(spans: Iterable[Span], within: Span) -> tuple[Span, ...]:
-    """Return the hours ``within`` a range that any of the spans has, as few spans in the order of time."""
+    """Return the union of ``spans``, clipped to ``within``, as disjoint spans in time order."""
     joined: list[Span] = []
     for span in sorted(spans, key=lambda span: span.from_ms):
         from_ms, until_ms = max(span.from_ms, within.from_ms), min(span.until_ms, within.until_ms)

@@ -1,4 +1,4 @@
-"""Asks for what a comparison that knows chance needs: stacks, and what functions had by time and by instance."""
+"""Fetches the observations for a significance test: function totals by time step and by instance."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from ingest.profiles.comparison.observations import FunctionSums
 from ingest.profiles.stacks.columns import I64
 from ingest.reading.messages import FunctionSumsReply, ReadReply, ReadRequest, i64_column
 
-#: Steps of a range. Some may be empty, when a release ran for a part of it only.
+#: Number of steps per range. Some may be empty if a release ran for only part of the range.
 STEPS: Final = 48
-#: Labels that tell one instance of a service from another, as agents and collectors name them.
+#: Labels that agents and collectors use to identify an instance of a service.
 INSTANCE_LABELS: Final = (
     "container_id", "host", "host_name", "hostname", "instance", "k8s_pod_name", "kubernetes_pod_name", "pid", "pod",
     "process_pid", "service_instance_id",
@@ -22,7 +22,7 @@ INSTANCE_LABELS: Final = (
 
 
 def observing(merge: ReadRequest) -> ReadRequest:
-    """Return a request that merges by name so that it also asks for observations."""
+    """Extend a merge-by-name request so that it also returns observations."""
     step_ns = -(-(merge.end_ns - merge.start_ns) // STEPS)
     return msgspec.structs.replace(
         merge, step_ns=step_ns, origin_ns=merge.start_ns, labels=list(INSTANCE_LABELS), functions=True
@@ -30,7 +30,10 @@ def observing(merge: ReadRequest) -> ReadRequest:
 
 
 def sums_of(replies: Iterable[ReadReply], weight: float) -> list[FunctionSums]:
-    """Return the sums by function of all sources; of a gauge in values of the given ``weight``, which is then not 0."""
+    """Return the per-function sums from all replies.
+
+    For a gauge, ``weight`` is non-zero and the sums are rescaled to that weight.
+    """
     return [
         FunctionSums(one.names, i64_column(one.cell), i64_column(one.function), _total(one, weight))
         for reply in replies

@@ -21,17 +21,17 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, read_occurrences
 from ingest.time_units import MS_PER_HOUR
 
-#: Most lines of an answer, by profile type; beyond, the name says too little.
+#: Maximum number of result rows, counting each profile type separately. More means that the name is too vague.
 MOST: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
 class OccurrenceQuery:
-    """Functions that are looked for. Times are Unix milliseconds, the end is inclusive."""
+    """A search for functions by name. Times are Unix milliseconds and the end is inclusive."""
 
     tenants: tuple[str, ...]
     function: str
-    is_prefix: bool  #: whether names may go on behind ``function``
+    is_prefix: bool  #: match all names that start with ``function``
     matchers: tuple[Matcher, ...]
     profile_type: ProfileType | None  #: None for all
     start_ms: int
@@ -40,38 +40,38 @@ class OccurrenceQuery:
 
 @dataclass(frozen=True, slots=True)
 class Occurrence:
-    """A function in profiles of one service with the same kept labels."""
+    """A function found in the profiles of one service and one set of roll-up labels."""
 
     function: str
     labels: Labels
-    span: Span  #: from the first hour with it to the last
+    span: Span  #: from the first to the last hour in which it was seen
     profile_types: tuple[str, ...]
-    profiles: int  #: of the type that has most: a profile with several types counts in each
+    profiles: int  #: maximum over the profile types, because a profile is counted once per type
 
 
 @dataclass(frozen=True, slots=True)
 class Occurrences:
-    """Answer by name, service and labels."""
+    """Search results, sorted by function name, service and labels."""
 
     found: tuple[Occurrence, ...]
-    span: Span  #: what was searched
-    missing: tuple[Span, ...]  #: hours of it whose profiles may not have been searched
+    span: Span  #: the searched range
+    missing: tuple[Span, ...]  #: hours in which some profiles may not have been searched
 
 
 def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
     """Search the roll-ups for functions. Raises QueryRejectedError and UnavailableError."""
     history.check_labels([matcher.name for matcher in query.matchers])
-    asked = whole_hours(query.start_ms, query.end_ms)
-    sought = FunctionSearch(query.function, query.is_prefix, asked.from_ns, asked.until_ns)
-    kept = sorted(history.labels - {LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME})
+    requested = whole_hours(query.start_ms, query.end_ms)
+    sought = FunctionSearch(query.function, query.is_prefix, requested.from_ns, requested.until_ns)
+    label_names = sorted(history.labels - {LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME})
 
     def read(file: io.IOBase) -> list[Any]:
-        found = read_occurrences(file, sought, kept)
+        found = read_occurrences(file, sought, label_names)
         return [] if found is None else [found]
 
     missing: list[Span] = []
     tables: list[Any] = []
-    for _, rollup, found in history.read_each(query.tenants, asked, read, missing):
+    for _, rollup, found in history.read_each(query.tenants, requested, read, missing):
         tables += [_without_deleted(table, rollup.deletions, missing) for table in found]
         if sum(table.num_rows for table in tables) > 2 * MOST:
             tables = [added(tables)]
@@ -80,7 +80,7 @@ def occurrences(history: History, query: OccurrenceQuery) -> Occurrences:
                 raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))
     rows = added(tables).to_pylist() if tables else []
     matching = _joined([row for row in rows if _matches(query, row)])
-    return Occurrences(tuple(matching), asked, join_spans(missing, asked))
+    return Occurrences(tuple(matching), requested, join_spans(missing, requested))
 
 
 def _without_deleted(table: Any, deletions: Sequence[Deletion], missing: list[Span]) -> Any:
@@ -99,7 +99,6 @@ def _without_deleted(table: Any, deletions: Sequence[Deletion], missing: list[Sp
 
 
 def _matches(query: OccurrenceQuery, row: dict[str, Any]) -> bool:
-    """Return whether a row matches the query."""
     if query.profile_type is not None and row["profile_type"] != query.profile_type.id:
         return False
     service = row["service_name"]
@@ -107,8 +106,8 @@ def _matches(query: OccurrenceQuery, row: dict[str, Any]) -> bool:
 
 
 def _labels_of(row: dict[str, Any]) -> Labels:
-    kept = ((name.removeprefix(LABEL), value) for name, value in row.items() if name.startswith(LABEL))
-    return (LABEL_SERVICE_NAME, row["service_name"]), *((name, value) for name, value in kept if value is not None)
+    stored = ((name.removeprefix(LABEL), value) for name, value in row.items() if name.startswith(LABEL))
+    return (LABEL_SERVICE_NAME, row["service_name"]), *((name, value) for name, value in stored if value is not None)
 
 
 def _joined(rows: list[dict[str, Any]]) -> Iterator[Occurrence]:

@@ -1,4 +1,4 @@
-"""The request for values over time."""
+"""Builds read requests for timelines and heatmaps."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from ingest.querier.types import QueryRejectedError, Selection
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.time_units import NS_PER_MS
 
-#: Largest time in ms whose ns fits int64.
+#: Largest timestamp in milliseconds that fits int64 when converted to nanoseconds.
 MAX_MS: Final = (2**63 - 1) // NS_PER_MS - 1
-#: Most steps of a gauge, which has a value in each of them, however few profiles there are.
+#: Step limit for gauges, which have a value in every step even if there are few profiles.
 _MOST_STEPS: Final = 100_000
 
 
 def check_step(step_ms: int) -> None:
-    """Raise QueryRejectedError for a step that is too short for any range."""
+    """Raise QueryRejectedError if the step is shorter than one millisecond."""
     if step_ms < 1:
         raise QueryRejectedError(Rejection(Reason.BAD_REQUEST, "The step must be at least one millisecond."))
 
@@ -25,8 +25,9 @@ def check_step(step_ms: int) -> None:
 def over_time(
     sel: Selection, op: ReadOp, bounds: tuple[int, int], step_ms: int, group_by: tuple[str, ...]
 ) -> ReadRequest:
-    """Return the request for the rows that belong to the points of a range. Raises QueryRejectedError for too many
-    points.
+    """Return the request for the rows that contribute to the points of a range.
+
+    Raises QueryRejectedError if a gauge would have too many points.
     """
     start_ms, end_ms = bounds
     is_gauge = sel.is_gauge and op is ReadOp.POINTS

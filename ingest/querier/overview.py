@@ -1,4 +1,4 @@
-"""Resource usage of each service, compared with the time before: the first page for whoever runs many of them."""
+"""Resource usage of each service compared with the preceding period, for the overview page."""
 
 from __future__ import annotations
 
@@ -15,54 +15,54 @@ from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection, TimeSeries
 from ingest.time_units import NS_PER_MS
 
-#: Time with profiles before a range, as a part of that in it, from which a service is compared with what it was.
+#: A service is compared only if profiles cover at least this fraction as much time before the range as in it.
 _ENOUGH: Final = 0.9
-#: How much more than before a service has to use to be looked at: this part of its own, and of all services' cores.
+#: Minimum increase that flags a service: relative to its earlier usage, and relative to the cores of all services.
 _RISE: Final = 0.2
 _PART_OF_ALL: Final = 0.02
-#: Steps of a range, to tell for how much of it a service has CPU time. Sums by hour have one in each step of a day.
+#: Steps per range, used to find how much of it has CPU profiles. For a one-day range, each step is one hour.
 _STEPS: Final = 24
-#: Steps in which a release may lack profiles that others have, and still count as running.
+#: A release still counts as running if it is absent from at most this many of the latest steps.
 _MISSED_STEPS: Final = 2
 
-#: A value for each step of a range; None for one without profiles.
+#: One value per step of a range; None for a step without profiles.
 Steps = tuple[float | None, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """An average over a range, and the one of as much time with profiles before it; None = there are too few."""
+    """The average over a range, and over an equally long profiled period before it. None means too few profiles."""
 
     now: float | None = None
     before: float | None = None
 
     @property
     def rise(self) -> float:
-        """The increase since before; 0 where one of the two is not known."""
+        """The increase over the earlier period, or 0 if either value is unknown."""
         return 0.0 if self.now is None or self.before is None else self.now - self.before
 
     @property
     def has_risen(self) -> bool:
-        """Return whether the rise is more than the usual changes."""
+        """Whether the increase exceeds normal fluctuation."""
         return self.rise > _RISE * (self.before or 0)
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceUsage:
-    """One service."""
+    """CPU and memory usage of one service."""
 
     name: str
     cores: Amount = Amount()
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
     memory_type: str = ""
-    release: str = ""  #: the newest value of the release label that still runs; empty = it has none
-    previous_release: str = ""  #: the one before, if the newest began in the range; empty = it did not
+    release: str = ""  #: newest release that is still running; empty if the service has no release label
+    previous_release: str = ""  #: set only if the newest release started within the range
     cores_by_step: Steps = ()
     memory_by_step: Steps = ()
 
     def reasons(self, cores_of_all: float) -> tuple[str, ...]:
-        """Return why to look at it, in words that follow its name."""
+        """Return the reasons why the service needs attention, as phrases that follow its name."""
         found = []
         if self.cores.has_risen and self.cores.rise > _PART_OF_ALL * cores_of_all:
             since = f"; release {self.release} is new" if self.previous_release else ""
@@ -82,13 +82,13 @@ def overview(
     types = querier.profile_types(tenants, start_ms, end_ms)
     step_ms = max(1, (end_ms - start_ms) // _STEPS)
     services: dict[str, ServiceUsage] = {}
-    answers: list[QueryResult[Any]] = []
+    results: list[QueryResult[Any]] = []
     for one in types.value:
         if one.is_gauge and one.sample_unit == "bytes":
             steps = Selection(tenants, (), one, end_ms - (_STEPS - 1) * step_ms, end_ms)
-            answers.append(querier.select_series(steps, step_ms, (LABEL_SERVICE_NAME,), None, average=False))
-            held = _by_service(answers[-1].value, "")
-            for name, memory in _memory(querier, Selection(tenants, (), one, start_ms, end_ms), answers).items():
+            results.append(querier.select_series(steps, step_ms, (LABEL_SERVICE_NAME,), None, average=False))
+            held = _by_service(results[-1].value, "")
+            for name, memory in _memory(querier, Selection(tenants, (), one, start_ms, end_ms), results).items():
                 usage = services.get(name, ServiceUsage(name))
                 if (memory.now or 0) >= (usage.memory.now or 0):
                     services[name] = replace(
@@ -100,14 +100,14 @@ def overview(
         if not one.is_cpu_time:
             continue
         for until_ms in (start_ms, end_ms):
-            # A point has what is before it, so the first one lies a step behind the start.
+            # A point covers the step that ends at it, so the first point is one step after the start.
             selection = Selection(tenants, (), one, until_ms - (_STEPS - 1) * step_ms, until_ms)
             group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
-            answers.append(querier.select_series(selection, step_ms, group_by, None, average=False))
-        for name, lines in _by_service([*answers[-2].value, *answers[-1].value], release_label).items():
+            results.append(querier.select_series(selection, step_ms, group_by, None, average=False))
+        for name, lines in _by_service([*results[-2].value, *results[-1].value], release_label).items():
             usage = services.get(name, ServiceUsage(name))
             cores = lines.cores(start_ms, _STEPS * step_ms * NS_PER_MS)
-            if (cores.now or 0) >= (usage.cores.now or 0):  # of two profilers that saw the same, the one that saw more
+            if (cores.now or 0) >= (usage.cores.now or 0):  # of two profilers, use the higher value
                 release, previous = lines.releases(start_ms)
                 by_step = lines.by_step(end_ms, step_ms, step_ms * NS_PER_MS)
                 services[name] = replace(
@@ -120,16 +120,19 @@ def overview(
                 )
     used = [one for one in services.values() if (one.cores.now, one.memory.now) != (None, None)]
     used.sort(key=lambda one: (-(one.cores.now or 0), -(one.memory.now or 0), one.name))
-    sources = together([types.sources, *(one.sources for one in answers)])
-    return QueryResult(tuple(used), sources, sum(one.profiles for one in answers))
+    sources = together([types.sources, *(one.sources for one in results)])
+    return QueryResult(tuple(used), sources, sum(one.profiles for one in results))
 
 
-def _memory(querier: Querier, sel: Selection, answers: list[QueryResult[Any]]) -> Mapping[str, Amount]:
-    """Return the memory in use of services, now and in as much time before; answers are added to ``answers``."""
+def _memory(querier: Querier, sel: Selection, results: list[QueryResult[Any]]) -> Mapping[str, Amount]:
+    """Return each service's memory in use, in the range and in the period before it.
+
+    The underlying query results are appended to ``results``.
+    """
     earlier = replace(sel, start_ms=2 * sel.start_ms - sel.end_ms, end_ms=sel.start_ms - 1)
     found = [querier.gauge_averages(one, (LABEL_SERVICE_NAME,)) for one in (earlier, sel)]
-    answers += found
-    before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in answer.value} for answer in found)
+    results += found
+    before, now = ({dict(one.labels).get(LABEL_SERVICE_NAME, ""): one for one in result.value} for result in found)
     return {
         name: Amount(
             one.value,
@@ -141,30 +144,30 @@ def _memory(querier: Querier, sel: Selection, answers: list[QueryResult[Any]]) -
 
 @dataclass(slots=True)
 class _Points:
-    """Points of one service: times in Unix ms with the value of each release then."""
+    """The timeline of one service: for each timestamp in Unix milliseconds, the value per release."""
 
     steps: dict[int, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
 
     def cores(self, start_ms: int, range_ns: int) -> Amount:
-        """Return the use in the range, and in as much time with profiles before it, each spread over a range."""
+        """Return the average cores in the range, and in an equal number of profiled steps before it."""
         used = sorted((time_ms, sum(step.values())) for time_ms, step in self.steps.items())
         now = [value for time_ms, value in used if time_ms > start_ms]
         before = [value for time_ms, value in used if time_ms <= start_ms][-len(now) :]
         if not now:
             return Amount()
-        # Profiles that come less often than steps may be in one step fewer.
+        # Allow one step fewer, because profiles may be less frequent than steps.
         is_enough = before and len(before) >= min(len(now) - 1, _ENOUGH * len(now))
         return Amount(sum(now) / range_ns, len(now) * fmean(before) / range_ns if is_enough else None)
 
     def by_step(self, end_ms: int, step_ms: int, unit: int) -> Steps:
-        """Return the values of all releases together in each step of the range, in this unit."""
+        """Return the sum over all releases for each step of the range, divided by ``unit``."""
         found = (self.steps.get(end_ms - back * step_ms) for back in reversed(range(_STEPS)))
         return tuple(None if step is None else sum(step.values()) / unit for step in found)
 
     def releases(self, start_ms: int) -> tuple[str, str]:
-        """Return the newest release that still runs, and the one before it if it began or came back in the range."""
+        """Return the newest running release, and its predecessor if the newest started or returned in the range."""
         times = [time_ms for time_ms in sorted(self.steps) if self.steps[time_ms].keys() - {""}]
-        seen: dict[str, list[int]] = defaultdict(list)  # places in ``times``
+        seen: dict[str, list[int]] = defaultdict(list)  # indexes into ``times``
         for at, time_ms in enumerate(times):
             for release in self.steps[time_ms].keys() - {""}:
                 seen[release].append(at)
@@ -176,7 +179,7 @@ class _Points:
         if not previous:
             return newest, ""
         began = seen[newest][0]
-        if began <= seen[previous][0]:  # it is back, if it was away
+        if began <= seen[previous][0]:  # possibly a rollback: look for a gap
             began = max((at for before, at in pairwise(seen[newest]) if at - before > 1 + _MISSED_STEPS), default=began)
         return newest, previous if times[began] > start_ms and began > seen[previous][0] else ""
 

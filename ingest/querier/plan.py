@@ -1,17 +1,16 @@
-"""Divides the rows of a query between the sources, so that every profile counts once and a read costs one replica's
-work.
+"""Assigns the rows of a query to sources, so that each profile is counted once and only one replica is read.
 
-Replicas hold the same series and one ingester's data lies in several *parts* (its head, its local blocks, its blocks in
-the bucket). Every part has answered, per series, with a digest of the row identities it holds in the range. From these
-the plan decides, series by series:
+Replicas store the same series, and an ingester's data is spread over several *parts*: its head, its local blocks and
+its blocks in the bucket. For each series, every part returns a digest of the row identities that it has in the range.
+The plan applies these rules per series:
 
-* one part id seen from two places (an ingester that still keeps a block it has uploaded) is one part;
-* a compacted block holds what all replicas had: it is read whole where no other part has rows of the same time;
-* the parts of one owner are taken as disjoint when their times do not overlap, because the time is part of an identity;
-* owners whose digests agree hold the same rows: one of them is read;
-* everything else is *disputed*: its identities have to be fetched, and each identity is given to exactly one part.
+* A part id that two sources report (an ingester that still has a block it uploaded) is one part.
+* A compacted block contains the rows of all replicas. It is read in full if no other part overlaps it in time.
+* Parts of one owner are disjoint if their time ranges do not overlap, because an identity includes the timestamp.
+* Owners with equal digests have the same rows, so only one of them is read.
+* Any other series is *disputed*: its identities are fetched, and each identity is assigned to exactly one part.
 
-Nothing here talks to anyone: digests in, assignments out. Shapes: all arrays of one digest have one entry a series.
+This module does no I/O. All arrays of a digest have one entry per series.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from ingest.storage.block.meta import COMPACTED
 class PartDigest:
     """Digest of one part of the selection: for each series the number of rows and a digest of their identities."""
 
-    source: str  #: who answers for it: an ingester's id, or ``bucket``
+    source: str  #: the source that reported it: an ingester id, or ``bucket``
     part_id: str  #: ULID of the head or block
     owner: str  #: the ingester that wrote it
     fingerprint: U64  #: uint64[n], ascending and unique
@@ -40,24 +39,24 @@ class PartDigest:
     digest_lo: U64
     min_time_ns: I64
     max_time_ns: I64
-    process: U64 | None = None  #: of gauges, see :attr:`processes`
+    process: U64 | None = None  #: gauges only, see :attr:`processes`
 
     @property
     def processes(self) -> U64:
         """Process id of each series: its fingerprint, unless it has sample labels."""
         return self.fingerprint if self.process is None else self.process
 
-    def only(self, keep: NDArray[np.bool_]) -> PartDigest:
-        """Return the digest of the series that are marked in ``keep``."""
-        if keep.all():
+    def only(self, mask: NDArray[np.bool_]) -> PartDigest:
+        """Return the digest of the series that the boolean mask selects."""
+        if mask.all():
             return self
         columns = ("fingerprint", "count", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns")
-        return replace(self, process=self.processes[keep], **{name: getattr(self, name)[keep] for name in columns})
+        return replace(self, process=self.processes[mask], **{name: getattr(self, name)[mask] for name in columns})
 
 
 @dataclass(frozen=True, slots=True)
 class PartIdentities:
-    """The identities one part holds of the disputed series."""
+    """The row identities of the disputed series in one part."""
 
     source: str
     part_id: str
@@ -81,14 +80,14 @@ class PartRead:
 
 @dataclass(frozen=True, slots=True)
 class ReadPlan:
-    """The decision after the digests: whole series to read, and what needs identities first."""
+    """The result of comparing digests: series to read in full, and disputed series whose identities are needed."""
 
     whole: Mapping[tuple[str, str], U64]  #: (source, part id) -> fingerprints
     disputed: Mapping[tuple[str, str], U64] = field(default_factory=dict)
 
 
 def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
-    """Keep one source per part id: an ingester's own copy before the bucket's, which is the same block."""
+    """Return one digest per part id, preferring the ingester's local block to the same block in the bucket."""
     best: dict[str, PartDigest] = {}
     for digest in digests:
         seen = best.get(digest.part_id)
@@ -98,10 +97,10 @@ def collapse_parts(digests: Sequence[PartDigest]) -> list[PartDigest]:
 
 
 def make_plan(digests: Sequence[PartDigest], rotation: int = 0, ahead: Collection[str] = ()) -> ReadPlan:
-    """Decide which series are read whole from where, and which are disputed.
+    """Decide which series are read in full from which part, and which are disputed.
 
-    Among owners that agree those come first that have read ``ahead``; then ``rotation`` picks, so that repeated queries
-    spread over replicas.
+    Among owners with equal digests, those that have read ``ahead`` are preferred. Otherwise ``rotation`` chooses, which
+    spreads repeated queries over the replicas.
     """
     parts = collapse_parts(digests)
     alone = _compacted_alone(parts)
@@ -118,9 +117,9 @@ def _key(part: PartDigest) -> tuple[str, str]:
 
 
 def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
-    """Mark in each compacted part the series of which no other part has rows between its first and its last.
+    """Mark the series in each compacted part that no other part overlaps in time.
 
-    Nobody else can then hold one of these rows, because the time is part of an identity.
+    No other part can contain their rows, because an identity includes the timestamp.
     """
     if not any(part.owner == COMPACTED for part in parts):
         return [np.zeros(len(part.fingerprint), np.bool_) for part in parts]
@@ -133,7 +132,7 @@ def _compacted_alone(parts: Sequence[PartDigest]) -> list[NDArray[np.bool_]]:
 
 
 def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str]) -> ReadPlan:
-    """Compare what owners hold, series by series: read one of those that agree, dispute the others."""
+    """Compare the owners' digests per series. If they agree, read one owner; otherwise mark the series as disputed."""
     owners = sorted({part.owner for part in parts})
     owner_of_part = np.array([owners.index(part.owner) for part in parts], np.int64)
     fingerprint = np.concatenate([part.fingerprint for part in parts])
@@ -157,7 +156,7 @@ def _compare(parts: Sequence[PartDigest], rotation: int, ahead: Collection[str])
 
 
 def _first_holder(held: NDArray[np.bool_], order: Sequence[int]) -> I64:
-    """For each series, the first owner in this order that holds it."""
+    """Return, for each series, the first owner in ``order`` that has it."""
     first: I64 = np.array(order, np.int64)[np.argmax(held[:, order], axis=1)]
     return first
 
@@ -193,15 +192,15 @@ def _assemble(
     disputed: dict[tuple[str, str], U64] = {}
     for index, part in enumerate(parts):
         mine = part_index == index
-        for keep, target in ((read, whole), (~settled, disputed)):
-            selected = fingerprint[mine & keep]
+        for mask, target in ((read, whole), (~settled, disputed)):
+            selected = fingerprint[mine & mask]
             if len(selected):
                 target[(part.source, part.part_id)] = selected
     return ReadPlan(whole, disputed)
 
 
 def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
-    """Return whether the plan reads every row that a source sent these digests of, whatever the others hold."""
+    """Return whether the plan reads every row that ``digests`` describe, with no series disputed."""
     empty = np.zeros(0, np.uint64)
     return all(
         np.array_equal(np.sort(plan.whole.get(_key(one), empty)), one.fingerprint) and _key(one) not in plan.disputed
@@ -210,10 +209,10 @@ def is_all_of(digests: Sequence[PartDigest], plan: ReadPlan) -> bool:
 
 
 def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRead]:
-    """Give every disputed identity to exactly one part and merge that with the whole series of the plan.
+    """Assign each disputed identity to exactly one part, and combine that with the plan's undisputed series.
 
-    Parts that hold most rows come first, so that few sources have to pick out single rows. A part that did not answer
-    contributes nothing here; the caller reports it as missing.
+    Parts with the most rows are preferred, so that few sources have to select individual rows. A part that did not
+    respond contributes nothing; the caller reports it as missing.
     """
     ordered = sorted(identities, key=lambda part: (-len(part.fingerprint), part.source, part.part_id))
     claims = _first_claims(ordered)
@@ -245,7 +244,7 @@ def settle(plan: ReadPlan, identities: Sequence[PartIdentities]) -> list[PartRea
 
 
 def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
-    """For each part, which of its identities no part before it holds (and which is its own first copy)."""
+    """Return a mask per part that marks the first occurrence of each identity across all parts."""
     if not ordered:
         return []
     rows = np.zeros(
@@ -265,10 +264,10 @@ def _first_claims(ordered: Sequence[PartIdentities]) -> list[NDArray[np.bool_]]:
 
 
 def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequence[NDArray[np.bool_]]) -> U64:
-    """Series to whose answer more than one owner contributes.
+    """Return the series whose result is read from more than one owner.
 
-    A row that arrives between this plan and the read reaches all replicas. Reading such a series whole from two owners
-    would count that row twice, so it is read by identity alone.
+    A row that arrives between planning and reading reaches all replicas. Reading such a series in full from two owners
+    would count that row twice, so it is read by identity only.
     """
     owners = sorted({part.owner for part in ordered})
     seen: list[U64] = []
@@ -282,7 +281,7 @@ def _series_of_several_owners(ordered: Sequence[PartIdentities], claims: Sequenc
 
 
 def _whole_or_single(part: PartIdentities, mine: NDArray[np.bool_], shared: U64) -> tuple[U64, NDArray[np.bool_]]:
-    """Series all of whose rows fell to this part are read whole; of the others only the claimed rows."""
+    """Return the series to read in full from this part, and a mask of the remaining rows to read individually."""
     series, index = np.unique(part.fingerprint, return_inverse=True)
     complete = ~np.isin(series, shared)
     np.logical_and.at(complete, index, mine)

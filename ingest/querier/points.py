@@ -1,4 +1,4 @@
-"""Puts the partial timelines and heatmaps of several sources together."""
+"""Merges partial timelines and heatmaps from several sources."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ingest.reading.messages import (
 )
 from ingest.time_units import NS_PER_MS
 
-#: Decimal places of a gauge. Rounding keeps a constant gauge constant, whatever its weights were.
+#: Decimal places of gauge values. Rounding ensures that a constant gauge stays constant under any weights.
 _DIGITS = 3
 
 _Cells = dict[int, tuple[int, int]]  # step (or step and bucket) -> total, count
@@ -36,9 +36,9 @@ def merge_points(
     average: bool,
     with_exemplars: bool = False,
 ) -> tuple[TimeSeries, ...]:
-    """Sum the points of equal label groups; the largest totals come first, ``limit`` keeps that many (0 or None: all).
+    """Sum the points by label group, and return the ``limit`` largest groups first (all if it is 0 or None).
 
-    Sums are made in Python integers: totals of many sources may pass 2**63.
+    Python integers are used, because totals across many sources may exceed 2**63.
     """
     groups = _merged(points)
     ranked = sorted(groups.items(), key=lambda item: (-sum(total for total, _ in item[1][0].values()), item[0]))
@@ -56,10 +56,10 @@ def merge_gauges(
     limit: int | None,
     with_exemplars: bool = False,
 ) -> tuple[TimeSeries, ...]:
-    """Return the gauge of each label group in each step that has a profile or is at least half covered.
+    """Return the gauge of each label group, for each step that has a profile or is at least half covered.
 
-    All groups are averaged over the time that any of them covers, so the lines add up to the line of all. The largest
-    come first; ``limit`` keeps that many (0 or None: all).
+    All groups are averaged over the time that any of them covers, so that they add up to the ungrouped series. The
+    ``limit`` largest groups are returned, largest first (all if it is 0 or None).
     """
     groups = _by_group(integrals)
     best = {labels: best for labels, (_, best) in _merged(points).items()}
@@ -89,7 +89,7 @@ def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: 
 
 
 def gauge_averages(integrals: Sequence[IntegralReply]) -> tuple[GaugeAverage, ...]:
-    """Return the average of each label group over the time that it covers itself, the largest first."""
+    """Return the average of each label group over the time that its own profiles cover, largest first."""
     covered: dict[Labels, list[Coverage]] = defaultdict(list)
     for one in integrals:
         covered[_labels(one.labels)].append(Coverage.from_bytes(one.coverage))
@@ -113,7 +113,7 @@ def _by_group(integrals: Sequence[IntegralReply]) -> dict[Labels, dict[int, floa
 def merge_heatmap(
     points: Sequence[PointsReply], floors: list[int], start_ms: int, step_ms: int, limit: int | None
 ) -> Heatmap:
-    """Sum the counts of equal label groups; the largest counts come first, ``limit`` keeps that many (None: all)."""
+    """Sum the counts by label group, and return the ``limit`` largest groups first (all if it is 0 or None)."""
     groups = _merged(points)
     ranked = sorted(groups.items(), key=lambda item: (-sum(count for _, count in item[1][0].values()), item[0]))
     series = [
@@ -124,7 +124,7 @@ def merge_heatmap(
 
 
 def heatmap_floors(smallest: int, largest: int) -> list[int]:
-    """Return the least value of each of the equally wide buckets between two values; there is always some width."""
+    """Return the lower bounds of equal-width buckets between two values. The total width is at least 1."""
     width = max(largest - smallest, 1)
     return [smallest + width * bucket // HEATMAP_BUCKETS for bucket in range(HEATMAP_BUCKETS)]
 
@@ -148,7 +148,7 @@ def _labels(pairs: Sequence[tuple[str, str]]) -> Labels:
 
 
 def _rank(exemplar: ProfileExemplar) -> tuple[int, int, bytes, int]:
-    """Order exemplars of one cell; the same one comes first whatever source it is from."""
+    """Sort key for the exemplars of a cell. The order does not depend on which source returned them."""
     return -exemplar.value, exemplar.time_ms, exemplar.profile_id, exemplar.span
 
 

@@ -12,10 +12,10 @@ from ingest.reading.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
 
-#: Says of silent sources whether nothing acknowledged is missing without them.
+#: Given the sources that have not responded, returns whether the others have every acknowledged write.
 CanDoWithout = Callable[[Collection[str]], bool]
 
-#: Returns what of a tenant is deleted in ``start_ns <= time < end_ns``. Raises Unavailable when it cannot be known.
+#: Returns a tenant's deletions in ``start_ns <= time < end_ns``. Raises UnavailableError if they cannot be loaded.
 DeletionsOf = Callable[[str, int, int], Sequence[Deletion]]
 
 #: Name of the source that reads blocks of the bucket.
@@ -24,15 +24,15 @@ BUCKET = "bucket"
 
 @dataclass(frozen=True, slots=True)
 class ReadSet:
-    """The ingesters of the ring: who can be asked, who cannot and why, and where they stand."""
+    """The ingesters for a read: the available ones, the unavailable ones with reasons, and their zones."""
 
     instances: tuple[str, ...]
     missing: tuple[MissingSource, ...]
-    zones: Mapping[str, str]  #: instance id -> zone, for all of them; empty without zone awareness
+    zones: Mapping[str, str]  #: instance id -> zone; empty without zone awareness
     replication_factor: int
 
     def nothing_is_lost(self, missing: Collection[str]) -> bool:
-        """Return whether every acknowledged write is held by someone who is not ``missing``."""
+        """Return whether every acknowledged write is on at least one ingester that is not in ``missing``."""
         return nothing_is_lost(missing, self.zones, self.replication_factor)
 
     @property
@@ -45,21 +45,22 @@ class ReadSet:
 
     @property
     def apart(self) -> int:
-        """Number of groups that can read at once without reading the copies of one another."""
+        """Number of groups that can read concurrently without reading replicas of the same data."""
         return self.needed if self.replication_factor == 1 else 1
 
     def groups(self, lost: Collection[str], own_zone: str, rotation: int) -> list[QuorumGroup]:
-        """Return the groups to ask, zones or single instances, in the order in which to ask them.
+        """Return the groups (zones or single instances) in the order in which to query them.
 
-        The own zone comes first; whom the others begin with changes from one ``rotation`` to the next. ``lost`` cannot
-        be asked any more.
+        ``own_zone`` comes first, and ``rotation`` rotates the others. Instances in ``lost`` are left out.
         """
-        away = {*lost, *(one.name for one in self.missing)}
+        unavailable = {*lost, *(one.name for one in self.missing)}
         members: dict[str, list[str]] = {}
         for instance in sorted({*self.instances, *(one.name for one in self.missing)}):
             members.setdefault(self.zones.get(instance, instance), []).append(instance)
         groups = [
-            QuorumGroup(name, tuple(one for one in names if one not in away), is_whole=away.isdisjoint(names))
+            QuorumGroup(
+                name, tuple(one for one in names if one not in unavailable), is_whole=unavailable.isdisjoint(names)
+            )
             for name, names in sorted(members.items())
         ]
         turn = rotation % len(groups) if groups else 0
@@ -67,70 +68,69 @@ class ReadSet:
 
 
 class Membership(Protocol):
-    """The view of the ring a query is asked with."""
+    """The querier's view of the ring."""
 
     def read_set(self, tenant: str) -> ReadSet:
-        """Return the ingesters with the tenant's data. Raises :class:`ingest.querier.types.UnavailableError`
-        without a ring.
-        """
+        """Return the ingesters that have the tenant's data. Raises UnavailableError if there is no ring."""
 
 
 class Sources(Protocol):
-    """The way to the sources."""
+    """Sends read requests to ingesters and block workers."""
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        """Ask several sources at once; returns a reply, or the reason why there is none, for each.
+        """Query several sources concurrently. Return a reply or a failure reason for each.
 
-        Once the answer ``can_do_without`` all sources that are still silent, they get only a short grace. Must not
-        raise for a source that is away.
+        Once ``can_do_without`` accepts the set of pending sources, they get only a short grace period. Must not raise
+        if a source is unavailable.
         """
 
 
 class QuorumSources(Protocol):
-    """The way to as few sources as an answer needs."""
+    """Sends read requests to the smallest set of sources that forms a quorum."""
 
     def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,
-        or the reason why there is none. Must not raise for a source that is away.
+        """Send the requests that the quorum tracker selects, at the times that it chooses.
+
+        Returns a reply or a failure reason for each request that was sent. Must not raise if a source is unavailable.
         """
 
 
 @dataclass(frozen=True, slots=True)
 class MinimizedReads:
-    """Settings for reads that ask as few ingesters as their answers need."""
+    """Settings for reads that query only a quorum of ingesters."""
 
     sources: QuorumSources
-    hedge_seconds: float  #: delay after which one more zone, or ingester, is asked while the answer is not complete
-    own_zone: str = ""  #: asked first
+    hedge_seconds: float  #: delay before one more zone or ingester is queried while the quorum is incomplete
+    own_zone: str = ""  #: queried first
 
 
 @dataclass(frozen=True, slots=True)
 class BlockTotals:
-    """Totals of some blocks in the bucket."""
+    """Totals over a set of blocks in the bucket."""
 
     blocks: int = 0
     min_time_ns: int = 0  #: 0 without blocks
     max_time_ns: int = -1  #: inclusive; -1 without blocks
-    series: int = 0  #: a series counts in each block it has rows in
+    series: int = 0  #: a series is counted once per block
     profiles: int = 0
     samples: int = 0
     size_bytes: int = 0
 
 
 class Catalogue(Protocol):
-    """The blocks that are complete in the bucket."""
+    """Lists the fully uploaded blocks in the bucket."""
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return the ULIDs of the tenant's blocks that overlap the range and that compacted blocks have replaced.
+        """Return the ULIDs of the tenant's blocks in the range that compaction has replaced.
 
-        An ingester may still hold them.
+        An ingester may still have these blocks.
         """
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:

@@ -1,11 +1,12 @@
-"""Profiles as time series for queries in PromQL: the cores of a service, the cost of a function by hour.
+"""Exposes profiles as PromQL time series, such as the cores of a service or the hourly cost of a function.
 
-``profile_value`` is the total of a profile type per second, such as cores, with all labels of its series.
+``profile_value`` is the per-second total of a profile type, such as cores, with all labels of its series.
 ``profile_function_self`` and ``profile_function_total`` are the same for one function, with the labels that roll-ups
-keep, and ``profile_function_share`` is its share of the whole. For gauges, such as memory in use, they are the amount.
+store, and ``profile_function_share`` is its share of the total. For gauges, such as memory in use, the value is the
+amount rather than a rate.
 
-A profile counts over its own duration, not at its timestamp. A series gets a staleness marker at the first step without
-a value: otherwise PromQL would add its last value to that of its replacement for five minutes.
+A profile is spread over its duration instead of being counted at its timestamp. A series gets a staleness marker at the
+first step without a value: otherwise PromQL would add its last value to that of its replacement for five minutes.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 VALUE: Final = "profile_value"
-#: Metric -> its value at a point of a history, whose sums are to be divided by ``units``.
+#: Metric name -> function that computes its value from a history point and the divisor ``units``.
 _OF_FUNCTIONS: Final[Mapping[str, Callable[[HistoryPoint, float], float]]] = {
     "profile_function_self": lambda point, units: point.self_value / units,
     "profile_function_total": lambda point, units: point.total_value / units,
@@ -47,15 +48,15 @@ FUNCTION: Final = "function"
 
 #: PromQL's lookback. The value of a longer step is repeated at this interval.
 _LOOKBACK_MS: Final = 5 * MS_PER_MINUTE
-#: (longest range, step) of values.
+#: (maximum range, step) pairs that set the resolution of ``profile_value``.
 _STEPS_MS: Final = ((24 * MS_PER_HOUR, MS_PER_MINUTE), (240 * MS_PER_HOUR, 5 * MS_PER_MINUTE))
-#: Up to this range functions are read from profiles where there are no sums by hour yet.
+#: For ranges up to this length, hours without a roll-up are read from raw profiles.
 _RECENT_MS: Final = 2 * MS_PER_HOUR
 _UNITS_PER_SECOND: Final = {"nanoseconds": 1e9, "microseconds": 1e6, "milliseconds": 1e3}
 
 
 class ProfileMetrics:
-    """A source of series for one request: see :class:`ingest.promql.series.SeriesSource`."""
+    """A per-request :class:`ingest.promql.series.SeriesSource` for profile metrics."""
 
     def __init__(self, querier: Querier, history: History, tenants: tuple[str, ...]) -> None:
         self._querier = querier
@@ -63,15 +64,15 @@ class ProfileMetrics:
         self._tenants = tenants
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        """Return the series that match all of any of the alternatives, with samples of ``start_ms < time <= end_ms``.
+        """Return the series that match any of the matcher lists, with their samples in ``start_ms < time <= end_ms``.
 
         Raises QueryError, QueryRejectedError and UnavailableError.
         """
         found: dict[Labels, tuple[I64, F64]] = {}
         for matchers in alternatives:
             for labels, times_ms, values in self._matching(matchers, max(1, start_ms), end_ms):
-                kept = (times_ms > start_ms) & (times_ms <= end_ms)
-                found[labels] = times_ms[kept], values[kept]
+                in_range = (times_ms > start_ms) & (times_ms <= end_ms)
+                found[labels] = times_ms[in_range], values[in_range]
         columns = list(found.values())
         return Series(
             list(found),
@@ -81,7 +82,10 @@ class ProfileMetrics:
         )
 
     def label_sets(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> list[Labels]:
-        """Return the labels of the series that match. Of functions only one that is named: there are too many."""
+        """Return the label sets of the matching series.
+
+        Function metrics are included only if the selector names a function, because there are too many to list.
+        """
         found: set[Labels] = set()
         for matchers in alternatives:
             if _functions(matchers):
@@ -153,7 +157,7 @@ class ProfileMetrics:
 
 
 def _since_ms(start_ms: int, end_ms: int) -> int:
-    """Return where to look for types and labels: a short range may lie wholly between two profiles."""
+    """Return the start time for type and label lookups, extended because a short range may contain no profile."""
     return max(1, min(start_ms, end_ms - LOOK_BACK_NS // 10**6))
 
 
@@ -169,7 +173,7 @@ def _lies_in(span: Span, point: HistoryPoint) -> bool:
 
 
 def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequence[HistoryPoint]]]) -> tuple[I64, F64]:
-    """Return the samples of a metric by time, given points with the length of their steps."""
+    """Return a function metric's samples in time order. ``parts`` are pairs of step length and points."""
     value_at, columns = _OF_FUNCTIONS[name], []
     for step_ms, points in parts:
         ends = np.array([point.timestamp_ms + step_ms for point in points], np.int64)
@@ -182,7 +186,7 @@ def _of_function(name: str, one: ProfileType, parts: Iterable[tuple[int, Sequenc
 
 
 def _functions(matchers: Iterable[Matcher]) -> list[str]:
-    """Return the functions that are named."""
+    """Return the function names in the equality matchers."""
     return [one.value for one in matchers if (one.name, one.op) == (FUNCTION, "=")]
 
 
@@ -191,14 +195,14 @@ def _matches(matchers: Iterable[Matcher], name: str, value: str) -> bool:
 
 
 def _stored(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
-    """Return the conditions on labels that profiles have themselves."""
+    """Translate PromQL matchers into matchers on the stored profile labels."""
     renamed = (Matcher(LABEL_PROFILE_TYPE, one.op, one.value) if one.name == TYPE else one for one in matchers)
     return tuple(one for one in renamed if one.name != METRIC_NAME_LABEL)
 
 
 def _public(labels: Iterable[tuple[str, str]], type_id: str) -> Labels:
-    kept = {name: value for name, value in labels if value and not name.startswith("__")}
-    return tuple(sorted({**kept, TYPE: type_id, METRIC_NAME_LABEL: VALUE}.items()))
+    visible = {name: value for name, value in labels if value and not name.startswith("__")}
+    return tuple(sorted({**visible, TYPE: type_id, METRIC_NAME_LABEL: VALUE}.items()))
 
 
 def _units(one: ProfileType, step_ms: int) -> float:
@@ -207,7 +211,7 @@ def _units(one: ProfileType, step_ms: int) -> float:
 
 
 def _samples(ends_ms: I64, values: F64, step_ms: int) -> tuple[I64, F64]:
-    """Return samples that keep these values visible for whole steps, whose ends are given."""
+    """Repeat each value at the lookback interval, so that PromQL sees it throughout its step."""
     if step_ms <= _LOOKBACK_MS:
         return ends_ms, values
     within = np.arange(_LOOKBACK_MS, step_ms + 1, _LOOKBACK_MS) - step_ms

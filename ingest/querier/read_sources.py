@@ -1,4 +1,4 @@
-"""Sources that take part in a reading of :mod:`ingest.querier.fanout`, and what its answer lacks without the others."""
+"""Tracks the sources of one fan-out read, and whether its result is complete without those that failed."""
 
 from __future__ import annotations
 
@@ -11,40 +11,40 @@ from ingest.reading.messages import BlockRef
 
 
 class ReadSources:
-    """Sources that take part in one reading: fewer as sources fail, over all its attempts."""
+    """The state of the sources in one read. A source that fails is excluded from all later attempts."""
 
     def __init__(self, read_set: ReadSet) -> None:
         self._read_set = read_set
         self._lost: dict[str, str] = {one.name: one.reason for one in read_set.missing}
-        self._asked: set[str] = set()
+        self._queried: set[str] = set()
         self._expected: set[str] = set()
         self._damaged: dict[tuple[str, str], str] = {}
-        self._only_in_bucket: dict[str, str] = {}  # parts that no ingester is known to hold, with their owners
-        self._unreadable: dict[str, str] = {}  # damaged parts of the bucket, left out for the rest of this reading
+        self._only_in_bucket: dict[str, str] = {}  # part id -> owner, for parts that no ingester is known to have
+        self._unreadable: dict[str, str] = {}  # corrupt bucket parts, skipped for the rest of this read
 
     @property
     def ingesters(self) -> list[str]:
-        """Ingesters that can still be asked."""
+        """The ingesters that have not failed."""
         return [instance for instance in self._read_set.instances if instance not in self._lost]
 
     def asking(self, how: MinimizedReads, rotation: int) -> QuorumReadTracker:
-        """Return a round of questions to as few of them as the answer needs."""
+        """Return a tracker for a quorum read from the remaining ingesters."""
         groups = self._read_set.groups(self._lost.keys(), how.own_zone, rotation)
         return QuorumReadTracker(groups, self._read_set.needed, how.hedge_seconds)
 
     @property
     def apart(self) -> int:
-        """Number of groups that can read at once without reading the copies of one another."""
+        """Number of groups that can read concurrently without reading replicas of the same data."""
         return self._read_set.apart
 
-    def expect(self, asked: Collection[str]) -> None:
-        """Set the ingesters that this attempt asked: the answer has nothing of the others."""
-        self._asked.update(asked)
-        self._expected = set(asked)
+    def expect(self, queried: Collection[str]) -> None:
+        """Record the ingesters that this attempt queried. The result has no data from the others."""
+        self._queried.update(queried)
+        self._expected = set(queried)
 
     @property
     def not_asked(self) -> list[str]:
-        """Ingesters that can be asked and have no part in this attempt."""
+        """The available ingesters that this attempt has not queried."""
         return [instance for instance in self.ingesters if instance not in self._expected]
 
     @property
@@ -52,50 +52,52 @@ class ReadSources:
         """Number of damaged parts noted in this attempt."""
         return len(self._damaged)
 
-    def can_do_without(self, silent: Collection[str]) -> bool:
-        """Return whether the answer is complete without these sources, and without those that failed already."""
-        return BUCKET not in silent and self._read_set.nothing_is_lost({*self._lost, *silent})
+    def can_do_without(self, pending: Collection[str]) -> bool:
+        """Return whether the result is complete without these sources and those that have already failed."""
+        return BUCKET not in pending and self._read_set.nothing_is_lost({*self._lost, *pending})
 
     def has_lost(self, source: str) -> bool:
-        """Return whether the source failed in this reading."""
+        """Return whether the source has failed during this read."""
         return source in self._lost
 
     @property
     def lacks_bucket(self) -> bool:
-        """Return whether the bucket failed, or a block in it."""
+        """Whether the bucket, or any block in it, could not be read."""
         return BUCKET in self._lost or any(source == BUCKET for source, _ in self._damaged)
 
     def want_from_bucket(self, blocks: Sequence[BlockRef]) -> Sequence[BlockRef]:
-        """Set the parts that this attempt needs from the bucket; return those that can be read, as far as is known."""
+        """Record the blocks that this attempt needs from the bucket, and return those not known to be unreadable."""
         self._only_in_bucket = {block.part_id: block.owner for block in blocks}
         self._damaged |= {(BUCKET, part): why for part, why in self._unreadable.items() if part in self._only_in_bucket}
         return [block for block in blocks if block.part_id not in self._unreadable]
 
     def note_copies(self, held: Collection[str]) -> None:
-        """Note parts that ingesters hold: the bucket is not needed for them."""
+        """Record parts that ingesters have, so that the bucket is not needed for them."""
         for part_id in held:
             self._only_in_bucket.pop(part_id, None)
             self._damaged.pop((BUCKET, part_id), None)
 
     def lose(self, source: str, reason: str) -> None:
         """Mark a source as failed."""
-        self._asked.add(source)
+        self._queried.add(source)
         self._lost[source] = reason
 
     def note_damage(self, source: str, damaged: Sequence[str]) -> None:
-        """Note parts that a source could not read, as ``part reason``."""
-        self._asked.add(source)
+        """Record the parts that a source could not read. Each entry has the form ``<part id> <reason>``."""
+        self._queried.add(source)
         for note in damaged:
             part_id, _, reason = note.partition(" ")
             self._damaged[(source, part_id)] = reason
 
     def forget_damage(self) -> None:
-        """Start a new attempt: damage is noted again if it is still there."""
+        """Clear the damaged parts before a new attempt, which records them again if they are still damaged."""
         self._damaged.clear()
 
     def give_up_damaged_sources(self) -> None:
-        """A part that answered for its digests and then could not be read makes its ingester unusable for this reading;
-        of the bucket only this part is.
+        """Exclude the parts that returned digests but then could not be read.
+
+        On an ingester, such a part excludes the whole ingester from this read. In the bucket, only the part is
+        excluded.
         """
         for (source, part_id), reason in self._damaged.items():
             if source == BUCKET:
@@ -104,16 +106,16 @@ class ReadSources:
                 self.lose(source, f"block {part_id}: {reason}")
 
     def report(self) -> SourceReport:
-        """Return the sources that were asked, the missing ones, and whether acknowledged data can be missing."""
+        """Return the queried sources, the missing ones, and whether the result has all acknowledged data."""
         missing = [MissingSource(name, reason) for name, reason in sorted(self._lost.items())]
         missing += [
             MissingSource(f"{source}/{part_id}", reason) for (source, part_id), reason in sorted(self._damaged.items())
         ]
-        not_asked = set(self._read_set.instances) - self._expected
+        not_queried = set(self._read_set.instances) - self._expected
         damaged = {source for source, _ in self._damaged if source != BUCKET}
-        # Whose copies a block of the bucket has is away for the time of that block.
+        # An unreadable bucket block is treated as if the ingester that wrote it were unavailable.
         owners = {self._only_in_bucket.get(part_id, "") for source, part_id in self._damaged if source == BUCKET}
         has_copies = "" not in owners and not (BUCKET in self._lost and self._only_in_bucket)
-        away = {*self._lost, *not_asked, *damaged, *owners} - {BUCKET}
-        complete = has_copies and self._read_set.nothing_is_lost(away)
-        return SourceReport(tuple(sorted(self._asked | set(self._lost))), tuple(missing), complete)
+        unavailable = {*self._lost, *not_queried, *damaged, *owners} - {BUCKET}
+        complete = has_copies and self._read_set.nothing_is_lost(unavailable)
+        return SourceReport(tuple(sorted(self._queried | set(self._lost))), tuple(missing), complete)

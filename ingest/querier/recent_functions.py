@@ -14,14 +14,14 @@ from ingest.querier.history import HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 
-#: About twenty profiles per process: fewer say little about a function.
+#: About twenty profiles per process. Fewer give unreliable values for a function.
 STEP_MS: Final = 5 * 60_000
-#: Each step of each line is a query of its own.
+#: Each step of each series costs one query.
 _MOST_QUERIES: Final = 300
 
 
 def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -> list[HistoryLine]:
-    """Return the lines in which a function is, with a point for each step that ends in the range and in any span.
+    """Return the series that contain the function, with a point per step that ends in the range and in ``spans``.
 
     Raises QueryError, QueryRejectedError and UnavailableError.
     """
@@ -39,7 +39,7 @@ def recent_lines(querier: Querier, query: HistoryQuery, spans: Iterable[Span]) -
     every = Selection(query.tenants, query.matchers, query.profile_type, ends_ms[0], ends_ms[-1], over_duration=True)
     timelines = whole(querier.select_series(every, STEP_MS, query.group_by, None, average=False))
     _check(len(timelines))
-    if len(ends_ms) > 1:  # most services lack the function, which one query over the whole range shows
+    if len(ends_ms) > 1:  # first drop the services that lack the function, which is most of them
         whole_range = ends_ms[0] - STEP_MS, ends_ms[-1]
         timelines = tuple(one for one in timelines if _sums(querier, query, one.labels, *whole_range).total_value)
         _check(len(timelines) * len(ends_ms))
@@ -65,15 +65,15 @@ def _sums(querier: Querier, query: HistoryQuery, labels: Labels, after_ms: int, 
     function, values = query.function or "", dict(labels)
     matchers = (*query.matchers, *(Matcher(name, "=", values.get(name, "")) for name in query.group_by))
     choice = SampleFilter(function=function)
-    answer = querier.merge_by_location(
+    result = querier.merge_by_location(
         Selection(query.tenants, matchers, query.profile_type, after_ms + 1, end_ms, choice, over_duration=True)
     )
-    found = lines_of_function(whole(answer), function, 0)
-    return HistoryPoint(after_ms, found.self_value, found.total_value, found.whole, answer.profiles)
+    found = lines_of_function(whole(result), function, 0)
+    return HistoryPoint(after_ms, found.self_value, found.total_value, found.whole, result.profiles)
 
 
 def _scaled(point: HistoryPoint, whole_value: float) -> HistoryPoint:
-    """Return the point with the same shares of another whole."""
+    """Rescale the point to a different total, preserving the function's shares."""
     factor = whole_value / max(1, point.whole)
     self_value, total_value = round(point.self_value * factor), round(point.total_value * factor)
     return replace(point, self_value=self_value, total_value=total_value, whole=round(whole_value))

@@ -1,4 +1,4 @@
-"""Sends a message about each new release: its effect on the service, once there are enough profiles to tell."""
+"""Sends a notification about the CPU impact of each new release, once there are enough profiles to measure it."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ from ingest.querier.types import Selection
 from ingest.text.chat_text import Escape
 from ingest.time_units import MS_PER_MINUTE
 
-#: How far back releases are looked for. One that has too few profiles by then is never told of.
+#: How far back to look for releases. A release that still has too few profiles after this long is never reported.
 LOOK_BACK_MS: Final = 6 * 60 * MS_PER_MINUTE
-#: A release has this time to warm up before it is judged.
+#: Warm-up time before a release is evaluated.
 WARM_UP_MS: Final = 30 * MS_PER_MINUTE
-#: Share of the service's CPU time from which a change is told.
+#: Smallest change that is reported, as a share of the service's CPU time.
 SMALLEST_CHANGE: Final = 0.01
-#: Functions in a message.
+#: Maximum number of functions per notification.
 _MOST_FINDINGS: Final = 5
 
 Message = Mapping[str, Any]
 
 
 class NotifiedReleases(Protocol):
-    """Storage of the releases with a message. Its methods raise UnavailableError."""
+    """Stores which releases have been reported. All methods may raise UnavailableError."""
 
     def has(self, tenant: str, release: Release) -> bool:
         """Return whether a message about the release was sent."""
 
     def add(self, tenant: str, release: Release) -> None:
-        """Store a release for longer than it is looked for."""
+        """Mark the release as reported. The mark must last longer than ``LOOK_BACK_MS``."""
 
 
 class ReleaseWatch:
@@ -46,24 +46,26 @@ class ReleaseWatch:
         self,
         querier: Querier,
         releases: Releases,
-        told: NotifiedReleases,
+        notified: NotifiedReleases,
         send: Callable[[Message], bool],
         escape: Escape,
         now_ms: Callable[[], int],
     ) -> None:
-        """``send`` says whether a message arrived; one that did not is sent again by a later round. ``escape`` makes
-        text of names for whoever shows it.
+        """``send`` returns whether the message was delivered; if not, a later run sends it again.
+
+        ``escape`` escapes names for the markup of the receiver.
         """
         self._querier = querier
         self._releases = releases
-        self._told = told
+        self._notified = notified
         self._send = send
         self._escape = escape
         self._now_ms = now_ms
 
     def look(self, tenant: str, label: str) -> None:
-        """Send messages about the releases of a tenant, which are values of ``label``. Raises QueryRejectedError and
-        UnavailableError.
+        """Send notifications for a tenant's new releases, which are identified by the values of ``label``.
+
+        Raises QueryRejectedError and UnavailableError.
         """
         now_ms = self._now_ms()
         start_ms = now_ms - LOOK_BACK_MS
@@ -72,10 +74,10 @@ class ReleaseWatch:
                 continue
             every = Selection((tenant,), (), one, start_ms, now_ms)
             for release in self._releases.of(every, label).value:
-                if now_ms - release.first_seen_ms >= WARM_UP_MS and not self._told.has(tenant, release):
-                    self._tell(every, release, label)
+                if now_ms - release.first_seen_ms >= WARM_UP_MS and not self._notified.has(tenant, release):
+                    self._notify(every, release, label)
 
-    def _tell(self, every: Selection, release: Release, label: str) -> None:
+    def _notify(self, every: Selection, release: Release, label: str) -> None:
         assert every.profile_type is not None
         before, after = (
             Selection(
@@ -91,15 +93,15 @@ class ReleaseWatch:
         if found.verdict is ComparisonVerdict.UNSURE:
             return
         if self._send(message_of(every.tenants[0], release, found, every.profile_type, self._escape)):
-            self._told.add(every.tenants[0], release)
+            self._notified.add(every.tenants[0], release)
 
 
 def message_of(tenant: str, release: Release, found: Comparison, profile_type: ProfileType, escape: Escape) -> Message:
-    """Return the message; chats show its ``text``, where ``escape`` makes text of names."""
+    """Build the notification. Chat services display its ``text`` field, in which names are escaped."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
-    said = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
+    summary = sentence(escaped(found, escape), profile_type, SMALLEST_CHANGE)
     return {
-        "text": f"{service} {version}, compared with {before}: {said}",
+        "text": f"{service} {version}, compared with {before}: {summary}",
         "tenant": tenant,
         "service_name": release.service_name,
         "release": release.value,
@@ -111,7 +113,7 @@ def message_of(tenant: str, release: Release, found: Comparison, profile_type: P
 
 
 def escaped(found: Comparison, escape: Escape) -> Comparison:
-    """Return a comparison whose functions have the names that are shown."""
+    """Return a copy of the comparison with all function names escaped."""
     findings = (
         replace(one, function=escape(one.function), callers=tuple(map(escape, one.callers))) for one in found.findings
     )

@@ -1,4 +1,4 @@
-"""Finds releases: values of a label that appear where another one was before."""
+"""Detects releases: new values of a version label that follow an earlier value."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, SourceReport
 from ingest.time_units import MS_PER_HOUR
 
-#: Ranges longer than this are answered from sums by hour, as far as there are any.
+#: Longer ranges are read from hourly roll-ups where those exist.
 _BY_HOUR_MS: Final = 3 * 24 * MS_PER_HOUR
-#: Parts of a range in which profiles are looked for, and how many of these a value must have been away to begin again.
+#: Number of steps per range, and the number of steps a value must be absent for its return to count as a release.
 _STEPS, _QUIET_STEPS = 120, 6
 _LEAST_STEP_MS: Final = 1000
-#: Ranges without sums that are worth a query each; with more of them one query reads all.
+#: Each gap in the roll-ups costs one query. With more gaps than this, a single query reads the whole range.
 _MOST_GAPS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A value that began to be seen, and the one it follows."""
+    """A new value of the release label, and the value that preceded it."""
 
     service_name: str
     value: str
@@ -36,23 +36,23 @@ class Release:
 
 
 class _Run(NamedTuple):
-    """A time in which a value was seen without a long break; the end is the start of its last step."""
+    """A period in which a value was seen without a long gap. ``end_ms`` is the start of its last step."""
 
     start_ms: int
     end_ms: int
     value: str
-    quiet_since_ms: int  #: end of the run before it; -1 for the first
+    quiet_since_ms: int  #: end of the value's previous run; -1 for the first run
 
 
-#: Starts of the steps in which a value of a service has profiles, in Unix milliseconds.
+#: (service, label value) -> start times of the steps that have profiles, in Unix milliseconds.
 Seen = Mapping[tuple[str, str], Collection[int]]
 
 
 def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
-    """Return the releases in the order of time.
+    """Return the releases in time order.
 
-    A value begins where it was away for more than ``quiet_ms`` while another one was there. So neither what runs from
-    the start of the range is a release, nor a service that pauses, nor two versions that run side by side.
+    A release is a value that appears after an absence of more than ``quiet_ms`` during which another value was present.
+    This excludes values that run from the start of the range, services that pause, and versions that run side by side.
     """
     runs: dict[str, list[_Run]] = defaultdict(list)
     for (service, value), times in seen.items():
@@ -76,7 +76,7 @@ def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
 
 
 def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
-    """Yield the runs that begin a release, each with the newest of the other values that filled its absence."""
+    """Yield each run that starts a release, with the newest other value that was present during its absence."""
     for at, run in enumerate(runs):
 
         def filled_it(one: _Run, run: _Run = run) -> bool:
@@ -95,18 +95,19 @@ class Releases:
         self._history = history
 
     def of(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]]:
-        """Return the releases in a range, by the values of ``label``. Raises QueryRejectedError and
-        UnavailableError.
+        """Return the releases in a range, identified by the values of ``label``.
+
+        Raises QueryRejectedError and UnavailableError.
         """
         if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (found := self._from_sums(sel, label)) is not None:
             return found
         step_ms = max(_LEAST_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
-        answer = self._look(sel, label, step_ms, seen)
-        return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), answer.sources, answer.profiles)
+        result = self._collect_steps(sel, label, step_ms, seen)
+        return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
 
     def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
-        """Answer from sums by hour, and from profiles where there are none yet; None if that would not be quicker."""
+        """Find releases in the roll-ups, filling gaps from raw profiles. Return None if that would not be faster."""
         names = [matcher.name for matcher in sel.matchers]
         if sel.profile_type is None or LABEL_SERVICE_NAME not in names or not self._history.labels >= {*names, label}:
             return None
@@ -121,27 +122,27 @@ class Releases:
             if value := label_value(line.labels, label):
                 times = (point.timestamp_ms for point in line.points)
                 seen[label_value(line.labels, LABEL_SERVICE_NAME), value].update(times)
-        answers = [QueryResult((), SourceReport(), 0)]
+        results = [QueryResult((), SourceReport(), 0)]
         for span in sums.missing:
-            with suppress(QueryRejectedError):  # before what the tenant's limits let queries read
-                answers.append(self._look(_within(sel, span), label, MS_PER_HOUR, seen))
-        sources, profiles = together([one.sources for one in answers]), sum(one.profiles for one in answers)
+            with suppress(QueryRejectedError):  # the gap is outside the tenant's query limits
+                results.append(self._collect_steps(_within(sel, span), label, MS_PER_HOUR, seen))
+        sources, profiles = together([one.sources for one in results]), sum(one.profiles for one in results)
         quiet_ms = max(MS_PER_HOUR, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
         return QueryResult(releases_in(seen, quiet_ms), sources, profiles)
 
-    def _look(
+    def _collect_steps(
         self, sel: Selection, label: str, step_ms: int, seen: dict[tuple[str, str], set[int]]
     ) -> QueryResult[tuple[()]]:
-        """Add the steps in which profiles have a value."""
-        answer = self._querier.select_series(
+        """Add the steps in which each value of ``label`` has profiles to ``seen``."""
+        result = self._querier.select_series(
             replace(sel, adds_up=True), step_ms, (LABEL_SERVICE_NAME, label), None, False
         )
-        for line in answer.value:
+        for line in result.value:
             if value := label_value(line.labels, label):
-                # A point sums what precedes it; the first one is of the time before the range.
+                # A point covers the step that ends at it, so the first point is before the range.
                 times = (time - step_ms for time in line.timestamps_ms if time > sel.start_ms)
                 seen[label_value(line.labels, LABEL_SERVICE_NAME), value].update(times)
-        return QueryResult((), answer.sources, answer.profiles)
+        return QueryResult((), result.sources, result.profiles)
 
 
 def _within(sel: Selection, span: Span) -> Selection:

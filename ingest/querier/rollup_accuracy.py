@@ -27,7 +27,7 @@ class RollupExtent:
     first_ns: int
     last_ns: int
     is_expired: bool  #: retention has deleted its block
-    deletions: Sequence[Deletion] = ()  #: that its sums do not reflect
+    deletions: Sequence[Deletion] = ()  #: deletions that its sums do not reflect
 
 
 def is_approximate(

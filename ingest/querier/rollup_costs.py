@@ -1,5 +1,6 @@
-"""Costs in the roll-ups of many blocks, added up week by week: pages ask the same of a month again and again, and only
-its first and last week change.
+"""Sums the cost files of roll-ups and caches the sums per week.
+
+Pages repeatedly query the last month, of which only the first and the last week change.
 """
 
 from __future__ import annotations
@@ -30,42 +31,47 @@ from ingest.time_units import NS_PER_WEEK
 
 log = structlog.get_logger(__name__)
 
-#: Files that are read at once: what takes long is the way to the bucket and back.
+#: Number of files read concurrently. Round trips to the bucket dominate the latency.
 _AT_ONCE: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
 class CostsFile:
-    """The costs of one merged block."""
+    """The cost file of one compacted block."""
 
     block: str
-    key: str  #: in the bucket
+    key: str  #: object key in the bucket
     first_ns: int  #: time of its oldest profile
-    rows: int | None  #: that are to be read of the block; None if that is gone
+    rows: int | None  #: number of rows that the query needs from the block; None if the block is deleted
 
 
 class WeekCosts(msgspec.Struct, array_like=True):
-    """The sum of some files."""
+    """The summed costs of one week's files."""
 
     costs: CostsReply | None = None  #: None without matching profiles
-    blocks: list[str] = []  #: that are in it
-    left_out: dict[str, str] = {}  #: the other blocks, each with the reason
-    is_final: bool = True  #: whether reading again would give the same
+    blocks: list[str] = []  #: blocks included in the sum
+    left_out: dict[str, str] = {}  #: excluded blocks, with the reason for each
+    is_final: bool = True  #: False after a read error, which prevents caching
 
 
 def weekly_costs(
-    bucket: Bucket, kept: BlockResultCache, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostFilter
+    bucket: Bucket, cache: BlockResultCache, files: Sequence[CostsFile], matchers: Sequence[Matcher], choice: CostFilter
 ) -> Iterator[WeekCosts]:
-    """Yield the sums of files for matchers of one profile type and of services. Raises UnavailableError."""
+    """Yield the summed costs of each week. Raises UnavailableError.
+
+    ``matchers`` must select one profile type, and may otherwise match only on the service.
+    """
     weeks: dict[int, list[CostsFile]] = defaultdict(list)
     for one in files:
         weeks[one.first_ns // NS_PER_WEEK].append(one)
     for week in weeks.values():
-        question = hashlib.blake2b(repr((week, matchers, choice)).encode(), digest_size=16).digest()
-        known = kept.get(question)
-        found = _sum(bucket, week, matchers, choice) if known is None else msgspec.msgpack.decode(known, type=WeekCosts)
-        if known is None and found.is_final:
-            kept.put(question, msgspec.msgpack.encode(found))
+        cache_key = hashlib.blake2b(repr((week, matchers, choice)).encode(), digest_size=16).digest()
+        cached = cache.get(cache_key)
+        found = (
+            _sum(bucket, week, matchers, choice) if cached is None else msgspec.msgpack.decode(cached, type=WeekCosts)
+        )
+        if cached is None and found.is_final:
+            cache.put(cache_key, msgspec.msgpack.encode(found))
         yield found
 
 
@@ -89,7 +95,7 @@ def _sum(bucket: Bucket, files: Sequence[CostsFile], matchers: Sequence[Matcher]
             found.is_final = False
             return str(error)
         if stored.profiles and stored.first_ns is None and of_services and one.rows is not None:
-            return "does not say when the service's profiles begin"  # so its block is read
+            return "does not say when the service's profiles begin"  # fall back to the block
         return stored if one.rows in (None, stored.profiles) else f"has {stored.profiles} rows of {one.rows}"
 
     def tables(pool: ThreadPoolExecutor) -> Iterator[Costs]:

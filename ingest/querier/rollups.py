@@ -1,7 +1,7 @@
-"""Flame graphs of long ranges, and costs, from the roll-ups of merged blocks, which also tell of deleted blocks.
+"""Serves long-range flame graphs and costs from roll-ups, including those of blocks that retention has deleted.
 
-A roll-up stands in for the rows of a block where it is of exactly as many as are to be read: then none of these is
-deleted, in another place as well, or out of the range. All others are read, as everywhere.
+A query uses a block's roll-up only if it covers exactly as many rows as the query needs from that block. In that case
+none of the rows is deleted, duplicated elsewhere or out of range. All other blocks are read normally.
 """
 
 from __future__ import annotations
@@ -43,65 +43,63 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 
-#: What an answer calls them among its sources.
+#: Name of the roll-ups in a source report.
 ROLLUPS: Final = "rollups"
-#: Ranges up to this length are read from the profiles as long as these are there, down to the smallest frame.
+#: Ranges up to this length are read from raw profiles while those exist, so that even the smallest frames appear.
 SHORT_NS: Final = 3 * NS_PER_DAY
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
-#: Files that are read at once: what takes long is the way to the bucket and back.
+#: Number of files read concurrently. Round trips to the bucket dominate the latency.
 _AT_ONCE: Final = 8
-#: What a process keeps of roll-ups that it read, since pages ask the same of a month again and again: some 450 trees.
-_KEPT_BYTES: Final = 16 << 20
+#: Per-process cache of roll-up results, enough for about 450 trees. Pages repeatedly query the same month.
+_CACHE_BYTES: Final = 16 << 20
 _EVER: Final = -(2**63), 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
 class StoredFlameGraphs:
-    """The flame graphs of one merged block."""
+    """The flame graph roll-up of one compacted block."""
 
     block: str  #: its ULID
-    key: str  #: in the bucket
+    key: str  #: object key in the bucket
     size_bytes: int
     has_block: bool  #: whether queries see the block
-    costs_key: str  #: of the file of costs beside it, which earlier versions did not write
-    times_ns: tuple[int, int]  #: of the oldest and the newest profile
-    deletions: tuple[Deletion, ...] = ()  #: in the range, of a block that is gone, which the file may not know
+    costs_key: str  #: key of the block's cost file, which earlier versions did not write
+    times_ns: tuple[int, int]  #: timestamps of the oldest and the newest profile
+    deletions: tuple[Deletion, ...] = ()  #: if the block is deleted: deletions that the file may not reflect
 
 
 class FlameGraphCatalogue(Protocol):
-    """List of the stored flame graphs. Raises UnavailableError."""
+    """Lists the stored flame graph roll-ups. Raises UnavailableError."""
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
-        """Return the flame graphs with profiles of ``start_ns <= time < end_ns``, but none of blocks that others
-        replaced.
-        """
+        """Return the roll-ups with profiles in ``start_ns <= time < end_ns``, except those of superseded blocks."""
 
 
 @dataclass(slots=True)
 class RollupResult:
-    """Answer of the roll-ups."""
+    """The part of a query result that comes from roll-ups."""
 
-    blocks: set[str] = field(default_factory=set)  #: whose rows need not be read any more
+    blocks: set[str] = field(default_factory=set)  #: blocks whose rows no longer need to be read
     rows: int = 0
-    has_hours: bool = False  #: whether some are of deleted blocks: then the hours at the ends of the range count whole
+    has_hours: bool = False  #: includes deleted blocks, so the ends of the range are rounded out to whole hours
     missing: list[MissingSource] = field(default_factory=list)
     replies: tuple[ReadReply, ...] = ()
     is_approximate: bool = False
 
     def report(self, others: SourceReport) -> SourceReport:
-        """Return the report on all sources when ``others`` answered the rest."""
+        """Add the roll-ups to ``others``, the report on the remaining sources."""
         if not (self.replies or self.missing or self.is_approximate):
             return others
-        asked, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
+        queried, missing = (*others.asked, ROLLUPS), (*others.missing, *self.missing)
         resolution_ms = NS_PER_HOUR // 10**6 if self.has_hours else 0
         return replace(
-            others, asked=asked, missing=missing, resolution_ms=resolution_ms, approximate=self.is_approximate
+            others, asked=queried, missing=missing, resolution_ms=resolution_ms, approximate=self.is_approximate
         )
 
 
 @dataclass(frozen=True, slots=True)
 class _RollupQuery:
-    """Query for every file."""
+    """The parameters that are the same for every file of a query."""
 
     request: ReadRequest
     matchers: Sequence[Matcher]
@@ -110,7 +108,7 @@ class _RollupQuery:
 
 @dataclass(frozen=True, slots=True)
 class _Sums:
-    """Answer of one file; the last two fields are for gauges."""
+    """The result from one file. ``weight`` and ``coverage`` apply only to gauges."""
 
     rows: int
     tree: StackProfile
@@ -119,14 +117,14 @@ class _Sums:
 
 
 class RollupQuerier:
-    """Answers from roll-ups what they can answer. Thread-safe."""
+    """Serves as much of a query as possible from roll-ups. Thread-safe."""
 
     def __init__(self, catalogue: FlameGraphCatalogue, bucket: Bucket, labels: Collection[str]) -> None:
-        """``labels``: those that roll-ups keep beside the service."""
+        """``labels`` are the labels that roll-ups store in addition to the service name."""
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = {*_SERVICE_LABELS, LABEL_PROFILE_TYPE, *labels}
-        self._kept = BlockResultCache(_KEPT_BYTES)
+        self._cache = BlockResultCache(_CACHE_BYTES)
 
     def answer(
         self,
@@ -136,10 +134,11 @@ class RollupQuerier:
         layout: ProcessLayout | None,
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Answer a MERGE request by name for deleted blocks, and for those of the visible ``blocks`` whose roll-up is
-        of as many ``rows`` as are to be read. Raises UnavailableError.
+        """Run a merge-by-name request on the roll-ups. Raises UnavailableError.
 
-        ``layout`` is that of the rows of a gauge. ``digests`` are those of all parts that the query counts.
+        This covers deleted blocks, and those visible ``blocks`` whose roll-up has exactly the number of ``rows`` that
+        the query needs. ``layout`` is the process layout for a gauge. ``digests`` are those of all parts that the query
+        counts.
         """
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
@@ -175,7 +174,7 @@ class RollupQuerier:
         blocks: Collection[str],
         digests: Sequence[PartDigest],
     ) -> RollupResult:
-        """Answer a request for costs. Their files leave nothing out, so they are good for short ranges too."""
+        """Run a cost request. Cost files are not truncated, so they are used for short ranges too."""
         found = RollupResult()
         matchers = matchers_from_json(request.matchers)
         if not {*_SERVICE_LABELS, LABEL_PROFILE_TYPE}.issuperset(matcher.name for matcher in matchers):
@@ -192,7 +191,7 @@ class RollupQuerier:
                 left_out[one.block] = "has costs of profiles that were deleted since"
             else:
                 files.append(CostsFile(one.block, one.costs_key, one.times_ns[0], rows.get(one.block)))
-        for week in weekly_costs(self._bucket, self._kept, files, matchers, choice):
+        for week in weekly_costs(self._bucket, self._cache, files, matchers, choice):
             found.blocks.update(week.blocks)
             left_out |= week.left_out
             if week.costs is not None:
@@ -227,7 +226,7 @@ class RollupQuerier:
         try:
             file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
             hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(NS_PER_HOUR, profile_type, None)]
-        except (ArrowException, OSError, ValueError, StorageError):  # reading its sums reports that
+        except (ArrowException, OSError, ValueError, StorageError):  # reported when the sums are read
             return []
         return [
             (labels, start_ns)
@@ -238,7 +237,7 @@ class RollupQuerier:
     def _trees(
         self,
         wanted: Sequence[StoredFlameGraphs],
-        question: _RollupQuery,
+        query: _RollupQuery,
         rows: Mapping[str, int],
         found: RollupResult,
         covered: list[Coverage],
@@ -247,49 +246,49 @@ class RollupQuerier:
 
         Records in ``found`` which files these are, and in ``covered`` the time that their profiles cover.
         """
-        request = question.request
+        request = query.request
 
         def read(one: StoredFlameGraphs) -> _Sums | str:
             if one.block not in rows:
-                return self._read(one, question, (request.start_ns, request.end_ns), None)
+                return self._read(one, query, (request.start_ns, request.end_ns), None)
             name = f"{one.key} {rows[one.block]} {request.weighting is None} {request.matchers}".encode()
-            kept = self._kept.get(name)
-            if kept is not None:
-                reply = decode_reply(kept)
+            cached = self._cache.get(name)
+            if cached is not None:
+                reply = decode_reply(cached)
                 return _Sums(reply.rows, decode_stack_profile(reply.profile), reply.weight, reply.coverage)
-            answer = self._read(one, question, _EVER, rows[one.block])
-            if not isinstance(answer, str):
-                tree = encode_stack_profile(answer.tree)
-                reply = ReadReply(answer.rows, profile=tree, weight=answer.weight, coverage=answer.coverage)
-                self._kept.put(name, encode_reply(reply))
-            return answer
+            sums = self._read(one, query, _EVER, rows[one.block])
+            if not isinstance(sums, str):
+                tree = encode_stack_profile(sums.tree)
+                reply = ReadReply(sums.rows, profile=tree, weight=sums.weight, coverage=sums.coverage)
+                self._cache.put(name, encode_reply(reply))
+            return sums
 
         with ThreadPoolExecutor(_AT_ONCE, "rollups") as pool:
-            for one, answer in zip(wanted, pool.map(read, wanted), strict=True):
-                if not isinstance(answer, str):
-                    found.rows += answer.rows
+            for one, sums in zip(wanted, pool.map(read, wanted), strict=True):
+                if not isinstance(sums, str):
+                    found.rows += sums.rows
                     found.blocks.add(one.block)
-                    found.has_hours |= one.block not in rows and answer.rows > 0
-                    covered.append(Coverage.from_bytes(answer.coverage))
-                    yield answer.tree, answer.weight
+                    found.has_hours |= one.block not in rows and sums.rows > 0
+                    covered.append(Coverage.from_bytes(sums.coverage))
+                    yield sums.tree, sums.weight
                 elif one.block not in rows:
-                    found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", answer))
+                    found.missing.append(MissingSource(f"{ROLLUPS}/{one.block}", sums))
 
     def _read(
-        self, one: StoredFlameGraphs, question: _RollupQuery, span: tuple[int, int], rows: int | None
+        self, one: StoredFlameGraphs, query: _RollupQuery, span: tuple[int, int], rows: int | None
     ) -> _Sums | str:
-        """Return the number of matching rows in a file and their tree, or the reason why it cannot be used."""
+        """Return the number of matching rows in a file and their tree, or the reason why the file cannot be used."""
         try:
             file = FlameGraphFile(open_object(self._bucket, one.key, one.size_bytes))
-            cells = _chosen(file, question, span, one.deletions)
+            cells = _chosen(file, query, span, one.deletions)
             count = sum(cell.profiles for cell in cells)
             if rows is not None and count != rows:
                 return f"has {count} rows of {rows}"
-            if question.request.weighting is None:
+            if query.request.weighting is None:
                 return _Sums(count, merge_profiles(file.trees(cells)))
             if rows is not None and file.gauge_version < GAUGE_VERSION:
                 return "has the gauge weights of an earlier version"
-            known = [_with_times(cell, question.interval_ns) for cell in cells]
+            known = [_with_times(cell, query.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighed(file.gauge_trees(known)), there.to_bytes())
         except (ObjectNotFoundError, ArrowException, OSError, ValueError) as error:
@@ -302,7 +301,7 @@ class RollupQuerier:
 
 
 def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> dict[str, int]:
-    """Return the number of rows to read of each block of the bucket, without blocks of which single rows are named."""
+    """Return the number of rows to read from each bucket block, omitting blocks with individually selected rows."""
     whole = {read.part_id: read.whole for read in reads if read.source == BUCKET and not len(read.row_fingerprint)}
     return {
         one.part_id: int(one.count[np.isin(one.fingerprint, whole[one.part_id])].sum())
@@ -328,10 +327,10 @@ def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
 
 
 def _chosen(
-    file: FlameGraphFile, question: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
+    file: FlameGraphFile, query: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
 ) -> list[RollupCell]:
-    """Return the days that lie in a span, and of the other days the hours that touch it."""
-    matchers = question.matchers
+    """Return the daily cells that are fully inside ``span``, and for other days the hourly cells that overlap it."""
+    matchers = query.matchers
     equal = {matcher.name: matcher.value for matcher in matchers if matcher.op == "="}
     service = next((equal[name] for name in _SERVICE_LABELS if name in equal), None)
 
@@ -341,8 +340,8 @@ def _chosen(
 
     start_ns, end_ns = span
     every_day = matching(NS_PER_DAY)
-    if question.request.weighting is not None and any(cell.present is None for cell in every_day):
-        every_day = []  # only hours tell when there were profiles
+    if query.request.weighting is not None and any(cell.present is None for cell in every_day):
+        every_day = []  # only hourly cells show when there were profiles
     days = [
         cell
         for cell in every_day

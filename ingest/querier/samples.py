@@ -1,4 +1,4 @@
-"""Stored metrics for queries in PromQL, alone and together with those that profiles amount to."""
+"""PromQL series sources for stored metrics, alone or combined with the metrics derived from profiles."""
 
 from __future__ import annotations
 
@@ -25,46 +25,46 @@ from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind
 
-#: Says whose a series is when several tenants are asked together, as in Mimir.
+#: Identifies the tenant of a series in a multi-tenant query, as in Mimir.
 TENANT_LABEL: Final = "__tenant_id__"
-#: Names of series that are not for queries.
+#: Internal metric names that are hidden from queries.
 _HIDDEN: Final = frozenset({METADATA, EXEMPLAR})
-#: Samples of a page, copies included. Below what a source sends at once, because the weights of series are estimates.
+#: Samples per page, including replicas. Below a source's reply limit, because series sizes are estimates.
 PAGE_SAMPLES: Final = 2_000_000
-#: Pages that are asked for while one is evaluated: a source reads one while the other is on its way.
+#: Pages prefetched while one is evaluated, so that a source reads one page while another is in transit.
 _PAGES_AHEAD: Final = 2
 
-#: Series whose labels are kept, because pages and rules ask for the same ones again and again: some 15 MiB. Those with
-#: longer labels are left out.
-_KEPT_SERIES: Final = 1 << 14
-_KEPT_BYTES: Final = 1024
+#: Size of the label cache (about 15 MiB). Dashboards and rules query the same series repeatedly. Series with longer
+#: labels than ``_MAX_CACHED_IDENTITY_BYTES`` are not cached.
+_CACHED_SERIES: Final = 1 << 14
+_MAX_CACHED_IDENTITY_BYTES: Final = 1024
 
 
-@lru_cache(_KEPT_SERIES)
-def _one_copy(pair: tuple[str, str]) -> tuple[str, str]:
+@lru_cache(_CACHED_SERIES)
+def _interned(pair: tuple[str, str]) -> tuple[str, str]:
     return pair
 
 
-@lru_cache(_KEPT_SERIES)
-def _kept_labels(identity: bytes) -> Labels:
-    return tuple(map(_one_copy, labels_of(identity)))
+@lru_cache(_CACHED_SERIES)
+def _cached_labels(identity: bytes) -> Labels:
+    return tuple(map(_interned, labels_of(identity)))
 
 
 def _labels(identity: bytes) -> Labels:
-    """Return the labels of an identity, which are remembered."""
-    return _kept_labels(identity) if len(identity) <= _KEPT_BYTES else labels_of(identity)
+    """Decode the labels of a series identity, using the cache for short ones."""
+    return _cached_labels(identity) if len(identity) <= _MAX_CACHED_IDENTITY_BYTES else labels_of(identity)
 
 
 class StoredSamples(PagedSource):
-    """A source of series for one request: see :class:`ingest.promql.series.SeriesSource`."""
+    """A per-request :class:`ingest.promql.series.SeriesSource` for stored metrics."""
 
     def __init__(self, querier: Callable[[], Querier], tenants: tuple[str, ...]) -> None:
-        """``querier`` reads the blocks of metrics; it is asked for when a query needs it."""
+        """``querier`` returns the querier for metric blocks. It is called only when a query needs it."""
         self._querier = querier
         self._tenants = tenants
 
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
-        """Return the series that match all of any of the alternatives, with samples of ``start_ms < time <= end_ms``.
+        """Return the series that match any of the matcher lists, with their samples in ``start_ms < time <= end_ms``.
 
         Raises QueryError, QueryRejectedError and UnavailableError.
         """
@@ -75,47 +75,49 @@ class StoredSamples(PagedSource):
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
-        """Yield the same in pages, of which few are in memory at a time.
+        """Yield the result of :meth:`select` in pages, with only a few pages in memory at a time.
 
-        Sources answer the first question with their samples if these are few, which is the usual case. Otherwise they
-        say how many each run of series has, and are asked for one stretch of series after the other.
+        Usually there are few samples, and sources return them in reply to the first request. Otherwise they return
+        sample counts for runs of series, and the series are then fetched range by range.
         """
         first = Page(ALL_SERIES, length_ms, step_ms, end_ms, most=PAGE_SAMPLES * 3 // 2)
         for tenant in self._tenants:
-            asked = tenant, alternatives, start_ms + 1, end_ms, ReadOp.SAMPLES, ()
-            replies = self._asked(*asked, first)
+            arguments = tenant, alternatives, start_ms + 1, end_ms, ReadOp.SAMPLES, ()
+            replies = self._fetch(*arguments, first)
             if not any(reply.weights for reply in replies):
                 yield self._series(tenant, _merged(replies))
                 continue
-            stretches, replies = _stretches(replies), []
-            pages = [msgspec.structs.replace(first, stretch=stretch, most=0) for stretch in stretches]
-            for stretch, replies in zip(stretches, _read_ahead(partial(self._asked, *asked), pages), strict=True):
+            series_ranges, replies = _series_ranges(replies), []
+            pages = [msgspec.structs.replace(first, stretch=stretch, most=0) for stretch in series_ranges]
+            for stretch, replies in zip(
+                series_ranges, _read_ahead(partial(self._fetch, *arguments), pages), strict=True
+            ):
                 yield self._series(tenant, [_within(one, stretch) for one in _merged(replies)])
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
     ) -> set[Labels]:
-        """Return the labels of the series that match, or of these the ones with some ``names``."""
+        """Return the label sets of the matching series, reduced to ``names`` if given."""
         return {
             self._labelled(labels, tenant)
             for tenant in self._tenants
             for labels in distinct_labels(
-                self._asked(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLE_SERIES, names)
+                self._fetch(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLE_SERIES, names)
             )
         }
 
     def metadata(self, start_ms: int, end_ms: int) -> dict[str, list[dict[str, str]]]:
-        """Return type, help and unit of each metric, as the senders that knew it in the range say."""
+        """Return the type, help and unit of each metric, as reported by senders during the range."""
         found: dict[str, list[dict[str, str]]] = {}
         for labels in sorted(self.label_sets([[Matcher(METRIC_NAME_LABEL, "=", METADATA)]], start_ms, end_ms)):
-            told = {"type": "unknown", "help": "", "unit": "", **dict(labels)}
-            found.setdefault(told["metric"], []).append({name: told[name] for name in ("type", "help", "unit")})
+            fields = {"type": "unknown", "help": "", "unit": "", **dict(labels)}
+            found.setdefault(fields["metric"], []).append({name: fields[name] for name in ("type", "help", "unit")})
         return found
 
     def exemplars(
         self, alternatives: Alternatives, start_ms: int, end_ms: int
     ) -> dict[Labels, list[tuple[int, float, dict[str, str]]]]:
-        """Return time, value and own labels of the exemplars of the series that match, by time."""
+        """Return the exemplars of each matching series as (timestamp, value, exemplar labels), in time order."""
         wanted = [of_exemplars(matchers) for matchers in alternatives]
         found: dict[Labels, list[tuple[int, float, dict[str, str]]]] = {}
         for tenant in self._tenants:
@@ -127,12 +129,13 @@ class StoredSamples(PagedSource):
         return {labels: sorted(some, key=lambda one: one[0]) for labels, some in sorted(found.items())}
 
     def count(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> tuple[int, bool]:
-        """Return the number of matching samples, and whether that is all: of very many it is the number in the fullest
-        source.
+        """Return the number of matching samples, and whether it is exact.
+
+        If there are too many to fetch, the number is the largest count of any single source.
         """
         found, is_all = 0, True
         for tenant in self._tenants:
-            replies = self._asked(tenant, [matchers], start_ms, end_ms, ReadOp.SAMPLES)
+            replies = self._fetch(tenant, [matchers], start_ms, end_ms, ReadOp.SAMPLES)
             if _are_too_many(replies):
                 found, is_all = found + max(reply.rows for reply in replies), False
             else:
@@ -140,8 +143,8 @@ class StoredSamples(PagedSource):
         return found, is_all
 
     def _samples(self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int) -> list[Samples[Any]]:
-        """Return the floats that all sources have together, and their histograms if there are any."""
-        return _merged(self._asked(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLES))
+        """Return the merged float samples of all sources, followed by the histograms if there are any."""
+        return _merged(self._fetch(tenant, alternatives, start_ms, end_ms, ReadOp.SAMPLES))
 
     def _series(self, tenant: str, kinds: Sequence[Samples[Any]]) -> Series:
         floats, *others = kinds
@@ -150,7 +153,7 @@ class StoredSamples(PagedSource):
             found = found.with_histograms(self._labels_of(one, tenant), one.offsets, one.times_ms, one.values)
         return found
 
-    def _asked(
+    def _fetch(
         self,
         tenant: str,
         alternatives: Alternatives,
@@ -160,7 +163,7 @@ class StoredSamples(PagedSource):
         names: Sequence[str] = (),
         page: Page = ALL_AT_ONCE,
     ) -> list[ReadReply]:
-        """Return the replies of all sources; none where only profiles can have the series."""
+        """Return the replies of all sources. Selectors that name a profile metric are skipped."""
         replies: list[ReadReply] = []
         for matchers in alternatives:
             named = [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
@@ -178,13 +181,13 @@ class StoredSamples(PagedSource):
         return with_label(labels, TENANT_LABEL, tenant) if len(self._tenants) > 1 else labels
 
 
-def _read_ahead(ask: Callable[[Page], list[ReadReply]], pages: Sequence[Page]) -> Iterator[list[ReadReply]]:
-    """Yield the replies to each page, and have sources read the next ones meanwhile."""
+def _read_ahead(fetch: Callable[[Page], list[ReadReply]], pages: Sequence[Page]) -> Iterator[list[ReadReply]]:
+    """Yield the replies for each page while prefetching the following pages."""
     readers = ThreadPoolExecutor(_PAGES_AHEAD, "pages")
     coming: deque[Future[list[ReadReply]]] = deque()
     try:
         for page in pages:
-            coming.append(readers.submit(copy_context().run, ask, page))
+            coming.append(readers.submit(copy_context().run, fetch, page))
             if len(coming) > _PAGES_AHEAD:
                 yield coming.popleft().result()
         while coming:
@@ -194,20 +197,20 @@ def _read_ahead(ask: Callable[[Page], list[ReadReply]], pages: Sequence[Page]) -
 
 
 def _are_too_many(replies: Sequence[ReadReply]) -> bool:
-    """Return whether a source has left out samples; that of the bucket may have done so for some of its blocks."""
+    """Return whether a source omitted samples. The bucket may have done so for only some of its blocks."""
     return any(reply.rows > sum(int(i64_column(one.count).sum()) for one in reply.samples) for reply in replies)
 
 
 def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
     """Return the floats of all replies, and their histograms if there are any. Raises TooManySamplesError."""
     if _are_too_many(replies):
-        asked = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
-        raise TooManySamplesError(f"{asked}; choose fewer series or a shorter range")
+        problem = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
+        raise TooManySamplesError(f"{problem}; choose fewer series or a shorter range")
     return merged_by_kind(decoded(one) for reply in replies for one in reply.samples)
 
 
-def _stretches(replies: Sequence[ReadReply]) -> list[SeriesRange]:
-    """Return all series that there can be, cut into pages by what sources have said or sent."""
+def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
+    """Partition the whole series space into pages, based on the counts or samples that the sources returned."""
     weights = [one for reply in replies for one in reply.weights]
     for found in (decoded(one) for reply in replies for one in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
@@ -216,26 +219,26 @@ def _stretches(replies: Sequence[ReadReply]) -> list[SeriesRange]:
 
 
 def _within(samples: Samples[Any], stretch: SeriesRange) -> Samples[Any]:
-    """Return the series of a stretch: sources of older versions send all."""
+    """Filter the samples to a series range, because sources of older versions return all series."""
     rows = stretch.rows(samples.series)
     return samples if len(rows) == len(samples.series) else samples.of(rows)
 
 
 class AllMetrics(PagedSource):
-    """Stored metrics and those of profiles as one source."""
+    """Combines stored metrics and profile metrics into one source."""
 
     def __init__(self, profiles: ProfileMetrics, stored: StoredSamples) -> None:
         self._profiles = profiles
         self.stored = stored
 
     def select(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> Series:
-        """Return the series that match, as each of the sources does."""
+        """Return the matching series from both sources."""
         return joined([one.select(alternatives, start_ms, end_ms) for one in (self._profiles, self.stored)])
 
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
-        """Yield the series of profiles, if there are any, and the pages of stored ones."""
+        """Yield the profile metrics, if any match, and then the pages of stored metrics."""
         if (found := self._profiles.select(alternatives, start_ms, end_ms)).labels:
             yield found
         yield from self.stored.pages(alternatives, start_ms, end_ms, step_ms, length_ms)
@@ -247,7 +250,7 @@ class AllMetrics(PagedSource):
 
 
 def joined(parts: Sequence[Series]) -> Series:
-    """Return the series of all parts, which have none in common."""
+    """Concatenate disjoint sets of series."""
     present = [part for part in parts if part.labels]
     if len(present) <= 1:
         return (present or parts)[0]

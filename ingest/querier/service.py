@@ -1,4 +1,4 @@
-"""The querier: checks a query against its tenants' limits, reads its rows once each and shapes the answer."""
+"""The querier: checks a query against the tenant limits, reads the deduplicated rows and builds the result."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ from ingest.reading.slices import merged_profiles
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
 
-#: A profile type question without a range looks at the last hour, as Pyroscope does.
+#: A metadata query without a range covers the last hour, as in Pyroscope.
 _DEFAULT_RANGE_MS = 3_600_000
 
 
@@ -78,23 +78,23 @@ class _MergedProfile:
 
     profile: StackProfile
     found: FanoutResult
-    weight: float = 0.0  #: of a value of 1 if rows are weighted by time
-    unit: float = 1.0  #: what a value of 1 is in the answer
+    weight: float = 0.0  #: weight of a value of 1, if rows are weighted by time
+    unit: float = 1.0  #: factor that converts the profile's values to result units
 
 
 class Querier:
-    """Answers queries. Thread-safe; one per process."""
+    """Runs queries. Thread-safe; one per process."""
 
     def __init__(
         self,
-        gatherer: QueryFanout,
+        fanout: QueryFanout,
         limits_of: Callable[[str], Limits],
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
     ) -> None:
-        """Without ``names`` native code that nobody named on arrival is drawn as places in its binary."""
+        """Without ``names``, native frames that were not symbolized at ingestion are shown as addresses."""
         self._names = names
-        self._gatherer = gatherer
+        self._fanout = fanout
         self._limits_of = limits_of
         self._now_ms = now_ms
         self._rotation = itertools.count()
@@ -125,10 +125,10 @@ class Querier:
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
         """Return a querier for the blocks of another catalogue, within the same limits."""
-        return Querier(self._gatherer.over(catalogue, deletions), self._limits_of, self._now_ms)
+        return Querier(self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms)
 
     def reads_all_of(self, sel: Selection) -> bool:
-        """Return whether the limits of a tenant let a query read the whole range."""
+        """Return whether the tenant limits allow a query to read the whole range."""
         try:
             return self._bounds(sel, required=False) == (sel.start_ms, sel.end_ms)
         except QueryRejectedError:
@@ -137,14 +137,14 @@ class Querier:
     def samples(
         self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
     ) -> QueryResult[tuple[ReadReply, ...]]:
-        """Return the replies to a question about metrics, see :mod:`ingest.querier.samples`."""
+        """Return the sources' replies to a metrics request, see :mod:`ingest.querier.samples`."""
         found = self._metadata(sel, op, list(label_names), takes_packed=True, page=page)
         return QueryResult(found.replies, found.sources, 0)
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
-        """Return when the tenant's profiles are from, None when there are none."""
+        """Return the time range of the tenant's profiles, or None if there are none."""
         request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * NS_PER_MS, MAX_MS * NS_PER_MS)
-        found, stored = self._gatherer.held(request)
+        found, stored = self._fanout.held(request)
         return QueryResult(extent_of(found, stored), found.sources, 0)
 
     def cost(self, sel: Selection) -> QueryResult[QueryCost]:
@@ -152,7 +152,7 @@ class Querier:
         start_ms, end_ms = self._bounds(sel, required=False)
         start_ns, end_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.HELD, "", matchers_to_json(sel.conditions), start_ns, end_ns)
-        each = [self._gatherer.held(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants]
+        each = [self._fanout.held(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants]
         series = self.series(sel, ())
         cost = QueryCost(
             added([held_by_ingesters(found) for found, _ in each]),
@@ -163,7 +163,7 @@ class Querier:
         return QueryResult(cost, together([series.sources, *(found.sources for found, _ in each)]), 0)
 
     def count(self, sel: Selection) -> QueryResult[int]:
-        """Return the number of matching profiles, each as often as it has sample types with values."""
+        """Return the number of matching profiles, counting each once per non-empty sample type."""
         start_ns, end_ns = sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
@@ -184,7 +184,7 @@ class Querier:
         return QueryResult(encode_tree(profile, nodes), found.sources, found.rows)
 
     def diff(self, left: Selection, right: Selection, max_nodes: int) -> QueryResult[FlameGraphDiff]:
-        """Return two selections of the same tenants on one flame graph; ``max_nodes`` 0 means their default."""
+        """Return a diff flame graph of two selections of the same tenants; ``max_nodes`` 0 means the default."""
         nodes = checked_nodes(max_nodes, self._limits(left))
         merged = [self._merge(sel, by_name=True) for sel in (left, right)]
         graph = build_diff(merged[0][0], merged[1][0], nodes)
@@ -194,8 +194,8 @@ class Querier:
     def compare(self, left: Selection, right: Selection, smallest_change: float) -> QueryResult[Comparison]:
         """Return the functions that changed between two selections of the same tenants, and which of them are causes.
 
-        Differences that chance explains are told apart; ``smallest_change`` is the share from which one is of interest.
-        Whole profiles are compared, whatever samples the selections choose.
+        Differences are tested for statistical significance. ``smallest_change`` is the smallest share worth reporting.
+        Whole profiles are compared, regardless of sample filters.
         """
         merged = [self._merged(sel, by_name=True, observe=True) for sel in (left, right)]
         sides = [Side(one.profile, sums_of(one.found.replies, one.weight), one.found.rows, one.unit) for one in merged]
@@ -204,21 +204,21 @@ class Querier:
         return QueryResult(compared, together([one.sources for one in found]), sum(one.rows for one in found))
 
     def merge_by_name(self, sel: Selection, max_nodes: int | None) -> QueryResult[StackProfile]:
-        """Return the matching rows merged by function name; whole unless ``max_nodes`` bounds it."""
+        """Return the matching rows merged by function name, truncated to ``max_nodes`` if given."""
         if max_nodes is not None:
             max_nodes = checked_nodes(max_nodes, self._limits(sel))
         profile, gathered = self._merge(sel, by_name=True)
         return QueryResult(truncate_nodes(profile, max_nodes or 0), gathered.sources, gathered.rows)
 
     def merge_by_location(self, sel: Selection) -> QueryResult[StackProfile]:
-        """Return the matching rows merged by location, which keeps files and lines."""
+        """Return the matching rows merged by location, which preserves files and lines."""
         profile, gathered = self._merge(sel, by_name=False)
         return QueryResult(profile, gathered.sources, gathered.rows)
 
     def merge_profile(self, sel: Selection, max_nodes: int | None) -> QueryResult[bytes]:
-        """Return the matching rows merged into one uncompressed pprof message, empty when there are none.
+        """Return the matching rows as one uncompressed pprof message, or empty bytes if there are none.
 
-        It is whole unless ``max_nodes`` bounds it.
+        The profile is truncated to ``max_nodes`` if given.
         """
         if max_nodes is not None:
             checked_nodes(max_nodes, self._limits(sel))
@@ -235,7 +235,7 @@ class Querier:
         return QueryResult(data, gathered.sources, gathered.rows)
 
     def costs(self, sel: Selection, choice: CostFilter) -> QueryResult[tuple[CostsReply, ...]]:
-        """Return the costs in the matching rows of one type of CPU time, see :mod:`ingest.querier.costs`."""
+        """Return the costs in the matching rows of one CPU profile type, see :mod:`ingest.querier.costs`."""
         start_ms, end_ms = self._bounds(sel, required=True)
         range_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
@@ -256,7 +256,7 @@ class Querier:
     ) -> QueryResult[tuple[TimeSeries, ...]]:
         """Return values over time: a point at t sums (or averages) the rows in (t - step, t].
 
-        A gauge is averaged over time and added over processes, whatever ``average`` says.
+        A gauge is always averaged over time and summed over processes, regardless of ``average``.
         """
         check_step(step_ms)
         bounds = self._bounds(sel, required=True)
@@ -275,13 +275,13 @@ class Querier:
     def profile_counts(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]
     ) -> QueryResult[tuple[PointsReply, ...]]:
-        """Return the number of profiles by label group and step, as the sources count them: a group may repeat."""
+        """Return the number of profiles by label group and step. Replies are not merged, so a group may repeat."""
         bounds = self._bounds(sel, required=True)
         found = self._rows(sel, over_time(replace(sel, adds_up=True), ReadOp.POINTS, bounds, step_ms, group_by))
         return QueryResult(tuple(one for reply in found.replies for one in reply.points), found.sources, found.rows)
 
     def gauge_averages(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[tuple[GaugeAverage, ...]]:
-        """Return the average of a gauge for each label group, as a flame graph of that group alone has it."""
+        """Return the average of a gauge for each label group. It equals the flame graph total of that group alone."""
         bounds = self._bounds(sel, required=True)
         request = over_time(sel, ReadOp.POINTS, (bounds[1], bounds[1]), bounds[1] - bounds[0] + 1, group_by)
         found = self._rows(sel, self._weighted(sel, request))
@@ -298,9 +298,9 @@ class Querier:
         counted: ExemplarKind,
         exemplars: bool,
     ) -> QueryResult[Heatmap]:
-        """Return the number of profiles (or spans) by bucket of their value; a slot at t counts (t - step, t].
+        """Return the number of profiles (or spans) by value bucket; a slot at t counts (t - step, t].
 
-        The sources are asked twice: the buckets lie between the smallest and the largest value of all of them.
+        The sources are queried twice, because the bucket bounds depend on the overall minimum and maximum.
         """
         check_step(step_ms)
         bounds = self._bounds(sel, required=True)
@@ -320,7 +320,7 @@ class Querier:
         return QueryResult(heatmap, together([spread.sources, found.sources]), found.rows)
 
     def _merge(self, sel: Selection, by_name: bool, nodes: int = 0) -> tuple[StackProfile, FanoutResult]:
-        """Return the matching rows merged, and where they are from. With ``nodes`` no more than these will be shown."""
+        """Return the merged rows and the fan-out result. ``nodes``, if set, is the most nodes that will be shown."""
         if sel.frames != EVERY_FRAME:
             plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
             profile, found = self._merge(plain, by_name=False)
@@ -330,7 +330,7 @@ class Querier:
 
     def _merged(self, sel: Selection, by_name: bool, observe: bool = False, nodes: int = 0) -> _MergedProfile:
         bounds = self._bounds(sel, required=True)
-        naming = Symbolizer.of(sel, self._names) if self._names is not None else None
+        symbolizer = Symbolizer.of(sel, self._names) if self._names is not None else None
         request = ReadRequest(
             ReadOp.MERGE,
             "",
@@ -338,18 +338,18 @@ class Querier:
             bounds[0] * NS_PER_MS,
             (bounds[1] + 1) * NS_PER_MS,
             by_name=by_name,
-            choice=sel.choice if naming is None else naming.choice,
+            choice=sel.choice if symbolizer is None else symbolizer.choice,
         )
         request = self._weighted(sel, request)
-        # Roll-ups are without names for native code.
-        are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and naming is not None
+        # Native frames in roll-ups are not symbolized.
+        are_sums_enough = 0 < nodes <= BLOCK_NODES and sel.choice == EVERY_SAMPLE and symbolizer is not None
         found = self._rows(sel, observing(request) if observe else request, are_sums_enough)
         if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in found.replies):
             raise UnavailableError("A process of an older version cannot select by value. Try again after the upgrade.")
         profile, weight = merged_profiles(found.replies)
         if profile is None or not (found.rows or sel.over_duration):
             return _MergedProfile(empty_stack_profile(), found)
-        profile = profile if naming is None else naming.put_in(profile, by_name)
+        profile = profile if symbolizer is None else symbolizer.put_in(profile, by_name)
         return _MergedProfile(
             profile, found, weight, weight / covered_ns(found.replies) if sel.is_gauge else weight or 1.0
         )
@@ -375,12 +375,10 @@ class Querier:
             takes_histograms=op is ReadOp.SAMPLES,
             page=page,
         )
-        return read_each(sel.tenants, request, self._gatherer.metadata)
+        return read_each(sel.tenants, request, self._fanout.metadata)
 
     def _rows(self, sel: Selection, request: ReadRequest, from_rollups: bool = False) -> FanoutResult:
-        found = read_each(
-            sel.tenants, request, lambda one: self._gatherer.rows(one, next(self._rotation), from_rollups)
-        )
+        found = read_each(sel.tenants, request, lambda one: self._fanout.rows(one, next(self._rotation), from_rollups))
         if request.choice.frame_filter is not None and any(one.rows and not one.is_filtered for one in found.replies):
             raise UnavailableError(
                 "A process of an older version cannot apply frame_filter. Try again after the upgrade."
@@ -396,8 +394,9 @@ class Querier:
     def _bounds(self, sel: Selection, required: bool) -> tuple[int, int]:
         """Return the range to read, both ends inclusive.
 
-        The order of the rules is that of the field (reject a missing range, then a turned one, clamp, then measure).
-        One that lies before the look-back is refused: an empty answer would say that there is nothing.
+        The checks run in the conventional order: reject a missing range, reject a reversed one, clamp it, then check
+        its length. A range that ends before the lookback limit is rejected, because an empty result would suggest that
+        there is no data.
         """
         limits = self._limits(sel)
         now_ms = self._now_ms()
@@ -442,13 +441,13 @@ def checked_nodes(max_nodes: int, limits: Limits) -> int:
 
 
 def _default_period(profile_type: ProfileType) -> int:
-    """The period of a merged profile, by name, as Pyroscope fills it: 1 s of CPU, 512 KiB of heap, else 1."""
+    """Return the period of a merged profile, as Pyroscope sets it: 1 s for CPU, 512 KiB for memory, otherwise 1."""
     return {"process_cpu": 1_000_000_000, "memory": 524_288}.get(profile_type.name, 1)
 
 
-def _utc(moment_ms: int) -> str:
-    """Return a moment for people, to the minute; one outside the calendar as milliseconds."""
+def _utc(time_ms: int) -> str:
+    """Format a timestamp in UTC to the minute, or as milliseconds if it is outside the range of ``datetime``."""
     try:
-        return f"{datetime.fromtimestamp(moment_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
+        return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
     except (OverflowError, ValueError, OSError):
-        return f"{moment_ms} ms"
+        return f"{time_ms} ms"

@@ -19,19 +19,19 @@ from ingest.querier.types import Selection, whole
 from ingest.reading.messages import i64_column
 
 _RESOLUTION_MS: Final = 10
-#: Most processes that are recognised by their rhythm. More send faster than a single agent ever does.
+#: Maximum number of processes detected by periodicity. More than that send faster than any single agent does.
 _MAX_PROCESSES: Final = 32
 _MIN_INTERVAL_MS: Final = 500
-#: A rhythm must repeat this often, and last this long.
+#: A pattern must repeat at least this often, and last at least this long.
 _MIN_ROUNDS: Final = 6
 _MIN_SPAN_MS: Final = 60_000
-#: Gaps are irregular if they deviate by this share of their mean, and a rhythm is found if it deviates this much less.
+#: Gaps are irregular if they deviate by this share of their mean. A pattern must be ``_MORE_REGULAR`` times steadier.
 _IRREGULAR: Final = 0.1
 _MORE_REGULAR: Final = 5
 
 
 def shared_series(querier: Querier, tenant: str, start_ms: int, end_ms: int) -> Mapping[str, frozenset[str]]:
-    """Return the services with such a series in a range, each with the label names of that series.
+    """Return the services that have a shared series in the range, each with the label names of that series.
 
     Raises QueryRejectedError and UnavailableError.
     """

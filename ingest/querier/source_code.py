@@ -12,17 +12,17 @@ from ingest.querier.types import TimeSeries
 
 
 def labels_to_query(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:
-    """Return the labels that say where the source is, with those that the rules look at."""
+    """Return the labels needed to locate source code, including those that the repository rules match on."""
     of_rules = {matcher.name for rule in rules for matcher in rule.matchers}
     return tuple(sorted({LABEL_SERVICE_NAME, *REPOSITORY_LABELS, *of_rules}))
 
 
 def repository_of_series(series: Sequence[TimeSeries], rules: Sequence[RepositoryRule]) -> Repository | None:
-    """Return the repository of all these series, at the revision that was profiled last.
+    """Return the repository that all series share, at the most recently profiled revision.
 
-    None if one of them has another or none: nobody could say which of them a function is from.
+    Returns None if any series has a different repository or none, because a function's origin is then ambiguous.
     """
     by_time = sorted(series, key=lambda line: max(line.timestamps_ms, default=0))
     found = [repository_of(line.labels, rules) for line in by_time]
-    places = {None if one is None else replace(one, revision="") for one in found}
-    return found[-1] if len(places) == 1 else None
+    repositories = {None if one is None else replace(one, revision="") for one in found}
+    return found[-1] if len(repositories) == 1 else None

@@ -1,4 +1,4 @@
-"""Extent of a tenant's data, and the cost of a query, without reading any profile."""
+"""Computes the time range of a tenant's data and the cost of a query, without reading any profiles."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.time_units import NS_PER_MS
 
 
 def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:
-    """Return when the data of ingesters and bucket begin and end, None without any."""
+    """Return the time range of the data in the ingesters and the bucket, or None if there is no data."""
     held = [part for reply in found.replies for part in reply.held if part.max_time_ns >= part.min_time_ns]
     ranges = [(part.min_time_ns, part.max_time_ns) for part in held]
     if stored.blocks:
@@ -37,7 +37,7 @@ def held_by_ingesters(found: FanoutResult) -> DataStats:
 
 
 def held_by_bucket(stored: BlockTotals) -> DataStats:
-    """Return the rows and bytes of blocks in the bucket, whole ones: the catalogue knows no more."""
+    """Return the rows and bytes of blocks in the bucket. The catalogue has totals only for whole blocks."""
     return DataStats(
         sources=1 if stored.blocks else 0,
         parts=stored.blocks,
@@ -49,10 +49,10 @@ def held_by_bucket(stored: BlockTotals) -> DataStats:
 
 
 def owners_of(found: FanoutResult) -> set[str]:
-    """Return the ingesters that wrote the data on ingesters."""
+    """Return the owners of the ingester parts that have matching rows."""
     return {part.owner for reply in found.replies for part in reply.held if part.rows}
 
 
 def added(holdings: Sequence[DataStats]) -> DataStats:
-    """Return the sum of holdings."""
+    """Return the field-by-field sum of the statistics."""
     return DataStats(*(sum(column) for column in zip(*(astuple(one) for one in holdings), strict=True)))

@@ -1,4 +1,4 @@
-"""Answers of sources get the names of native code, which sources do not know."""
+"""Symbolizes native frames in query results. Sources know those frames only by address."""
 
 from __future__ import annotations
 
@@ -18,29 +18,27 @@ from ingest.querier.types import Selection, UnavailableError
 
 
 class SymbolLookup(Protocol):
-    """Finds the functions at addresses in binaries. Its methods raise UnavailableError when that is not
-    possible now.
-    """
+    """Resolves addresses in binaries to functions. All methods may raise UnavailableError."""
 
     def has_any(self, tenants: Sequence[str]) -> bool:
-        """Return whether there are names for any binary of these tenants."""
+        """Return whether these tenants have symbols for any binary."""
 
     def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> Sequence[Sequence[NativeFrame]]:
-        """Return the frames at each place, the innermost first; none where nothing is known."""
+        """Return the frames at each address, innermost first. The list is empty for an unknown address."""
 
 
 @dataclass(frozen=True, slots=True)
 class Symbolizer:
-    """Names the functions of one answer: ``choice`` is the request to the sources, :meth:`put_in` does the rest."""
+    """Symbolizes one query result. Send ``choice`` to the sources, then pass their result to :meth:`put_in`."""
 
     names: SymbolLookup
     tenants: tuple[str, ...]
     choice: SampleFilter
-    stacks: SampleFilter  #: selected here, because it may name functions that sources know only as addresses
+    stacks: SampleFilter  #: applied after symbolization, because it may name functions that sources know as addresses
 
     @classmethod
     def of(cls, sel: Selection, names: SymbolLookup) -> Symbolizer:
-        """Return the naming for the answer to a selection."""
+        """Return the symbolizer for a selection."""
         choice = replace(sel.choice, keep_places=True)
         try:
             is_chosen_here = choice.picks_stacks and not choice.changes_stacks and names.has_any(sel.tenants)
@@ -52,7 +50,7 @@ class Symbolizer:
         return cls(names, sel.tenants, replace(choice, call_site=(), frame_filter=None), stacks)
 
     def put_in(self, profile: StackProfile, by_name: bool) -> StackProfile:
-        """Return the merged answer of the sources with all names."""
+        """Symbolize the merged profile, then apply the stack filter."""
         name = name_frames_of_names if by_name else name_frames_of_locations
         named = name(profile, self._frames)
         if not self.stacks.picks_stacks:
@@ -62,5 +60,5 @@ class Symbolizer:
     def _frames(self, places: Sequence[CodeAddress]) -> Sequence[Sequence[NativeFrame]]:
         try:
             return self.names.frames(self.tenants, places)
-        except UnavailableError:  # an address is better than no answer
+        except UnavailableError:  # show addresses rather than fail the query
             return [() for _ in places]

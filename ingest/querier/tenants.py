@@ -1,8 +1,8 @@
-"""Reads several tenants as if they were one data set.
+"""Reads several tenants as one data set.
 
-Each tenant is a reading of its own, with its own shard and its own parts, so that equal series of two tenants are
-never taken for replicas of one another: both count. They are read one after the other, which bounds what a query
-holds; how many there may be is bounded where requests come in.
+Each tenant is read separately, with its own shard and parts, so that equal series of two tenants are never deduplicated
+as replicas. Tenants are read sequentially to bound the memory of a query. The number of tenants is limited where
+requests are received.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ingest.reading.messages import ReadRequest
 def read_each(
     tenants: Sequence[str], request: ReadRequest, read: Callable[[ReadRequest], FanoutResult]
 ) -> FanoutResult:
-    """Return the results of ``read`` for each tenant, together; the tenant in ``request`` is replaced."""
+    """Call ``read`` with a copy of ``request`` for each tenant, and combine the results."""
     found = [read(msgspec.structs.replace(request, tenant=tenant)) for tenant in tenants]
     if len(found) == 1:
         return found[0]
@@ -28,14 +28,14 @@ def read_each(
 
 
 def together(reports: Sequence[SourceReport]) -> SourceReport:
-    """Return one report for several readings; a source that is missing for one is missing from the answer."""
-    asked = {name for report in reports for name in report.asked}
+    """Combine the reports of several reads. A source that is missing from any of them is reported as missing."""
+    queried = {name for report in reports for name in report.asked}
     missing: dict[str, MissingSource] = {}
     for report in reports:
         for one in report.missing:
             missing.setdefault(one.name, one)
     return SourceReport(
-        tuple(sorted(asked)),
+        tuple(sorted(queried)),
         tuple(missing[name] for name in sorted(missing)),
         all(report.complete for report in reports),
         max(report.resolution_ms for report in reports),

@@ -1,9 +1,9 @@
 """The querier's side of weighting rows by time, see :mod:`ingest.profiles.gauges`.
 
-How long a profile holds depends on the adjacent timestamps of its process, which may be stored in other parts. The
-querier collects those timestamps from the deduplicated rows and sends each part its neighbours. Where the parts of a
-process follow each other, a few timestamps per part suffice. All are needed only where they are interleaved: late
-profiles, replicas with holes, sample labels on other ingesters.
+A profile's hold time depends on the adjacent timestamps of its process, which may be stored in other parts. The querier
+collects those timestamps from the deduplicated rows and sends each part its neighbours. If the parts of a process are
+consecutive, a few timestamps per part suffice. All are needed only if the parts are interleaved: by out-of-order
+profiles, replicas with gaps, or sample labels on other ingesters.
 """
 
 from __future__ import annotations
@@ -55,12 +55,12 @@ def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int) -> ReadRequ
 
 
 def covered_ns(replies: Sequence[ReadReply]) -> int:
-    """Return the time in which any merged profile holds, at least 1."""
+    """Return the nanoseconds that the merged profiles cover, at least 1."""
     return max(1, Coverage.union(Coverage.from_bytes(reply.coverage) for reply in replies).length_ns)
 
 
 class ProcessLayout:
-    """Which parts have rows of each process, and from when to when.
+    """The parts that have rows of each process, with their time ranges.
 
     The columns have one entry per process and part that is read, ordered by process and first timestamp.
     """
@@ -116,7 +116,7 @@ class ProcessLayout:
         }
 
     def with_neighbours(self, selections: Iterable[PartSelection], replies: Iterable[ReadReply]) -> list[PartSelection]:
-        """Return the selections with the timestamps around their rows, given the replies that have the wanted ones."""
+        """Add the neighbouring timestamps to each selection. ``replies`` contain the timestamps that were fetched."""
         found = [one for reply in replies for one in reply.timestamps]
         process, time_ns, index = distinct_timestamps(
             np.concatenate([self._process, self._process, *(u64_column(one.process) for one in found)]),
@@ -141,7 +141,7 @@ class ProcessLayout:
         return completed
 
     def upgraded(self, request: ReadRequest, reply: ReadReply) -> ReadReply:
-        """Return a reply as it is, or an approximation if its source is of an earlier version and sent plain sums."""
+        """Approximate time weights for a reply from an earlier version with plain sums. Return others unchanged."""
         if reply.profile and not reply.coverage:
             whole = request.legacy_coverage or b""
             return msgspec.structs.replace(reply, weight=reply.weight or self._legacy_weight(request), coverage=whole)

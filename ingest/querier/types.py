@@ -1,7 +1,7 @@
-"""Queries and their results: values shared by the querier and its callers.
+"""Query and result types shared by the querier and its callers.
 
-Every answer says which sources were asked and which did not respond. Refusals of a whole query are exceptions, because
-no caller has anything else to do with them than to pass them on.
+Every result reports which sources were queried and which did not respond. The rejection of a whole query is an
+exception, because callers can only pass it on.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ T = TypeVar("T")
 class Selection:
     """Selection of rows for a query. Both ends of the range are inclusive Unix milliseconds; 0 means not given."""
 
-    tenants: tuple[str, ...]  #: read as if they were one; nothing in an answer says whose a row was
+    tenants: tuple[str, ...]  #: read as one data set; results do not identify the tenant of a row
     matchers: tuple[Matcher, ...]
     profile_type: ProfileType | None
     start_ms: int
     end_ms: int
     choice: SampleFilter = EVERY_SAMPLE
-    adds_up: bool = False  #: sum all profiles, also where each says how much there is
-    frames: FrameOptions = EVERY_FRAME  #: applied to merged stacks, which are then by name
+    adds_up: bool = False  #: sum all profiles, even those of a gauge
+    frames: FrameOptions = EVERY_FRAME  #: applied after merging; the result is then by function name
     #: Profiles count for the part of their duration (of a gauge: their hold) that is in the range or step, even if
     #: none has its timestamp there. Otherwise a sum counts at its timestamp, and a range without timestamps is empty.
     over_duration: bool = False
 
     @property
     def is_gauge(self) -> bool:
-        """Return whether values are averages over the range of the amount in all instances, and not sums."""
+        """Whether values are time-weighted averages of the total over all instances, rather than sums."""
         return self.profile_type is not None and self.profile_type.is_gauge and not self.adds_up
 
     @property
     def conditions(self) -> tuple[Matcher, ...]:
-        """The matchers, and that of the profile type if there is one."""
+        """The matchers, plus one for the profile type if it is set."""
         if self.profile_type is None:
             return self.matchers
         return (*self.matchers, Matcher(LABEL_PROFILE_TYPE, "=", self.profile_type.id))
@@ -54,7 +54,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class MissingSource:
-    """A source that was asked and did not respond."""
+    """A source that did not respond, and the reason."""
 
     name: str
     reason: str
@@ -62,34 +62,34 @@ class MissingSource:
 
 @dataclass(frozen=True, slots=True)
 class SourceReport:
-    """Sources that were asked for an answer, and those that are missing from it."""
+    """The sources that were queried, and those that are missing from the result."""
 
     asked: tuple[str, ...] = ()
     missing: tuple[MissingSource, ...] = ()
-    complete: bool = True  #: nothing acknowledged can be missing
-    resolution_ms: int = 0  #: of sums in place of profiles that are deleted; 0 when all count by their own time
+    complete: bool = True  #: the result includes all acknowledged data
+    resolution_ms: int = 0  #: resolution of the roll-ups used for deleted blocks; 0 if all timestamps are exact
     approximate: bool = False  #: see :mod:`ingest.querier.rollup_accuracy`
 
 
 @dataclass(frozen=True, slots=True)
 class QueryResult(Generic[T]):
-    """A value with the story of where it came from."""
+    """A query's value, with a report on its sources."""
 
     value: T
     sources: SourceReport
-    profiles: int  #: rows merged, after de-duplication
+    profiles: int  #: rows merged, after deduplication
 
 
 @dataclass(frozen=True, slots=True)
 class ProfileExemplar:
-    """A profile, or a span of one, that stands for many: the one with the largest value."""
+    """The profile or span with the largest value in its group, used as an example of that group."""
 
     time_ms: int
     profile_id: bytes  #: 16 bytes
     span: int  #: 0 = none
     trace: bytes  #: 16 bytes, zeros = none
     value: int
-    labels: Labels  #: of its series, without those of the group
+    labels: Labels  #: series labels, without the group-by labels
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class TimeSeries:
     labels: Labels
     timestamps_ms: list[int]
     values: list[float]
-    exemplars: list[ProfileExemplar | None] | None = None  #: None when nobody asked
+    exemplars: list[ProfileExemplar | None] | None = None  #: None unless requested
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,16 +113,16 @@ class GaugeAverage:
 
 @dataclass(frozen=True, slots=True)
 class HeatmapSlot:
-    """One step of a heatmap: how many values lie in each bucket."""
+    """One step of a heatmap: the number of values in each bucket."""
 
     timestamp_ms: int  #: right edge, inclusive
     counts: list[int]
-    exemplars: list[ProfileExemplar]  #: at most one a bucket, by bucket
+    exemplars: list[ProfileExemplar]  #: at most one per bucket, in bucket order
 
 
 @dataclass(frozen=True, slots=True)
 class HeatmapSeries:
-    """The slots of one label group that hold anything, by time."""
+    """The non-empty slots of one label group, in time order."""
 
     labels: Labels
     slots: list[HeatmapSlot]
@@ -132,7 +132,7 @@ class HeatmapSeries:
 class Heatmap:
     """Values over time, counted in buckets that are the same for all groups."""
 
-    floors: list[int]  #: least value of each bucket, ascending
+    floors: list[int]  #: lower bound of each bucket, ascending
     series: tuple[HeatmapSeries, ...]
 
 
@@ -146,14 +146,14 @@ class Extent:
 
 @dataclass(frozen=True, slots=True)
 class DataStats:
-    """Amount of data that some sources hold for a query. Data in several places counts in each."""
+    """The amount of data that a set of sources has for a query. Replicas are counted separately."""
 
     sources: int = 0
     parts: int = 0  #: heads and blocks
     series: int = 0
-    profiles: int = 0  #: rows; for the bucket profiles of whole blocks
-    samples: int = 0  #: of whole parts
-    size_bytes: int = 0  #: of whole parts
+    profiles: int = 0  #: matching rows; for the bucket, all profiles in the blocks
+    samples: int = 0  #: total of the parts, whether matching or not
+    size_bytes: int = 0  #: total of the parts, whether matching or not
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,12 +162,12 @@ class QueryCost:
 
     ingesters: DataStats
     bucket: DataStats
-    series: int  #: different ones that match
-    has_replicas: bool  #: the same profiles may be in several places
+    series: int  #: number of distinct matching series
+    has_replicas: bool  #: the totals may count replicas of the same profiles
 
 
 class QueryRejectedError(Exception):
-    """The query breaks a rule or a limit; asking again changes nothing."""
+    """The query is invalid or exceeds a limit. Retrying will not help."""
 
     def __init__(self, rejection: Rejection) -> None:
         super().__init__(rejection.message)
@@ -175,7 +175,7 @@ class QueryRejectedError(Exception):
 
 
 class UnavailableError(Exception):
-    """There is nobody to ask now: no ring, or the store behind it is away. Asking again may help."""
+    """The query cannot run now, for example because the ring or a store is unavailable. Retrying may help."""
 
 
 _gaps: ContextVar[list[SourceReport] | None] = ContextVar("gaps", default=None)
@@ -183,7 +183,7 @@ _gaps: ContextVar[list[SourceReport] | None] = ContextVar("gaps", default=None)
 
 @contextmanager
 def accepting_gaps() -> Iterator[list[SourceReport]]:
-    """Let :func:`whole` pass incomplete answers on this thread; yields their reports, for the asker."""
+    """Make :func:`whole` accept partial results in this context. Yields the list that collects their reports."""
     gaps: list[SourceReport] = []
     token = _gaps.set(gaps)
     try:
@@ -192,11 +192,14 @@ def accepting_gaps() -> Iterator[list[SourceReport]]:
         _gaps.reset(token)
 
 
-def whole(answer: QueryResult[T]) -> T:
-    """Return the value of an answer from which nothing is missing. Raises UnavailableError for others."""
-    if not answer.sources.complete:
+def whole(result: QueryResult[T]) -> T:
+    """Return the value of a complete result.
+
+    Raises UnavailableError for a partial result, except inside :func:`accepting_gaps`.
+    """
+    if not result.sources.complete:
         if (gaps := _gaps.get()) is None:
-            missing = ", ".join(one.name for one in answer.sources.missing)
+            missing = ", ".join(one.name for one in result.sources.missing)
             raise UnavailableError(f"These did not respond: {missing}.")
-        gaps.append(answer.sources)
-    return answer.value
+        gaps.append(result.sources)
+    return result.value
