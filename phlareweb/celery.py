@@ -44,7 +44,7 @@ if settings.ROLE == "ingester":
     # By name, so that the step and what it needs are imported by the worker that runs it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")
 if settings.ROLE in ("ingester", "worker"):
-    app.steps["worker"].add("ingest.bootsteps:EarlierQueuesStep")
+    app.steps["worker"].add("ingest.bootsteps:LegacyQueuesStep")
 if settings.ROLE == "worker":
     app.steps["worker"].add("ingest.bootsteps:StorageStep")
     app.steps["worker"].add("ingest.bootsteps:RulesStep")
