@@ -55,7 +55,8 @@ class Scenario:
         self._rng.shuffle(mixed)
         # What arrives after its hours were compacted meets roll-ups that exist already.
         afterwards = [self._delete, *self._rng.sample([self._push_late, self._push_again], 2)]
-        for operation in (self._run_fleet, *mixed, self._settle, *afterwards, self._idle, self._settle, self._expire):
+        ending = [self._idle, self._settle, self._upload_late_replica, self._expire]
+        for operation in (self._run_fleet, *mixed, self._settle, *afterwards, *ending):
             description = operation()
             self._check()
             yield description
@@ -83,6 +84,16 @@ class Scenario:
         again = self._rng.sample(self._pushed, len(self._pushed) // 8)
         self._push(again)
         return f"push {len(again)} profiles again"
+
+    def _upload_late_replica(self) -> str:
+        """Each replica of a repeated profile is compacted by itself, in a block too small to join the large ones."""
+        oldest = min(self._pushed, key=lambda profile: profile.time_ms)
+        self._push([oldest, self._rng.choice(self._pushed)])
+        for ingester in INGESTERS:
+            self._flush(ingester, evict=True)
+            self._compact()
+        self._is_compacted = True
+        return "push 2 profiles again, and compact after each upload"
 
     def _flush_one(self) -> str:
         ingester = self._rng.choice([one for one in INGESTERS if one != self._stopped])
