@@ -50,7 +50,7 @@ RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
 
 
 def step(current: InstanceState, target: InstanceState) -> InstanceState:
-    """Return ``target``. Raises IllegalTransition unless it equals ``current`` or may follow it."""
+    """Return ``target``. Raises IllegalTransitionError unless it equals ``current`` or may follow it."""
     if target is not current and target not in ALLOWED[current]:
         raise IllegalTransitionError(current, target)
     return target

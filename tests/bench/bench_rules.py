@@ -29,9 +29,9 @@ MISSED_MINUTES = 20
 _IN_WORKER = """
 import dataclasses, json, time
 from msgspec import msgpack, structs
-from ingest.adapters import rule_records
+from ingest.adapters.alerting import rule_records
 from ingest.models import RuleGroup
-from ingest.rules.evaluation import last_moment_ms
+from ingest.rules.evaluation import last_evaluation_ms
 from ingest.wiring import rules
 
 take = rule_records.take
@@ -42,7 +42,7 @@ def timed(minutes):
     groups, now_ms = rules.groups_of(["anonymous"]), time.time_ns() // 10**6
     for kept in groups:
         assert not [one.error for one in kept.states().values() if one.error], kept.states()
-        until_ms = last_moment_ms(kept.group, now_ms) - minutes * 60_000
+        until_ms = last_evaluation_ms(kept.group, now_ms) - minutes * 60_000
         earlier = {{key: structs.replace(one, until_ms=until_ms) for key, one in kept.states().items()}}
         RuleGroup.objects.filter(id=kept.id).update(state=msgpack.encode(earlier), due_ms=0)
     turns = iter(groups)

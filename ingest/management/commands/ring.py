@@ -189,7 +189,7 @@ class Command(BaseCommand):
 
 def _verdict() -> HealthStatus:
     """Return the verdict. It loads modules for which the probe has no time."""
-    found: HealthStatus = import_string("ingest.wiring.health_status.look_once")()
+    found: HealthStatus = import_string("ingest.wiring.health_status.check_once")()
     return found
 
 

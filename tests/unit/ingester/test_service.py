@@ -106,7 +106,7 @@ def test_a_stop_ends_in_its_time_and_the_next_one_uploads_what_was_left(tmp_path
     hasty = Scene(tmp_path, leave_timeout_seconds=0)
     hasty.write(1, 2)
     assert not hasty.ingester.leave(flush=True)
-    assert hasty.ingester.status().last_error.startswith("OutOfTime: ")
+    assert hasty.ingester.status().last_error.startswith("DeadlineExceededError: ")
     assert hasty.catalogue.tenants == []
     hasty.ingester.close()
 

@@ -123,7 +123,7 @@ def test_a_metric_that_is_too_large_to_share_fails_no_rule_and_is_not_tried_agai
 
 
 def test_what_does_not_fit_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ingest.rules.shared_reads.MAX_KEPT_SAMPLES", 300)
+    monkeypatch.setattr("ingest.rules.shared_reads.MAX_CACHED_SAMPLES", 300)
     source = Source()
     reads = SharedReads(lambda _: source, (), {})
     for end_ms in (1, 2, 2, 1):

@@ -15,8 +15,8 @@ ROOT = Path(__file__).resolve().parents[4]
 #: Says where the processes that ``up`` starts look for bytecode, and on which data directory they work.
 SCRIPT = """
 import os, sys
-from phlareweb.up import loading
-loading.prepare(["up", *sys.argv[1:]])
+from phlareweb.up import preload
+preload.prepare(["up", *sys.argv[1:]])
 print(*map(os.environ.get, ("PYTHONPYCACHEPREFIX", "PYTHONDONTWRITEBYTECODE", "PHLARE_DATA_DIR")))
 """
 
