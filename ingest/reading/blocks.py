@@ -1,7 +1,7 @@
-"""Answers read requests over blocks of the bucket, each of which keeps what it answered about all of its time.
+"""Runs read requests on bucket blocks, and caches the results that cover a whole block.
 
-Pages ask the same of a month again and again, and a block never changes. Whatever else an answer depends on is in the
-question under which it is kept: the selection, the choice of samples, the deletions that reach into the block.
+Pages repeatedly query the same month, and blocks are immutable. The cache key contains everything else that a result
+depends on: the selection, the sample filter and the deletions that overlap the block.
 """
 
 from __future__ import annotations
@@ -21,17 +21,23 @@ from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.parts.cancellation import check_wanted
 
-#: Questions whose answers are small beside the work they save. What functions had by step is none: steps move.
-_KEPT: Final = frozenset({ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES})
+#: Operations with small results that are expensive to compute. Per-step function sums are excluded: steps shift.
+_CACHEABLE_OPS: Final = frozenset(
+    {ReadOp.DIGESTS, ReadOp.MERGE, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES}
+)
 
 
 def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
-    """Answer one request over ``blocks``, as :func:`~ingest.reading.executor.answer` does."""
+    """Run one request on ``blocks`` like :func:`~ingest.reading.executor.answer`, using the blocks' result caches."""
     if request.op in OF_SAMPLES:
         return execute_sample_read(request, (SampleBlock(one, keeps_series=True) for one in blocks), damaged)
     is_merge = request.op is ReadOp.MERGE
     names_parts = is_merge or request.timestamps
-    if not (request.op in _KEPT or request.timestamps) or (is_merge and not request.by_name) or request.functions:
+    if (
+        not (request.op in _CACHEABLE_OPS or request.timestamps)
+        or (is_merge and not request.by_name)
+        or request.functions
+    ):
         return answer(request, blocks, damaged)
     selections = {selection.part_id: selection for selection in request.parts}
     replies = []
@@ -41,23 +47,23 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
         if names_parts and selection is None:
             continue
         parts = [] if selection is None else [selection]
-        replies.append(_answer_of(block, msgspec.structs.replace(request, parts=parts, blocks=[])))
+        replies.append(_execute_cached(block, msgspec.structs.replace(request, parts=parts, blocks=[])))
     whole = joined(replies) if replies else ReadReply()
     gone = sorted(selections) if names_parts else []
     return msgspec.structs.replace(whole, gone=gone, damaged=damaged + whole.damaged)
 
 
-def _answer_of(block: Block, request: ReadRequest) -> ReadReply:
-    """Answer a request about one block, with the answer that it kept if there is one."""
+def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
+    """Run a request on one block, or return the cached reply."""
     if not _is_cacheable(block, request):
         return answer(request, [block])
-    question = _question(block, request)
-    kept = block.answers.get(question)
-    if kept is not None:
-        return decode_reply(kept)
+    key = _cache_key(block, request)
+    cached = block.answers.get(key)
+    if cached is not None:
+        return decode_reply(cached)
     reply = answer(request, [block])
     if not reply.damaged:
-        block.answers.put(question, encode_reply(reply))
+        block.answers.put(key, encode_reply(reply))
     return reply
 
 
@@ -71,13 +77,14 @@ def _is_cacheable(block: Block, request: ReadRequest) -> bool:
     return weighting.is_gauge and is_inside and is_settled(block.max_time_ns, weighting.now_ns)
 
 
-def _question(block: Block, request: ReadRequest) -> bytes:
-    """Return, in short, what the answer about a whole block depends on. The range and the steps of a timeline are not
-    part of it: they move with the clock.
+def _cache_key(block: Block, request: ReadRequest) -> bytes:
+    """Return the cache key for a result over a whole block.
+
+    The range and the timeline steps are left out, because they shift with the current time.
     """
     deleted = [one for one in request.deleted if one.overlaps(block.min_time_ns, block.max_time_ns)]
     weighting = request.time_weighting
-    asked = ReadRequest(
+    canonical = ReadRequest(
         request.op,
         request.tenant,
         request.matchers,
@@ -91,4 +98,4 @@ def _question(block: Block, request: ReadRequest) -> bytes:
         weighting=weighting and msgspec.structs.replace(weighting, start_ns=0, end_ns=0, now_ns=0),
         timestamps=request.timestamps,
     )
-    return hashlib.blake2b(encode_request(asked), digest_size=16).digest()
+    return hashlib.blake2b(encode_request(canonical), digest_size=16).digest()

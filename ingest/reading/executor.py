@@ -1,7 +1,7 @@
-"""Answers read requests over parts: the same code in an ingester and in a block worker.
+"""Runs read requests on parts. Ingesters and block workers share this code.
 
-Parts are read one after the other, so that an answer takes the memory of one, however many there are. A part that fails
-to read is named in the reply and costs the others nothing.
+Parts are read sequentially, so a request needs memory for only one part at a time. A part that cannot be read is
+reported in the reply and does not affect the others.
 """
 
 from __future__ import annotations
@@ -56,22 +56,22 @@ from ingest.storage.parts.series_table import Series
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
 Result = TypeVar("Result")
-#: Most rows that are read ahead: where replicas differ it was for nothing, which is not to take long.
+#: Row limit for read-ahead. The work is wasted if the replicas differ, so it must be cheap.
 AHEAD_ROWS = 20_000
 _IDENTITY = np.dtype([("fingerprint", np.uint64), ("hi", np.uint64), ("lo", np.uint64)])
 
 
 def answer(request: ReadRequest, parts: Iterable[Part], damaged: list[str] | None = None) -> ReadReply:
-    """Answer one request over ``parts``, all of the request's tenant, which are gone over once.
+    """Run one request on ``parts``, which belong to the request's tenant and are iterated once.
 
-    ``damaged`` is what could not even be opened; it may grow while ``parts`` are gone over.
+    ``damaged`` lists the parts that could not be opened. It may grow during the iteration.
     """
     reply = _Reader(request, parts, [] if damaged is None else damaged).answer()
     return reply if request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
 
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
-    """Answer a request for digests, and what it asks ahead as if every row with a digest had been named."""
+    """Run a digest request and, if there are few rows, its ``ahead`` operation on all rows in the digests."""
     found = answer(request, parts)
     if request.ahead is None or found.damaged:
         return found
@@ -83,13 +83,13 @@ def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply
 
 
 class _Reader:
-    """One request being answered."""
+    """The execution state of one request."""
 
     def __init__(self, request: ReadRequest, parts: Iterable[Part], damaged: list[str]) -> None:
         self._request = request
         self._parts = parts
         self._selections = {selection.part_id: selection for selection in request.parts}
-        self._gone = set(self._selections)  # parts the request names that were not met yet
+        self._gone = set(self._selections)  # requested parts that have not been seen yet
         self._damaged = damaged
         self._weighting = request.time_weighting
         self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
@@ -122,8 +122,10 @@ class _Reader:
             case ReadOp.HELD:
                 return ReadReply(damaged=self._damaged, held=list(self._over(self._in_range(), self._held)))
             case ReadOp.PROJECT:
-                keep = tuple(self._request.labels)
-                projected = set[Labels]().union(*self._of_series(lambda series, found: _project(series, found, keep)))
+                projection = tuple(self._request.labels)
+                projected = set[Labels]().union(
+                    *self._of_series(lambda series, found: _project(series, found, projection))
+                )
                 return ReadReply(damaged=self._damaged, series=list(map(encode_labels, sorted(projected))))
             case ReadOp.LABEL_NAMES:
                 names = set[str]().union(*self._of_series(lambda series, found: series.label_names(found)))
@@ -139,7 +141,7 @@ class _Reader:
         return (part for part in self._parts if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns)
 
     def _over(self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
-        """Read every part; one that cannot be read is noted and passed over."""
+        """Yield the result of ``read`` for each part. Unreadable parts are recorded and skipped."""
         for part in parts:
             check_wanted()
             try:
@@ -148,7 +150,7 @@ class _Reader:
                 self._damaged.append(f"{part.part_id} {error}")
 
     def _selected(self) -> Iterator[Part]:
-        """The parts the request names; those that were not among them are gone."""
+        """Yield the parts that the request names. Those that are never seen are reported as gone."""
         for part in self._parts:
             if part.part_id in self._gone:
                 self._gone.remove(part.part_id)
@@ -196,7 +198,7 @@ class _Reader:
         )
 
     def _series_digests(self, part: Part) -> SeriesDigest:
-        """Summarise the matching rows by series; where all rows of a series match, a block need not read them."""
+        """Compute a digest per series. If all rows of the series match, a block does not need to read them."""
         request = self._request
         is_inside = self._start_ns <= part.min_time_ns and part.max_time_ns < self._end_ns
         if is_inside and not request.choice.profile_ids and self._visible.is_whole(part):
@@ -206,27 +208,27 @@ class _Reader:
     def _identities(self, part: Part) -> PartIdentitiesReply:
         rows = self._matching_rows(part)
         fingerprint = part.series.fingerprints()[rows.series]
-        keep = np.isin(fingerprint, u64_column(self._selections[part.part_id].whole))
+        mask = np.isin(fingerprint, u64_column(self._selections[part.part_id].whole))
         return PartIdentitiesReply(
             part.part_id,
             part.owner,
-            u64_bytes(fingerprint[keep]),
-            u64_bytes(rows.id_hi[keep]),
-            u64_bytes(rows.id_lo[keep]),
+            u64_bytes(fingerprint[mask]),
+            u64_bytes(rows.id_hi[mask]),
+            u64_bytes(rows.id_lo[mask]),
         )
 
     def _timestamps(self, part: Part) -> TimestampsReply:
         return timestamps_of(self._selections[part.part_id], part, self._rows_to_read(part))
 
     def _rows_to_read(self, part: Part) -> Rows:
-        """The rows of a part that the request names, whole series and single rows together."""
+        """Return the rows of a part that the request selects, as whole series or individually."""
         rows = self._matching_rows(part)
         selection = self._selections[part.part_id]
         fingerprint = part.series.fingerprints()[rows.series]
-        keep = np.isin(fingerprint, u64_column(selection.whole))
+        mask = np.isin(fingerprint, u64_column(selection.whole))
         if selection.row_fingerprint:
-            keep |= _is_named(selection, fingerprint, rows)
-        return rows.take(np.flatnonzero(keep).astype(np.int64))
+            mask |= _is_named(selection, fingerprint, rows)
+        return rows.take(np.flatnonzero(mask).astype(np.int64))
 
     def _merge(self) -> ReadReply:
         counted = 0
@@ -261,7 +263,7 @@ class _Reader:
         return ReadReply(sum(one.rows for one in costs), sorted(self._gone), self._damaged, costs=costs)
 
     def _timed(self, weighting: TimeWeighting, part: Part) -> TimedRows:
-        """Return the rows to read that cover some time of the range. Not all of them need match the selector."""
+        """Return the rows to read that cover part of the range. Some may not match the selector."""
         return timed_rows(self._request, weighting, self._selections[part.part_id], part, self._rows_to_read(part))
 
     def _matches(self, part: Part, rows: Rows) -> NDArray[np.bool_]:
@@ -290,7 +292,7 @@ class _Reader:
                 return None
             counted += int(np.count_nonzero(self._is_in_range(rows)))
             unit = unit_of(weights, rows.total)
-            if request.choice.span_band is not None:  # its bounds apply to values as they are stored
+            if request.choice.span_band is not None:  # its bounds apply to the unweighted values
                 unit = float(weights.mean())
                 weights = np.full(len(rows), unit)
             weighted = WeightedRows(part, weights / unit)
@@ -342,19 +344,20 @@ class _Reader:
         values = (min(low for low, _ in found), max(high for _, high in found)) if found else None
         return ReadReply(damaged=self._damaged, gone=sorted(self._gone), values=values)
 
-    def _of_series(self, tell: Callable[[Series, I64], Result]) -> Iterator[Result]:
-        """Return the result of ``tell`` for the matching series of each part in the range. Metadata is told by
-        whole parts.
+    def _of_series(self, extract: Callable[[Series, I64], Result]) -> Iterator[Result]:
+        """Yield the result of ``extract`` for the matching series of each part in the range.
+
+        Metadata is filtered by time only at the granularity of whole parts.
         """
 
         def read(part: Part) -> Result:
-            return tell(part.series, self._visible.series(part, part.select_series(self._matchers)))
+            return extract(part.series, self._visible.series(part, part.select_series(self._matchers)))
 
         return self._over(self._in_range(), read)
 
 
 def _of_profiles(rows: Rows, profile_ids: Sequence[bytes]) -> Rows:
-    """Return the rows of these profiles, all when none is named."""
+    """Return the rows with these profile ids, or all rows if no ids are given."""
     if not profile_ids:
         return rows
     wanted = np.frombuffer(b"".join(profile_ids), ">u8").reshape(-1, 2).astype(np.uint64)
@@ -365,17 +368,17 @@ def _of_profiles(rows: Rows, profile_ids: Sequence[bytes]) -> Rows:
 
 
 def _in_band(part: Part, rows: Rows, band: Band) -> I64:
-    """Return the positions of the rows that lie in the band, or have a span that does."""
+    """Return the indexes of the rows whose value, or the value of one of whose spans, is in the band."""
     if band.counted is not ExemplarKind.SPAN:
         return np.flatnonzero(band.holds(rows.total)).astype(np.int64)
     found = [spans.row[band.holds(spans.value)] for spans in part.span_totals(rows.row_index, EVERY_SAMPLE)]
     return np.unique(np.concatenate([np.zeros(0, np.int64), *found]))
 
 
-def _project(series: Series, found: I64, keep: tuple[str, ...]) -> set[Labels]:
-    """Distinct projections of these series on the labels ``keep``; no names mean all labels."""
+def _project(series: Series, found: I64, names: tuple[str, ...]) -> set[Labels]:
+    """Return the distinct label sets of these series, reduced to the given names. No names means all labels."""
     labels = map(series.labels, found.tolist())
-    return {tuple([pair for pair in one if pair[0] in keep]) for one in labels} if keep else set(labels)
+    return {tuple([pair for pair in one if pair[0] in names]) for one in labels} if names else set(labels)
 
 
 def _is_named(selection: PartSelection, fingerprint: U64, rows: Rows) -> NDArray[np.bool_]:
@@ -392,7 +395,7 @@ def _identity_keys(fingerprint: U64, high: U64, low: U64) -> NDArray[np.void]:
     return keys.view(np.dtype((np.void, _IDENTITY.itemsize)))
 
 
-#: Instances that are told apart. Of more, several count as one, which bounds the answer and harms no comparison.
+#: Instances are hashed into this many cells. Collisions bound the result size and do not bias a comparison.
 MAX_INSTANCES: Final = 64
 
 
@@ -406,7 +409,7 @@ def _function_sums_reply(sums: FunctionSums, weight: float = 0.0) -> FunctionSum
 
 
 def _instances(request: ReadRequest, part: Part, rows: Rows) -> I64:
-    """Return the cell of the instance of each row, which every source numbers alike."""
+    """Return each row's instance cell. It is a hash of the labels, so all sources agree on it."""
     series, of_row = np.unique(rows.series, return_inverse=True)
     cells = [
         -1 - fingerprint(tuple(pair for pair in part.series.labels(one) if pair[0] in request.labels)) % MAX_INSTANCES

@@ -1,10 +1,10 @@
-"""Requests of a querier to a source of parts, and the replies: MessagePack, columns as little-endian bytes.
+"""Read requests from a querier to a source, and the replies.
 
-A request is asked of an ingester (its heads and local blocks) or of a block worker (named blocks of the bucket).
+A request goes to an ingester (for its heads and local blocks) or to a block worker (for named blocks in the bucket).
 
-A request or reply is a MessagePack array with the fields in the order given here. During an upgrade the two ends may be
-of different versions: new fields come last and have a default, and a reader passes over those it does not know. Columns
-are raw little-endian bytes: fingerprints, counts, identities and times take 8 bytes an entry.
+Each message is a MessagePack array with the fields in the order declared here. During an upgrade, the two ends may run
+different versions: new fields go last and have a default, and a reader skips unknown fields. Columns are raw
+little-endian bytes, with 8 bytes per fingerprint, count, identity or timestamp.
 """
 
 from __future__ import annotations
@@ -27,34 +27,34 @@ T = TypeVar("T")
 
 
 class ReadOp(StrEnum):
-    """The questions a source answers."""
+    """The operations that a source supports."""
 
-    DIGESTS = "digests"  #: per part and series: how many rows, and a digest of their identities
+    DIGESTS = "digests"  #: per part and series: the row count and a digest of the row identities
     IDENTITIES = "identities"  #: per part: identity of each row of the named series
     MERGE = "merge"  #: the named rows summed into one stack profile
     POINTS = "points"  #: totals of the named rows per time step and label group
     VALUES = "values"  #: smallest and largest value among the named rows
-    HEATMAP = "heatmap"  #: how many of the named rows per time step, value bucket and label group
-    HELD = "held"  #: per part: how much of the matching series lies in the range
+    HEATMAP = "heatmap"  #: number of named rows per time step, value bucket and label group
+    HELD = "held"  #: per part: the amount of matching data in the range
     PROJECT = "project"  #: distinct projections of matching series on some labels
     LABEL_NAMES = "label_names"  #: names of the labels of matching series
     LABEL_VALUES = "label_values"  #: values of one label of matching series
-    SAMPLES = "samples"  #: samples of the matching series of metrics
-    SAMPLE_SERIES = "sample_series"  #: distinct projections of matching series of metrics on some labels
+    SAMPLES = "samples"  #: samples of the matching metric series
+    SAMPLE_SERIES = "sample_series"  #: like PROJECT, for metric series
 
 
-#: Value buckets of a heatmap. Pyroscope has as many.
+#: Number of value buckets in a heatmap, as in Pyroscope.
 HEATMAP_BUCKETS = 20
 
 
 class BlockRef(msgspec.Struct, array_like=True, frozen=True):
-    """A block of the bucket that a block worker is to open."""
+    """A reference to a bucket block for a block worker to open."""
 
     part_id: str
     tenant: str
     prefix: str  #: key prefix of its files in the bucket
     size_bytes: int
-    owner: str = ""  #: ingester whose copies of profiles these are; empty for merged ones, which have no others
+    owner: str = ""  #: the ingester that wrote it; empty for compacted blocks, which have no replicas
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):
@@ -71,17 +71,18 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
     #: With a time weighting: uint64[k] and int64[k], the timestamps around and between those of these rows.
     neighbour_process: bytes = b""
     neighbour_time_ns: bytes = b""
-    interleaved: bytes = b""  #: uint64, the processes of which all timestamps are requested
+    interleaved: bytes = b""  #: uint64, the processes for which all timestamps are requested
 
 
 class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
-    """Makes each row count for the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
+    """Weights each row by the time that it covers in the range, see :mod:`ingest.profiles.gauges`.
 
-    That depends on rows which the request does not select: those just outside its range, and those of the same
-    processes with other sample labels. Digests, identities and selections are of all rows that are described here.
+    Weights depend on rows that the request does not select: those just outside its range, and those of the same
+    processes with other sample labels. Digests, identities and selections therefore use the matchers and range given
+    here.
     """
 
-    is_gauge: bool  #: rows count for their holds; otherwise their values are spread over their durations
+    is_gauge: bool  #: weight by hold time; otherwise values are spread over their durations
     matchers: str
     start_ns: int
     end_ns: int
@@ -89,21 +90,22 @@ class TimeWeighting(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Page(msgspec.Struct, array_like=True, frozen=True):
-    """Which of the matching samples of metrics are needed now."""
+    """Selects one page of the matching metric samples."""
 
     stretch: SeriesRange = ALL_SERIES
-    #: Only those in windows of this length, which end whole steps from a time; all unless the steps are longer.
+    #: If ``step_ms`` exceeds ``length_ms``, only samples in windows of this length are returned. The windows end a
+    #: whole number of steps from ``end_ms``.
     length_ms: int = 0
     step_ms: int = 0
     end_ms: int = 0
-    most: int = 0  #: a source with more says their weights in place of them; 0 = whatever it can send
+    most: int = 0  #: a source with more samples returns ``weights`` instead; 0 = the source's own limit
 
 
 ALL_AT_ONCE = Page()
 
 
 class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
-    """One question about one tenant's rows with ``start_ns <= time < end_ns``."""
+    """A request for one tenant's rows with ``start_ns <= time < end_ns``."""
 
     op: ReadOp
     tenant: str
@@ -111,31 +113,32 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     start_ns: int
     end_ns: int
     parts: list[PartSelection] = []
-    blocks: list[BlockRef] = []  #: for a block worker: which blocks hold the parts
+    blocks: list[BlockRef] = []  #: for a block worker: the blocks to open
     by_name: bool = True
     step_ns: int = 0
     origin_ns: int = 0  #: time of point 0
-    labels: list[str] = []  #: group-by labels, projection, or the one label whose values are asked
+    labels: list[str] = []  #: group-by labels, projection, or the label whose values are requested
     choice: SampleFilter = EVERY_SAMPLE
     exemplars: ExemplarKind = ExemplarKind.NONE
-    counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: what has the values of a VALUES or HEATMAP request
-    floors: list[int] = []  #: HEATMAP: the least value of each bucket, ascending
-    deleted: list[Deletion] = []  #: rows that are passed over
-    functions: bool = False  #: MERGE: also what functions had in each step and instance; ``labels`` name an instance
-    ahead: ReadOp | None = None  #: DIGESTS: do this at once too, over all rows with a digest; older versions do not
-    takes_packed: bool = False  #: SAMPLES: the asker reads times that are packed; older versions do not
+    counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: VALUES, HEATMAP: count profiles or spans
+    floors: list[int] = []  #: HEATMAP: lower bound of each bucket, ascending
+    deleted: list[Deletion] = []  #: rows to skip
+    #: MERGE: also return function totals per step and instance; ``labels`` identify an instance
+    functions: bool = False
+    ahead: ReadOp | None = None  #: DIGESTS: also run this operation on all digested rows; older versions ignore it
+    takes_packed: bool = False  #: SAMPLES: the caller can read compressed timestamps; older versions cannot
     #: MERGE, POINTS of a gauge: the range as a coverage. Earlier versions send and read it in place of ``weighting``.
     legacy_coverage: bytes | None = None
-    takes_histograms: bool = False  #: SAMPLES: the asker knows native histograms; older versions do not
-    costs: CostFilter | None = None  #: MERGE: costs in place of stacks; older versions answer with stacks
-    page: Page = ALL_AT_ONCE  #: SAMPLES; older versions answer with all samples
+    takes_histograms: bool = False  #: SAMPLES: the caller supports native histograms; older versions do not
+    costs: CostFilter | None = None  #: MERGE: return costs instead of stacks; older versions return stacks
+    page: Page = ALL_AT_ONCE  #: SAMPLES; older versions return all samples
     weighting: TimeWeighting | None = None  #: MERGE, POINTS
-    #: IDENTITIES: timestamps in place of identities. Not an operation of its own, which earlier versions would reject.
+    #: IDENTITIES: return timestamps instead. This is a flag because older versions would reject a new operation.
     timestamps: bool = False
 
     @property
     def time_weighting(self) -> TimeWeighting | None:
-        """The ``weighting``, also of a querier of an earlier version."""
+        """The ``weighting``, or its equivalent if the request comes from an older querier."""
         if self.weighting is None and self.legacy_coverage is not None:
             return TimeWeighting(True, self.matchers, self.start_ns, self.end_ns)
         return self.weighting
@@ -147,7 +150,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
         return scanned.start_ns, scanned.end_ns
 
     def shared_by(self, sources: int) -> ReadRequest:
-        """Return the request for one of so many sources, whose answers the asker holds at once."""
+        """Return the request with its sample limit divided among ``sources``, since the caller buffers all replies."""
         if not self.page.most or sources < 2:
             return self
         page = msgspec.structs.replace(self.page, most=-(-self.page.most // sources))
@@ -155,7 +158,7 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
-    """Digest columns of one part, one entry a series, ascending by fingerprint."""
+    """Digest columns of one part: one entry per series, sorted by fingerprint."""
 
     part_id: str
     owner: str
@@ -165,11 +168,11 @@ class PartDigestReply(msgspec.Struct, array_like=True, frozen=True):
     digest_lo: bytes
     min_time_ns: bytes
     max_time_ns: bytes
-    process: bytes = b""  #: of gauges; empty if the process ids are the fingerprints
+    process: bytes = b""  #: gauges only; empty if the process ids equal the fingerprints
 
 
 class PartIdentitiesReply(msgspec.Struct, array_like=True, frozen=True):
-    """Identity columns of one part, one entry a row."""
+    """Identity columns of one part: one entry per row."""
 
     part_id: str
     owner: str
@@ -186,7 +189,7 @@ class TimestampsReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class ExemplarsReply(msgspec.Struct, array_like=True, frozen=True):
-    """The largest value of each step of one label group."""
+    """The exemplar with the largest value in each step, for one label group."""
 
     labels: list[list[tuple[str, str]]]  #: label sets without the labels of the group
     step: bytes  #: int64[m], ascending
@@ -203,7 +206,7 @@ class ExemplarsReply(msgspec.Struct, array_like=True, frozen=True):
 class PointsReply(msgspec.Struct, array_like=True, frozen=True):
     """Totals of one label group: step numbers from the start of the range, sums and row counts.
 
-    For a heatmap a step number is that of the step times HEATMAP_BUCKETS plus that of the bucket.
+    In a heatmap, ``step`` is the step number times HEATMAP_BUCKETS plus the bucket number.
     """
 
     labels: list[tuple[str, str]]
@@ -214,12 +217,12 @@ class PointsReply(msgspec.Struct, array_like=True, frozen=True):
 
 
 class FunctionSumsReply(msgspec.Struct, array_like=True, frozen=True):
-    """Values of the functions of one part, by step and by instance: each value is in a step and in an instance."""
+    """Function totals of one part. Each value is counted twice: once by step and once by instance."""
 
-    names: list[str]  #: of the functions; those with next to nothing are left out
+    names: list[str]  #: function names; negligible functions are omitted
     cell: bytes  #: int64[n], number of the step, 0 at ``origin_ns``; or -1, -2, ... for an instance
-    function: bytes  #: int64[n], index into ``names``; their number stands for the profiles as a whole
-    total: bytes  #: int64[n], with what the function calls; recursion counts once
+    function: bytes  #: int64[n], index into ``names``; ``len(names)`` means the total of the profiles
+    total: bytes  #: int64[n], including callees; recursive calls are counted once
     weight: float = 0.0  #: with a time weighting: the weight of a value of 1
 
 
@@ -237,63 +240,64 @@ class PartHeldReply(msgspec.Struct, array_like=True, frozen=True):
 
     part_id: str
     owner: str
-    min_time_ns: int  #: of the whole part, as all that follows but ``series`` and ``rows``
+    min_time_ns: int  #: this and the fields below describe the whole part, except ``series`` and ``rows``
     max_time_ns: int  #: inclusive
-    series: int  #: matching ones
-    rows: int  #: of these in the range
+    series: int  #: matching series
+    rows: int  #: matching rows in the range
     samples: int
     size_bytes: int  #: in memory for a head, on the disk for a block
 
 
 class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
-    """Samples of metrics, those of a series side by side and by time."""
+    """Metric samples, grouped by series and sorted by time."""
 
     series: list[bytes]  #: identity of each, see :mod:`ingest.storage.metrics.samples`
     count: bytes  #: int64[series]
-    time_ms: bytes  #: int64[n]; a zstd frame of these if ``is_packed``, for most series have their times in common
+    time_ms: bytes  #: int64[n]; zstd-compressed if ``is_packed``, because most series share their timestamps
     value: bytes  #: float64[n]
     is_packed: bool = False
-    #: In place of the values: a zstd frame of ``Histograms.to_bytes``, and the size of its content.
+    #: Replaces ``value`` for histograms: a zstd frame of ``Histograms.to_bytes``, and its uncompressed size.
     histograms: tuple[bytes, int] | None = None
 
 
 class CostsReply(msgspec.Struct, array_like=True, frozen=True):
-    """Costs in some rows, one at least."""
+    """The cost table of one or more rows."""
 
     rows: int
-    first_ns: int  #: time of the oldest
+    first_ns: int  #: timestamp of the oldest row
     table: bytes  #: :func:`ingest.storage.parts.costs.encode_costs`
 
 
 class ReadReply(msgspec.Struct, array_like=True, frozen=True):
-    """The answer of one source. Exactly the field of the asked operation is filled; with digests also that of what was
-    asked ahead, if it was done.
+    """One source's reply. Only the fields for the requested operation are set.
+
+    A DIGESTS reply also has the fields of the read-ahead operation, if that was run.
     """
 
     rows: int = 0
-    gone: list[str] = []  #: part ids that were asked for and are no longer here
-    damaged: list[str] = []  #: part ids that could not be read, each with its reason after a space
+    gone: list[str] = []  #: requested part ids that the source no longer has
+    damaged: list[str] = []  #: unreadable parts, each as ``<part id> <reason>``
     digests: list[PartDigestReply] = []
     identities: list[PartIdentitiesReply] = []
     points: list[PointsReply] = []
     profile: bytes = b""  #: :func:`ingest.profiles.record.record.encode_stack_profile`
     series: list[msgspec.Raw] = []  #: labels, see :func:`encode_labels`
-    strings: list[str] = []  #: also with the digests of gauges: the names of sample labels
+    strings: list[str] = []  #: label names or values; with gauge digests, the names of the sample labels
     held: list[PartHeldReply] = []
     values: tuple[int, int] | None = None  #: smallest and largest
-    functions: list[FunctionSumsReply] = []  #: beside ``profile``, where they were asked for; older versions have none
+    functions: list[FunctionSumsReply] = []  #: MERGE, if requested; older versions send none
     samples: list[SamplesReply] = []
-    whole: list[str] = []  #: ids of parts of which nothing is left to say; of metrics, and not in older versions
+    whole: list[str] = []  #: metrics only: ids of the parts that were read in full; older versions send none
     #: MERGE with a time weighting: the weight of a value of 1 in ``profile``, for gauges in nanoseconds. Otherwise 0.
     weight: float = 0.0
-    coverage: bytes = b""  #: likewise: the time that the rows cover
-    integrals: list[IntegralReply] = []  #: POINTS with a time weighting, beside ``points``
-    costs: list[CostsReply] = []  #: MERGE, where they were asked for; older versions have none
-    in_band: bool = False  #: MERGE: the choice has a band, and it was applied; older versions merge all
-    #: SAMPLES, where they are more than the page's most: about the weight of runs of series, each with its last one.
+    coverage: bytes = b""  #: MERGE with a time weighting: the time that the rows cover
+    integrals: list[IntegralReply] = []  #: POINTS with a time weighting, in addition to ``points``
+    costs: list[CostsReply] = []  #: MERGE, if requested; older versions send none
+    in_band: bool = False  #: MERGE: the sample filter's value band was applied; older versions ignore it
+    #: SAMPLES, if the page limit is exceeded: (last series, estimated weight) for each run of series.
     weights: list[tuple[bytes, int]] = []
     timestamps: list[TimestampsReply] = []
-    is_filtered: bool = False  #: the choice has a frame filter, and it was applied; older versions ignore it
+    is_filtered: bool = False  #: the frame filter was applied; older versions ignore it
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)
@@ -307,7 +311,7 @@ def encode_request(request: ReadRequest) -> bytes:
 
 
 def decode_request(data: bytes) -> ReadRequest:
-    """Return the request; raises msgspec.DecodeError on anything else."""
+    """Decode a request. Raises msgspec.DecodeError if it is invalid."""
     return _decoded(_request_decoder, data)
 
 
@@ -317,24 +321,27 @@ def encode_reply(reply: ReadReply) -> bytes:
 
 
 def decode_reply(data: bytes) -> ReadReply:
-    """Return the reply; raises msgspec.DecodeError on anything else."""
+    """Decode a reply. Raises msgspec.DecodeError if it is invalid."""
     return _decoded(_reply_decoder, data)
 
 
 def encode_labels(labels: Labels) -> msgspec.Raw:
-    """Return the labels of a series as a part of a reply."""
+    """Encode the labels of a series for ``ReadReply.series``."""
     return msgspec.Raw(msgspec.msgpack.encode(labels))
 
 
 def distinct_labels(replies: Iterable[ReadReply]) -> list[Labels]:
-    """Return the series in some replies, sorted. Most are in several; equal ones are written alike and read once."""
-    # In the order of the replies, each of which is sorted: that leaves next to nothing to sort.
+    """Return the distinct label sets in the replies, sorted.
+
+    Most occur in several replies. Equal sets have equal encodings, so each is decoded only once.
+    """
+    # Each reply is sorted, so preserving their order makes the final sort cheap.
     written = dict.fromkeys(bytes(one) for reply in replies for one in reply.series)
     return sorted(map(_labels_decoder.decode, written))
 
 
 def _decoded(decoder: msgspec.msgpack.Decoder[T], data: bytes) -> T:
-    """Decode a message; what is nested so deep that it cannot even be passed over is no message."""
+    """Decode a message, treating excessive nesting as a decode error."""
     try:
         return decoder.decode(data)
     except RecursionError as error:

@@ -1,4 +1,4 @@
-"""Progress of a query that reads many blocks, for its client."""
+"""Reports the progress of a query that reads many blocks to its client."""
 
 from __future__ import annotations
 
@@ -8,38 +8,41 @@ from contextvars import ContextVar
 
 
 class Progress:
-    """Counts blocks and tells now and then how many are read, for telling costs a message."""
+    """Counts the blocks that have been read. Reports are throttled, because each one sends a message."""
 
     def __init__(
-        self, tell: Callable[[int, int], None], pause_seconds: float, now_seconds: Callable[[], float]
+        self, report: Callable[[int, int], None], pause_seconds: float, now_seconds: Callable[[], float]
     ) -> None:
-        """``tell`` gets the blocks that were read and all there are, first after a pause."""
-        self._tell = tell
+        """``report`` is called with the blocks read and the total, at most once per ``pause_seconds``.
+
+        The first report also waits for that long.
+        """
+        self._report = report
         self._pause_seconds = pause_seconds
         self._now_seconds = now_seconds
-        self._tell_at_seconds = now_seconds() + pause_seconds
+        self._report_at_seconds = now_seconds() + pause_seconds
         self._read = self._blocks = 0
 
     def begin(self, blocks: int) -> None:
-        """Start to count: a question may read several times, such as once for each tenant."""
+        """Reset the count. A query may read several times, for example once per tenant."""
         self._read, self._blocks = 0, blocks
 
     def add(self, blocks: int) -> None:
         """Add to the number of blocks that were read."""
         self._read += blocks
         now_seconds = self._now_seconds()
-        if now_seconds >= self._tell_at_seconds:
-            self._tell_at_seconds = now_seconds + self._pause_seconds
-            self._tell(self._read, self._blocks)
+        if now_seconds >= self._report_at_seconds:
+            self._report_at_seconds = now_seconds + self._pause_seconds
+            self._report(self._read, self._blocks)
 
 
-_nobody_waits = Progress(lambda read, blocks: None, 0, lambda: 0)
-_progress: ContextVar[Progress] = ContextVar("progress", default=_nobody_waits)
+_no_progress = Progress(lambda read, blocks: None, 0, lambda: 0)
+_progress: ContextVar[Progress] = ContextVar("progress", default=_no_progress)
 
 
 @contextmanager
 def telling(progress: Progress) -> Iterator[None]:
-    """Count the blocks that this thread reads inside with ``progress``."""
+    """Make ``progress`` the current progress counter within the ``with`` block."""
     token = _progress.set(progress)
     try:
         yield
@@ -48,5 +51,5 @@ def telling(progress: Progress) -> Iterator[None]:
 
 
 def current() -> Progress:
-    """Return the counter of blocks that this thread reads, or has read for it."""
+    """Return the progress counter of the current query, or a no-op counter if there is none."""
     return _progress.get()

@@ -1,7 +1,7 @@
-"""Answers questions about series samples over parts: the same code in an ingester and in a block worker.
+"""Runs metric sample requests on parts. Ingesters and block workers share this code.
 
-Samples that several parts or sources hold are the same ones, so an answer is the union of what each has: nothing has to
-be planned or compared first.
+Replicas of a sample are identical, so the result is the union of all parts and sources. No planning or digest
+comparison is needed.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from ingest.storage.parts.cancellation import check_wanted
 from ingest.time_units import NS_PER_MS
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
-#: Floats that a source answers with at most, or their weight in histograms: some 50 MiB. Of more it only says how many
-#: samples there are.
+#: Maximum floats per reply, or the equivalent weight in histograms (about 50 MiB). Above that, a source returns only
+#: the sample count.
 MAX_SAMPLES: Final = 3_000_000
-#: Samples in memory before those that several blocks have are counted once.
+#: Buffered samples are deduplicated across blocks once there are more than this.
 _MOST_HELD: Final = 4 * MAX_SAMPLES
-#: What a source says of weights is in runs of series of about this weight.
+#: Approximate weight of each run of series in a ``weights`` reply.
 _RUN_WEIGHT: Final = 20_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 
 class CallerTooOldError(Exception):
-    """The answer has native histograms, which whoever asks would leave out or misread."""
+    """The result has native histograms, which the caller's version would drop or misread."""
 
 
 class SamplePart(Protocol):
@@ -51,7 +51,7 @@ class SamplePart(Protocol):
 
     @property
     def part_id(self) -> str:
-        """ULID; a block keeps the one of its head."""
+        """ULID. A block has the same id as the head that it was written from."""
 
     @property
     def min_time_ns(self) -> int:
@@ -70,13 +70,13 @@ class SamplePart(Protocol):
         """Yield the samples of the series that satisfy all matchers, with ``start_ms <= time <= end_ms``."""
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Yield about the weight of what :meth:`read` yields, for runs of series, each with its last one."""
+        """Estimate the size of :meth:`read`: yield (last series, weight) for each run of series."""
 
 
 def execute_sample_read(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
-    """Answer one request over ``parts``. ``damaged`` is what could not be opened; it may grow meanwhile.
+    """Run one request on ``parts``. Raises CallerTooOldError.
 
-    Raises CallerTooOldError.
+    ``damaged`` lists the parts that could not be opened. It may grow during the iteration.
     """
     wanted = (part for part in parts if part.min_time_ns < request.end_ns and part.max_time_ns >= request.start_ns)
     return (_samples if request.op is ReadOp.SAMPLES else _series)(request, wanted, damaged)
@@ -114,7 +114,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
 
 
 def _weights(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
-    """Return how the samples that are asked for are spread over the series."""
+    """Return a reply that estimates how the requested samples are distributed over the series."""
     matchers, page = matchers_from_json(request.matchers), request.page
     share = page.length_ms / page.step_ms if 0 < page.length_ms < page.step_ms else 1.0
     found: list[tuple[bytes, float]] = []
@@ -130,7 +130,7 @@ def _weights(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[st
 
 
 def in_runs(weights: Iterable[tuple[bytes, float]], most: int) -> list[tuple[bytes, int]]:
-    """Return runs of series in their order, each with its last one, joined as far as they weigh ``most`` at most."""
+    """Sort (last series, weight) pairs, and merge adjacent runs up to a combined weight of ``most``."""
     by_last: dict[bytes, float] = {}
     for last, weight in weights:
         by_last[last] = by_last.get(last, 0) + weight
@@ -144,7 +144,7 @@ def in_runs(weights: Iterable[tuple[bytes, float]], most: int) -> list[tuple[byt
 
 
 def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str]) -> ReadReply:
-    matchers, keep = matchers_from_json(request.matchers), frozenset(request.labels)
+    matchers, names = matchers_from_json(request.matchers), frozenset(request.labels)
     series: set[Labels] = set()
     read = []
     for part in parts:
@@ -155,7 +155,7 @@ def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str
             if deleted:
                 left = (undeleted(one, deleted) for one in part.read(matchers, *_range_ms(request)))
                 labels = (labels_of(identity) for one in left for identity in one.series)
-            series.update(_projected(one, keep) for one in labels)
+            series.update(_projected(one, names) for one in labels)
             read.append(part.part_id)
         except StorageError as error:
             damaged.append(f"{part.part_id} {error}")
@@ -163,12 +163,12 @@ def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str
 
 
 def _range_ms(request: ReadRequest) -> tuple[int, int]:
-    """Return the first and the last millisecond that are asked for."""
+    """Return the requested range in milliseconds, both ends inclusive."""
     return -(-request.start_ns // NS_PER_MS), (request.end_ns - 1) // NS_PER_MS
 
 
 def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:
-    """Return samples as a part of a reply."""
+    """Encode samples for a reply."""
     series, counts = list(samples.series), i64_bytes(samples.counts)
     times = _ZSTD.compress(samples.times_ms, asbytes=True) if is_packed else i64_bytes(samples.times_ms)
     if not samples.are_histograms:
@@ -178,7 +178,7 @@ def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:
 
 
 def decoded(reply: SamplesReply) -> Samples[Any]:
-    """Return the samples in a part of a reply."""
+    """Decode the samples of a reply."""
     offsets = np.concatenate(([0], np.cumsum(i64_column(reply.count))))
     times = _ZSTD.decompress(reply.time_ms, 8 * int(offsets[-1])) if reply.is_packed else reply.time_ms
     if reply.histograms is None:
@@ -187,5 +187,5 @@ def decoded(reply: SamplesReply) -> Samples[Any]:
     return Samples(reply.series, offsets, i64_column(times), histograms)
 
 
-def _projected(labels: Labels, keep: frozenset[str]) -> Labels:
-    return tuple(pair for pair in labels if pair[0] in keep) if keep else labels
+def _projected(labels: Labels, names: frozenset[str]) -> Labels:
+    return tuple(pair for pair in labels if pair[0] in names) if names else labels

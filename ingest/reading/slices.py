@@ -1,7 +1,6 @@
-"""A question over many blocks of the bucket, cut into slices that workers answer one by one, and their answers put
-together again.
+"""Splits a request over many bucket blocks into slices for the workers, and merges their replies.
 
-A worker is busy with one slice at a time, so a slice is how long others wait for their turn.
+A worker handles one slice at a time, so the slice size determines how long other queries wait.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ from ingest.reading.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 
 T = TypeVar("T")
 
-#: Blocks of a slice, and their bytes in the bucket; a larger block is a slice of its own. The larger
-#: a slice, the longer a short question waits beside long ones: ``make bench ARGS=shared_reads`` has the ratio.
+#: Maximum blocks and stored bytes per slice. A larger block gets its own slice. Larger slices make short queries wait
+#: longer behind long ones; ``make bench ARGS=shared_reads`` measures this.
 SLICE_BLOCKS = 4
 SLICE_BYTES = 2 << 20
-#: Questions that read no samples. Each slice also costs a message, so theirs have more blocks; bytes matter only where
-#: a worker has to copy the blocks first.
+#: Operations that read no samples. Their slices have more blocks, because each slice costs a message. The byte limit
+#: matters only if a worker must download the blocks first.
 LIGHT = frozenset({
     ReadOp.DIGESTS, ReadOp.IDENTITIES, ReadOp.HELD, ReadOp.PROJECT, ReadOp.LABEL_NAMES, ReadOp.LABEL_VALUES,
 })  # fmt: skip
@@ -36,7 +35,7 @@ LIGHT_BYTES = 128 << 20
 
 
 def sliced(request: ReadRequest) -> list[ReadRequest]:
-    """Return ``request`` as questions over some of its blocks each, in their order; at least one."""
+    """Split ``request`` into one or more requests over consecutive runs of its blocks."""
     if len(request.blocks) < 2:
         return [request]
     selections = {part.part_id: part for part in request.parts}
@@ -51,7 +50,7 @@ def sliced(request: ReadRequest) -> list[ReadRequest]:
 
 
 def joined(replies: Sequence[ReadReply]) -> ReadReply:
-    """Return the answers to all slices as the one that a single worker would have given, but for the order in it."""
+    """Merge the replies to all slices. Apart from ordering, the result equals that of the unsliced request."""
     if len(replies) == 1:
         return replies[0]
     profile, weight = merged_profiles(replies)
@@ -84,7 +83,7 @@ def joined(replies: Sequence[ReadReply]) -> ReadReply:
 
 
 def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, float]:
-    """Return the merged profiles of the replies, None without any, and the weight of a value of 1, 0 for plain sums."""
+    """Return the merged profile of the replies (None if there is none) and its weight (0 for plain sums)."""
     found = [reply for reply in replies if reply.profile]
     profiles = (decode_stack_profile(reply.profile) for reply in found)
     if not any(reply.weight for reply in found):
@@ -94,7 +93,7 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
 
 
 def _coverage(replies: Sequence[ReadReply]) -> bytes:
-    """Return the time that any reply covers; nothing if a reply with a profile does not report it."""
+    """Return the union of the replies' coverage, or empty bytes if a reply with a profile has no coverage."""
     found = [reply for reply in replies if reply.profile]
     if not all(reply.coverage for reply in found):
         return b""

@@ -51,7 +51,7 @@ class TimedRows:
         return (self.end_ns - self.start_ns) / self.unit_ns
 
     def take(self, index: I64) -> TimedRows:
-        """Return the rows at these positions, which ascend."""
+        """Return the rows at these ascending indexes."""
         return TimedRows(self.rows.take(index), self.start_ns[index], self.end_ns[index], self.unit_ns[index])
 
 
@@ -72,7 +72,7 @@ def timed_rows(
     )[: len(rows)]
     start_ns, unit_ns = rows.time_ns, np.ones(len(rows), np.int64)
     if not weighting.is_gauge:
-        # A step includes its last millisecond, but a profile that begins then has done nothing yet.
+        # A step includes its last millisecond, but a profile that starts in it has not accumulated anything yet.
         delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
         start_ns, end_ns, unit_ns = start_ns + delay_ns, end_ns + delay_ns, np.maximum(duration_ns, 1)
     start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)
@@ -80,7 +80,7 @@ def timed_rows(
 
 
 def timestamps_of(selection: PartSelection, part: Part, rows: Rows) -> TimestampsReply:
-    """Return the first and last timestamps of each process in ``rows``, and all of the interleaved processes."""
+    """Return the first and last timestamps of each process in ``rows``, and all timestamps of interleaved processes."""
     process, time_ns, _ = distinct_timestamps(processes(part)[rows.series], rows.time_ns)
     is_inner = np.zeros(len(process), np.bool_)
     is_inner[NEIGHBOURS:-NEIGHBOURS] = process[: -2 * NEIGHBOURS] == process[2 * NEIGHBOURS :]
@@ -99,7 +99,7 @@ class IntegralTimeline:
         self._covered: tuple[I64, I64, I64] = (nothing, nothing, nothing)  # group, start, end
 
     def add(self, part: Part, timed: TimedRows, total: I64) -> None:
-        """Add rows of a part with these totals. A row with a total of 0 only covers time."""
+        """Add rows of a part with these totals. A row with a total of 0 adds only to the coverage."""
         request = self._request
         series, of_row = np.unique(timed.rows.series, return_inverse=True)
         group = np.array([self._number(part.series.labels(one)) for one in series.tolist()], np.int64)[of_row]

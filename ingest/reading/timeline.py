@@ -1,7 +1,7 @@
-"""Totals of rows over time, counted by label group and cell, with the largest of each cell as its exemplar.
+"""Aggregates rows over time by label group and cell. The largest value of each cell is its exemplar.
 
-A cell is a step of time, or one of the value buckets of a step. Rows go in part by part, and what is kept between parts
-is one entry per group and cell, so that memory follows the size of the answer and not that of the data.
+A cell is a time step, or one value bucket of a step. Rows are added part by part, and only one entry per group and cell
+is retained, so memory is proportional to the result rather than to the data.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from ingest.time_units import NS_PER_MS
 class Observations:
     """Values to count, in columns of equal length."""
 
-    group: I64  #: number of the label group
+    group: I64  #: index of the label group
     cell: I64
     value: I64
-    series: I64  #: number of the labels that the group does not have
+    series: I64  #: index of the label set without the group-by labels
     time_ns: I64
     id_hi: U64
     id_lo: U64
@@ -33,17 +33,17 @@ class Observations:
     trace: U64  #: uint64[n, 2], zeros = none
 
     def take(self, index: I64) -> Observations:
-        """Return the entries at these positions."""
+        """Return the entries at these indexes."""
         columns = (getattr(self, name)[index] for name in Observations.__slots__)
         return Observations(*columns)
 
 
 class Timeline:
-    """Counts observations. Not thread-safe."""
+    """Accumulates observations by label group and cell. Not thread-safe."""
 
-    def __init__(self, keep: tuple[str, ...], with_exemplars: bool) -> None:
-        """``keep`` are the labels of groups; exemplars have the others."""
-        self._keep = keep
+    def __init__(self, group_by: tuple[str, ...], with_exemplars: bool) -> None:
+        """The first argument names the group-by labels. Exemplars carry the remaining labels."""
+        self._group_by = group_by
         self._groups: dict[Labels, int] = {}
         self._others: dict[Labels, int] = {}
         nothing = np.zeros(0, np.int64)
@@ -52,9 +52,9 @@ class Timeline:
         self._with_exemplars = with_exemplars
 
     def numbers(self, labels: Labels) -> tuple[int, int]:
-        """Return the number of the group of a series and that of the labels it has besides."""
-        group = tuple(pair for pair in labels if pair[0] in self._keep)
-        others = tuple(pair for pair in labels if pair[0] not in self._keep) if self._with_exemplars else ()
+        """Return the index of a series' label group, and the index of its remaining labels."""
+        group = tuple(pair for pair in labels if pair[0] in self._group_by)
+        others = tuple(pair for pair in labels if pair[0] not in self._group_by) if self._with_exemplars else ()
         return self._groups.setdefault(group, len(self._groups)), self._others.setdefault(others, len(self._others))
 
     def add(self, seen: Observations) -> None:
@@ -68,12 +68,12 @@ class Timeline:
         )
 
     def suggest(self, seen: Observations) -> None:
-        """Take these observations of one part for exemplars, as far as they are the largest of their cells."""
+        """Consider these observations as exemplars. The largest of each cell is retained."""
         if len(seen.group):
             self._best = largest(seen if self._best is None else _joined(self._best, seen))
 
     def points(self) -> list[PointsReply]:
-        """Return the counts of each group that has any, by its labels."""
+        """Return the points of each non-empty group, sorted by labels."""
         group, cell, total, count = self._counted
         numbers = np.arange(len(self._groups) + 1)
         bounds = np.searchsorted(group, numbers)
@@ -91,7 +91,7 @@ class Timeline:
         return replies
 
     def _exemplars(self, first: int, end: int) -> ExemplarsReply | None:
-        """Return the exemplars from one place in the ordered ones to another."""
+        """Encode the exemplars at indexes ``first`` up to ``end``, or return None if there are no exemplars."""
         if self._best is None:
             return None
         mine = self._best.take(np.arange(first, end))
@@ -112,10 +112,10 @@ class Timeline:
 
 
 def steps_of(time_ns: I64, origin_ns: int, step_ns: int) -> I64:
-    """Return the number of the step each time is in; times are a millisecond or more after ``origin_ns - step_ns``.
+    """Return the step number of each timestamp, which must be at least 1 ms after ``origin_ns - step_ns``.
 
-    Point t covers (t - step, t] in whole milliseconds, as in the field: all that happened within the millisecond of a
-    point belongs to it. The distance of two times may need all 64 bits, which is why it is counted without a sign.
+    By convention, point t covers (t - step, t] in whole milliseconds, including all of millisecond t. The difference
+    between two timestamps may need all 64 bits, so it is computed unsigned.
     """
     before = np.uint64((origin_ns - step_ns) % 2**64)
     distance = (time_ns - time_ns % NS_PER_MS).view(np.uint64) - before
@@ -123,7 +123,7 @@ def steps_of(time_ns: I64, origin_ns: int, step_ns: int) -> I64:
 
 
 def largest(seen: Observations) -> Observations:
-    """Return of each group and cell, in their order, the observation with the largest value; of equals the first."""
+    """Return the largest observation of each group and cell, sorted by both. The earliest wins a tie."""
     order = np.lexsort((seen.span, seen.id_lo, seen.id_hi, seen.time_ns, -seen.value, seen.cell, seen.group))
     group, cell = seen.group[order], seen.cell[order]
     first = np.ones(len(order), np.bool_)
@@ -132,7 +132,7 @@ def largest(seen: Observations) -> Observations:
 
 
 def _summed(group: I64, cell: I64, total: I64, count: I64) -> tuple[I64, I64, I64, I64]:
-    """Sum what has the same group and cell; ordered by them."""
+    """Sum the entries with the same group and cell. The result is sorted by both."""
     if not len(group):
         return group, cell, total, count
     order = np.lexsort((cell, group))
@@ -149,7 +149,7 @@ def _joined(first: Observations, second: Observations) -> Observations:
 
 
 def add_points(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline) -> int:
-    """Add the total of each row to its step; return how many rows counted."""
+    """Add each row's total to its step, and return the number of rows counted."""
     counted = 0
     for seen in _observed(request, part, rows, ExemplarKind.INDIVIDUAL, timeline):
         timeline.add(seen)
@@ -163,10 +163,10 @@ def add_points(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline)
 
 
 def add_to_heatmap(request: ReadRequest, part: Part, rows: Rows, timeline: Timeline) -> int:
-    """Count the value of each row, or of each span of each row, in its step and bucket; return how many rows."""
+    """Count each row, or each of its spans, in its step and value bucket. Return the number of rows."""
     floors = np.array(request.floors, np.int64)
     for seen in _observed(request, part, rows, request.counted, timeline):
-        # What came after the floors were asked for may be smaller or larger than all before: it goes to the ends.
+        # Rows that arrived after the bounds were computed may be out of range: clamp them to the outer buckets.
         bucket = np.searchsorted(floors, seen.value, side="right") - 1
         cell = seen.cell * HEATMAP_BUCKETS + np.clip(bucket, 0, HEATMAP_BUCKETS - 1)
         in_bucket = replace(seen, cell=cell)
@@ -177,7 +177,7 @@ def add_to_heatmap(request: ReadRequest, part: Part, rows: Rows, timeline: Timel
 
 
 def values_of(request: ReadRequest, part: Part, rows: Rows) -> tuple[int, int] | None:
-    """Return the smallest and the largest value that a heatmap of these rows would count, None without any."""
+    """Return the minimum and maximum value that a heatmap of these rows would count, or None if there are none."""
     nowhere = Timeline((), with_exemplars=False)
     low, high = [], []
     for seen in _observed(request, part, rows, request.counted, nowhere):
@@ -190,7 +190,7 @@ def values_of(request: ReadRequest, part: Part, rows: Rows) -> tuple[int, int] |
 def _observed(
     request: ReadRequest, part: Part, rows: Rows, kind: ExemplarKind, timeline: Timeline
 ) -> Iterator[Observations]:
-    """Return an entry for each row, or for each span of each row, that has a value; some rows at a time."""
+    """Yield batches of observations, with one entry per row or span that has a value."""
     series, of_row = np.unique(rows.series, return_inverse=True)
     numbers = np.array([timeline.numbers(part.series.labels(int(one))) for one in series], np.int64).reshape(-1, 2)
     step = steps_of(rows.time_ns, request.origin_ns, request.step_ns)
@@ -209,7 +209,7 @@ def _observed(
 
 
 def _values(request: ReadRequest, part: Part, rows: Rows, kind: ExemplarKind) -> Iterator[tuple[I64, I64, U64, U64]]:
-    """Return position of the row, value, span and trace of each entry."""
+    """Yield batches of (row index, value, span, trace) columns."""
     if kind is ExemplarKind.SPAN:
         for spans in part.span_totals(rows.row_index, request.choice):
             yield spans.row, spans.value, spans.span, spans.trace
