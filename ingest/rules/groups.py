@@ -1,4 +1,4 @@
-"""Groups of rules as Prometheus' rule files have them. What is wrong in a text is said with its line and column."""
+"""Parses and writes rule groups in the Prometheus rule file format. Errors give the line and column."""
 
 from __future__ import annotations
 
@@ -19,27 +19,27 @@ from ingest.text.bounded_yaml import MAX_NODES
 from ingest.text.plain_yaml import InvalidYamlError, compose
 from ingest.text.units import no_count, no_duration, parse_count, parse_duration
 
-#: Names with their texts, sorted.
+#: Sorted (name, value) pairs: labels or annotations.
 Texts = tuple[tuple[str, str], ...]
 
 DEFAULT_INTERVAL_MS: Final = 60_000
-#: Rules look at a moment that is so long ago, for what they read to arrive. Prometheus and Alloy collect samples for
-#: five seconds before they send them; a profile is sent at its end, up to a minute after its time.
+#: Default query offsets, which give data time to arrive. Prometheus and Alloy batch samples for five seconds. A profile
+#: is sent when it ends, up to a minute after its timestamp.
 METRICS_OFFSET_MS: Final = 10_000
 PROFILES_OFFSET_MS: Final = 60_000
 MAX_CHARS: Final = 1 << 20
 MAX_RULES: Final = 200
 _MAX_NAME: Final = 255
-#: Of a label or annotation: each alert has a copy.
+#: Maximum length of a label or annotation, because every alert stores a copy.
 _MAX_TEXT: Final = 4096
-#: Of all texts of a group that contain template actions, which are parsed when the group is loaded.
+#: Maximum total length of a group's templates, which are parsed when the group is loaded.
 MAX_TEMPLATE_CHARS: Final = 200_000
 _LEAST_INTERVAL_MS: Final = 1_000
 _MOST_SECONDS: Final = 366 * 86_400
 _MOST_RESULTS: Final = 10**9 - 1
 
 _FILE: Final = frozenset({"groups"})
-#: Every group here is aligned, and the delay is the older name of the offset.
+#: Mimir's extra fields. Evaluations are always aligned here, and ``evaluation_delay`` is the old ``query_offset``.
 _OF_MIMIR: Final = frozenset({"align_evaluation_time_on_interval", "evaluation_delay", "source_tenants"})
 _GROUP: Final = frozenset({"name", "interval", "query_offset", "limit", "labels", "rules"}) | _OF_MIMIR
 _OF_ALERTS: Final = frozenset({"for", "keep_firing_for", "annotations"})
@@ -51,13 +51,13 @@ _UNITS_MS: Final = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, 
 
 
 class InvalidRulesError(ValueError):
-    """The text holds no valid rules; says why."""
+    """The rule file or group is invalid."""
 
 
 class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
     """An alerting or a recording rule."""
 
-    name: str  #: of the alert, or of the metric
+    name: str  #: alert name or recorded metric name
     expr: str
     is_alert: bool
     for_ms: int = 0
@@ -67,23 +67,23 @@ class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Group(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Rules that are evaluated in their order at the same moments."""
+    """Rules that are evaluated in order, at the same timestamps."""
 
     name: str
     rules: tuple[Rule, ...]
     interval_ms: int = 0  #: 0 = the default
     offset_ms: int | None = None  #: None = the default
-    limit: int = 0  #: most alerts or series of a rule; 0 = the server's
-    labels: Texts = ()  #: of all rules that have none of the same name
+    limit: int = 0  #: maximum alerts or series per rule; 0 = the server's limit
+    labels: Texts = ()  #: added to every rule; the rule's own labels take precedence
 
     @property
     def every_ms(self) -> int:
-        """The time between two moments."""
+        """The evaluation interval."""
         return self.interval_ms or DEFAULT_INTERVAL_MS
 
     @property
     def behind_ms(self) -> int:
-        """Delay between a moment and its evaluation."""
+        """The query offset: how long after a timestamp it is evaluated."""
         if self.offset_ms is not None:
             return self.offset_ms
         return PROFILES_OFFSET_MS if any(_reads_profiles(rule.expr) for rule in self.rules) else METRICS_OFFSET_MS
@@ -93,7 +93,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
         return tuple(sorted({**dict(self.labels), **dict(rule.labels)}.items()))
 
     def rule_keys(self) -> list[str]:
-        """Return the keys of rules, which last while expressions and places in the group change."""
+        """Return a key for each rule that stays the same when its expression or position in the group changes."""
         seen: Counter[str] = Counter()
         found = []
         for rule in self.rules:
@@ -107,7 +107,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
 def _reads_profiles(expr: str) -> bool:
     try:
         return reads_profiles(parse(expr))
-    except QueryError:  # the rule says so when it is evaluated
+    except QueryError:  # reported when the rule is evaluated
         return False
 
 
@@ -125,7 +125,7 @@ def parse_file(text: str) -> tuple[Group, ...]:
 
 
 def parse_group(text: str) -> Group:
-    """Return the group that a text is. Raises InvalidRulesError."""
+    """Parse a single rule group. Raises InvalidRulesError."""
     node = _composed(text)
     if node is None:
         raise InvalidRulesError("There is no group of rules.")
@@ -184,7 +184,7 @@ def _rule(node: yaml.Node) -> Rule:
             raise _fault(fields[others[0]], f"{others[0]} is only allowed in alerting rules")
     if "expr" not in fields:
         raise _fault(node, f"{name} has no expr")
-    expr = _text(fields["expr"])  # with its last line end, or tools that compare would send it again and again
+    expr = _text(fields["expr"])  # not stripped, or sync tools would always see a difference and resend it
     try:
         parse(expr)
     except QuerySyntaxError as error:
@@ -205,7 +205,7 @@ def _fault(node: yaml.Node, what: str) -> InvalidRulesError:
 
 
 def _fields(node: yaml.Node, known: Iterable[str], what: str) -> dict[str, yaml.Node]:
-    """Return the fields of an object that have a value."""
+    """Return the non-null fields of a mapping, rejecting unknown and duplicate keys."""
     if not isinstance(node, yaml.MappingNode):
         raise _fault(node, f"{what} must be an object with {', '.join(sorted(known))}")
     found: dict[str, yaml.Node] = {}
@@ -246,7 +246,7 @@ def _name(fields: dict[str, yaml.Node], key: str, node: yaml.Node) -> str:
 
 
 def _count(node: yaml.Node | None) -> int:
-    """Return a number; 0 where nothing is said."""
+    """Parse a count. Return 0 if the field is absent."""
     if node is None:
         return 0
     text = _text(node)
@@ -259,7 +259,7 @@ def _count(node: yaml.Node | None) -> int:
 
 
 def _duration(node: yaml.Node | None) -> int | None:
-    """Return milliseconds; None where nothing is said."""
+    """Parse a duration into milliseconds. Return None if the field is absent."""
     if node is None:
         return None
     text = _text(node)
@@ -296,7 +296,7 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
 
 
 def group_document(group: Group) -> dict[str, Any]:
-    """Return a group with the fields that its text has."""
+    """Return a group as a dictionary in the rule file format."""
     found: dict[str, Any] = {"name": group.name}
     if group.interval_ms:
         found["interval"] = duration_text(group.interval_ms)
@@ -319,7 +319,7 @@ def _rule_document(rule: Rule) -> dict[str, Any]:
 
 
 def duration_text(milliseconds: int) -> str:
-    """Return a duration as Prometheus reads it."""
+    """Format a duration in Prometheus syntax, such as ``1h30m``."""
     parts = []
     for unit_ms, unit in _UNITS_MS:
         count, milliseconds = divmod(milliseconds, unit_ms)
@@ -328,7 +328,7 @@ def duration_text(milliseconds: int) -> str:
 
 
 class _Dumper(yaml.CSafeDumper):  # type: ignore[misc]
-    """Writes texts of several lines as such."""
+    """Writes multi-line strings in literal block style."""
 
 
 _Dumper.add_representer(

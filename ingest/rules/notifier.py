@@ -1,6 +1,6 @@
-"""Sends alerts to receivers: to each those that are new for it, on a thread of its own.
+"""Sends due notifications to alert receivers.
 
-One that hangs holds up neither the others nor the evaluation of rules.
+Each receiver has its own thread, so one that hangs blocks neither the other receivers nor rule evaluation.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class AlertOrigin:
-    """Origin of alerts."""
+    """The context of a group's alerts, used for links and expiry times in notifications."""
 
-    site: str  #: address of the pages; empty = no links
-    tenant: str  #: as links name it; empty = there is only one
-    every_ms: int  #: time between two moments of their group
+    site: str  #: external URL; empty = no links
+    tenant: str  #: tenant parameter for links; empty in single-tenant mode
+    every_ms: int  #: the group's evaluation interval
 
 
 class ReceiverUnavailableError(Exception):
-    """A receiver takes no messages at all for now."""
+    """A receiver is temporarily accepting no notifications at all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,59 +37,61 @@ class Receiver:
     """A receiver of alerts."""
 
     name: str
-    again_ms: int | None  #: how often it is told of the same; None = once
-    #: Given alerts of one rule and the time; returns whether they were taken. Raises ReceiverUnavailableError.
+    again_ms: int | None  #: resend interval; None = send once
+    #: Sends one rule's alerts at the given time, and returns whether they were accepted. Raises
+    #: ReceiverUnavailableError.
     send: Callable[[AlertOrigin, Sequence[Alert], int], bool]
 
 
 class StateStore(Protocol):
-    """Storage of the states of a group."""
+    """Persists the notification state of one group."""
 
     def is_latest(self) -> bool:
-        """Return False once somebody has evaluated the group again, who tells what is newer."""
+        """Return False if the group has been evaluated again, which supersedes these notifications."""
 
     def keep(self, states: States) -> None:
-        """Store the messages that receivers got."""
+        """Save the states, including which notifications the receivers accepted."""
 
     def try_again(self) -> None:
-        """Have the group looked at soon, for a receiver did not hear of it."""
+        """Schedule the group to run again soon, because a receiver was not notified."""
 
 
 class PendingNotifications:
-    """New states of the rules of a group, and the messages that receivers already got."""
+    """The rule states from one evaluation of a group, with the notifications already delivered to each receiver."""
 
-    def __init__(self, about: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
+    def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
         self.keeper = keeper
-        self._about = about
+        self._origin = origin
         self._states = dict(states)
         self._now_ms = now_ms
         self._lock = threading.Lock()
 
     def is_for(self, receiver: Receiver) -> bool:
-        """Return whether there are messages that a receiver did not get."""
+        """Return whether any notification is due for the receiver."""
         return any(any(self._due(state, receiver)) for state in self._states.values())
 
     def tell(self, receiver: Receiver) -> None:
-        """Send the new messages to a receiver. One that it refuses does not stop the rest. Raises
-        ReceiverUnavailableError.
+        """Send the due notifications to a receiver. A rejected notification does not stop the others.
+
+        Raises ReceiverUnavailableError.
         """
         if not self.keeper.is_latest():
             return
-        heard: dict[str, Sequence[bool]] = {}
+        delivered: dict[str, Sequence[bool]] = {}
         try:
             for key, state in list(self._states.items()):
                 due = self._due(state, receiver)
                 chosen = [alert for alert, is_chosen in zip(state.alerts, due, strict=True) if is_chosen]
-                if chosen and receiver.send(self._about, chosen, self._now_ms):
-                    heard[key] = due
+                if chosen and receiver.send(self._origin, chosen, self._now_ms):
+                    delivered[key] = due
         finally:
-            if heard:
-                self._keep(heard, receiver.name)
+            if delivered:
+                self._save_delivered(delivered, receiver.name)
 
-    def _keep(self, heard: Mapping[str, Sequence[bool]], receiver: str) -> None:
-        with self._lock:  # the others hear of the same alerts meanwhile
-            for key, due in heard.items():
-                self._states[key] = _heard(self._states[key], due, receiver, self._now_ms)
+    def _save_delivered(self, delivered: Mapping[str, Sequence[bool]], receiver: str) -> None:
+        with self._lock:  # other receivers' threads update the same states
+            for key, due in delivered.items():
+                self._states[key] = _mark_notified(self._states[key], due, receiver, self._now_ms)
             self.keeper.keep(self._states)
 
     def _due(self, state: RuleState, receiver: Receiver) -> Sequence[bool]:
@@ -97,8 +99,9 @@ class PendingNotifications:
 
 
 class Notifier:
-    """Sends messages to one receiver. While it is away, waiting messages are left to the next evaluation of their
-    group.
+    """Sends notifications to one receiver from a background thread.
+
+    If the receiver is unavailable, queued notifications are dropped and left to the next evaluation of their group.
     """
 
     def __init__(self, receiver: Receiver) -> None:
@@ -107,42 +110,42 @@ class Notifier:
         self._changed = threading.Condition()
         threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True).start()
 
-    def take(self, group: int, news: PendingNotifications) -> None:
-        """Send these messages when it is their turn; of a group only the newest are sent."""
-        if not news.is_for(self.receiver):
+    def take(self, group: int, pending: PendingNotifications) -> None:
+        """Queue a group's notifications, replacing any that are still queued for that group."""
+        if not pending.is_for(self.receiver):
             return
         with self._changed:
-            self._waiting[group] = news
+            self._waiting[group] = pending
             self._changed.notify()
 
     def _run(self) -> None:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._waiting)
-                news = self._waiting.pop(next(iter(self._waiting)))
+                pending = self._waiting.pop(next(iter(self._waiting)))
             try:
-                news.tell(self.receiver)
+                pending.tell(self.receiver)
             except ReceiverUnavailableError:
-                self._leave(news)
-            except Exception:  # the next group may fare better, and nobody else would tell this receiver
+                self._leave(pending)
+            except Exception:  # this is the receiver's only thread, so it must survive for the next group
                 log.exception("alerts_not_told", receiver=self.receiver.name)
 
-    def _leave(self, news: PendingNotifications) -> None:
+    def _leave(self, pending: PendingNotifications) -> None:
         with self._changed:
-            left = [news, *self._waiting.values()]
+            left = [pending, *self._waiting.values()]
             self._waiting.clear()
         for one in left:
             one.keeper.try_again()
 
 
 def is_known(states: States, receivers: Iterable[str]) -> bool:
-    """Return whether every receiver got all messages about all alerts."""
+    """Return whether every receiver has been notified of the current state of every alert."""
     names = list(receivers)
     alerts = [alert for state in states.values() for alert in state.alerts]
     return not any(is_due(alert, name, 0, None) for alert in alerts for name in names)
 
 
-def _heard(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:
+def _mark_notified(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:
     alerts = (
         with_notification(alert, receiver, now_ms) if is_chosen else alert
         for alert, is_chosen in zip(state.alerts, due, strict=True)

@@ -1,6 +1,6 @@
-"""Tells receivers again of alerts that fire, whatever holds up the evaluation of their rules.
+"""Resends firing alerts to receivers, independently of rule evaluation.
 
-Alertmanager takes an alert for resolved of which it has not heard for minutes, as long as a busy evaluation may take.
+Alertmanager resolves an alert that has not been resent for a few minutes, and a slow evaluation can take that long.
 """
 
 from __future__ import annotations
@@ -18,49 +18,49 @@ from ingest.rules.worker import StoredRuleGroup
 
 log = structlog.get_logger(__name__)
 
-#: Time between two looks at the alerts that fire.
+#: Interval between checks for firing alerts.
 LOOK_SECONDS: Final = 30.0
-#: Seconds after each of the first looks: an Alertmanager that starts with the server may not listen yet.
+#: Shorter intervals for the first checks: an Alertmanager that starts with the server may not be listening yet.
 START_PAUSES: Final = (2.0, 3.0, 5.0, 10.0)
 
 
 class FiringRecords(Protocol):
-    """Storage of groups. Everything raises RetryLaterError while it is away."""
+    """Read access to the stored rule groups. All methods raise RetryLaterError if the store is unavailable."""
 
     def firing(self) -> Sequence[StoredRuleGroup]:
-        """Return the groups with alerts that fire, with the time."""
+        """Return the groups that have firing alerts, with ``now_ms`` set to the current time."""
 
     def is_unchanged(self, kept: StoredRuleGroup) -> bool:
-        """Return whether the states of a group's rules are as they were."""
+        """Return whether the group's stored state has not changed since it was read."""
 
 
 def repeat(
     records: FiringRecords,
-    messengers: Sequence[Notifier],
+    notifiers: Sequence[Notifier],
     about: Callable[[str, int], AlertOrigin],
     is_start: bool = False,
 ) -> None:
-    """Have those receivers that forget alerts told of what fires and of which they have not heard lately.
+    """Resend the firing alerts that are due to the receivers that have a resend interval.
 
-    At a start they are told of all that fires: they may have been started anew as well.
+    At startup, all firing alerts are resent, because the receivers may have restarted too.
     """
-    wanting = [one for one in messengers if one.receiver.again_ms is not None]
+    wanting = [one for one in notifiers if one.receiver.again_ms is not None]
     if not wanting:
         return
     try:
-        for kept in records.firing():
-            states = _untold(kept.states()) if is_start else kept.states()
-            news = PendingNotifications(
-                about(kept.tenant, kept.group.every_ms), states, kept.now_ms, _DiscardingStore(records, kept)
+        for stored in records.firing():
+            states = _without_notifications(stored.states()) if is_start else stored.states()
+            pending = PendingNotifications(
+                about(stored.tenant, stored.group.every_ms), states, stored.now_ms, _DiscardingStore(records, stored)
             )
-            for messenger in wanting:
-                # A number of its own: what an evaluation says is not replaced by what was said before.
-                messenger.take(-kept.id, news)
+            for notifier in wanting:
+                # Use a separate queue key, so that a resend never replaces the newer result of an evaluation.
+                notifier.take(-stored.id, pending)
     except RetryLaterError as error:
         log.warning("alerts_not_repeated", problem=str(error))
 
 
-def _untold(states: States) -> States:
+def _without_notifications(states: States) -> States:
     return {
         key: replace(state, alerts=tuple(replace(alert, told={}) for alert in state.alerts))
         for key, state in states.items()
@@ -69,7 +69,7 @@ def _untold(states: States) -> States:
 
 @dataclass(frozen=True, slots=True)
 class _DiscardingStore:
-    """Keeps nothing: the next evaluation tells of the same alerts anew, which does no harm."""
+    """A state store that saves nothing. The next evaluation may send the same alerts again, which is harmless."""
 
     records: FiringRecords
     kept: StoredRuleGroup
@@ -81,7 +81,7 @@ class _DiscardingStore:
             return True
 
     def keep(self, states: States) -> None:
-        """Leave the records to whoever evaluates the group."""
+        """Do nothing: only the worker that evaluates the group saves its state."""
 
     def try_again(self) -> None:
-        """Wait for the next look."""
+        """Do nothing: the next periodic check retries."""

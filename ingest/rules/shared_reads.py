@@ -1,8 +1,9 @@
-"""Reads once what several rules of a round read.
+"""Shares reads between the rules of one evaluation cycle.
 
-Rules come in families: the same metric over the same range for each service, or with several thresholds. What all
-selectors of a family have in common is read, and each takes its series from that. Families are learnt as rules ask.
-Whole metrics that were small last time, such as those that rules record, are read many at once.
+Rules often form a family: they read the same metric over the same range, for different services or thresholds. One read
+with the family's common matchers serves them all, and each rule filters its series from the result. Families are
+learned from the rules' queries. Metrics that were small last time, such as recorded ones, are fetched together in one
+read.
 """
 
 from __future__ import annotations
@@ -23,16 +24,16 @@ from ingest.promql.pages import Alternatives, PagedSource, pages_of
 from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamplesError
 from ingest.storage.metrics.samples import in_order
 
-#: What a round keeps, 16 bytes a sample; a series counts as so many samples.
+#: Cache size per cycle, at 16 bytes per sample. Each series adds the equivalent of ``_SERIES_SAMPLES`` samples.
 MAX_CACHED_SAMPLES: Final = 4_000_000
 _SERIES_SAMPLES: Final = 20
-#: So many samples cost about as much as a read. A family with more for each of its selectors is read by selector.
+#: The overhead of one read, in samples. A family with more samples than this per selector is not shared.
 _READ_SAMPLES: Final = 20_000
-#: Longer ranges are not shared but read in pages: they may lie in any number of blocks.
+#: Longer ranges are read in pages instead of being shared, because they may span any number of blocks.
 _LONGEST_MS: Final = 6 * 3_600_000
-#: After so many writes to a metric, such as that of alerts, it is quicker to read it anew.
+#: After this many writes to a metric, such as ``ALERTS``, reading it again is faster than merging the writes.
 _MOST_WRITES: Final = 8
-#: Metrics in one read, whose names are alternatives of a regular expression, and the longest range of such a read.
+#: Limits for a combined read, which joins metric names in a regular expression: metrics, name syntax and range.
 _MOST_METRICS: Final = 100
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9_:]{1,500}")
 _LONGEST_JOINT_MS: Final = 15 * 60_000
@@ -47,31 +48,31 @@ class _Key(NamedTuple):
 
 @dataclass(slots=True)
 class Family:
-    """The selectors by which a tenant's rules ask for a metric over ranges of one length."""
+    """The selectors with which a tenant's rules read one metric over ranges of the same length."""
 
     common: frozenset[Matcher]
     selectors: set[frozenset[Matcher]] = field(default_factory=set)
     is_large: bool = False
-    whole_size: int = 0  #: of the last read of all series of the metric; 0 = there was none
+    whole_size: int = 0  #: size of the last read of the whole metric; 0 if there was none
 
 
-#: By tenant and length, then by metric.
+#: (tenant, range length) -> metric name -> family.
 Families = dict[tuple[str, int], dict[str, Family]]
 
 
 @dataclass(slots=True)
 class _Read:
-    """The series that satisfy some matchers; None while they are read, and if that failed."""
+    """One cached read. ``series`` is None while it is in progress, or if it failed."""
 
     matchers: frozenset[Matcher]
-    family: Family | None  #: None for one selector
+    family: Family | None  #: None if the read is not shared
     series: Series | None = None
-    written: list[Series] = field(default_factory=list)  #: of the metric, by rules, since the read began
+    written: list[Series] = field(default_factory=list)  #: samples that rules have written since the read began
     lock: threading.Lock = field(default_factory=threading.Lock)
     _rows: dict[str, Mapping[str, list[int]]] = field(default_factory=dict)
 
     def satisfying(self, series: Series, matcher: Matcher) -> set[int]:
-        """Return the rows of the series that satisfy a further matcher, which is tried once for each value."""
+        """Return the rows that satisfy an additional matcher, testing each distinct label value once."""
         if matcher.name not in self._rows:
             self._rows[matcher.name] = _rows_by(matcher.name, series)
         by_value = self._rows[matcher.name]
@@ -80,11 +81,13 @@ class _Read:
 
 
 class SharedReads:
-    """What the rules of one round have read. Thread-safe."""
+    """The read cache of one evaluation cycle. Thread-safe."""
 
     def __init__(self, source: Callable[[str], SeriesSource], computed: Collection[str], families: Families) -> None:
-        """``source`` is given the tenant. The series of ``computed`` metrics depend on their selector. ``families``
-        grows, and is meant for the next round too.
+        """``source`` returns the series source of a tenant.
+
+        Reads of ``computed`` metrics are not shared, because their series depend on the selector. ``families`` is
+        updated in place and should be reused for the next cycle.
         """
         self._source = source
         self._computed = computed
@@ -98,7 +101,7 @@ class SharedReads:
         return _TenantSource(self, tenant)
 
     def wrote(self, tenant: str, samples: Series, is_stored: bool) -> None:
-        """Have what rules wrote be a part of all reads from now on. Unless all of it ``is_stored``, they read anew."""
+        """Add samples that rules wrote to the cached reads. Unless ``is_stored``, invalidate those reads instead."""
         by_metric = _rows_by(METRIC_NAME_LABEL, samples)
         with self._lock:
             for key in [key for key in self._reads if key.metric in by_metric and key.tenant == tenant]:
@@ -112,7 +115,7 @@ class SharedReads:
                     self._sizes.pop(key, None)
 
     def select(self, tenant: str, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        """Return and raise what the tenant's source does."""
+        """Like ``select`` of the tenant's source, but served from a shared read where possible."""
         names = [one.value for one in alternatives[0] if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
         if len(alternatives) > 1 or len(names) != 1:
             return self._source(tenant).select(alternatives, start_ms, end_ms)
@@ -135,14 +138,14 @@ class SharedReads:
     def pages(
         self, tenant: str, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
-        """Yield the same in one page, or in those of the tenant's source if it is much."""
+        """Yield the result of :meth:`select` as one page, or the source's own pages if the result is large."""
         if end_ms - start_ms <= _LONGEST_MS:
             with suppress(TooManySamplesError):
                 return iter([self.select(tenant, alternatives, start_ms, end_ms)])
         return pages_of(self._source(tenant), alternatives, start_ms, end_ms, step_ms, length_ms)
 
     def _read_for(self, key: _Key, wanted: frozenset[Matcher]) -> _Read:
-        """Return the read that has the wanted series, which may still have to be done."""
+        """Return a read that covers the wanted series. It may not have been executed yet."""
         with self._lock:
             family = self._beside(key).setdefault(key.metric, Family(wanted, is_large=key.metric in self._computed))
             family.selectors.add(wanted)
@@ -157,24 +160,24 @@ class SharedReads:
             return reads[-1]
 
     def _beside(self, key: _Key) -> dict[str, Family]:
-        """Return the families of a tenant that have one length."""
+        """Return the families with the same tenant and range length as ``key``."""
         return self._families.setdefault((key.tenant, key.length_ms), {})
 
     def _series(self, key: _Key, read: _Read) -> Series:
-        with read.lock:  # whoever wants the same waits for it
+        with read.lock:  # other threads that need this read wait for it
             if read.series is None and len(read.matchers) == 1:
-                with suppress(QueryError):  # one of the others has grown
+                with suppress(QueryError):  # another metric in the combined read has grown too large
                     self._read_with_others(key, read)
             if read.series is None:
                 matchers = sorted(read.matchers, key=lambda one: (one.name != METRIC_NAME_LABEL, one.name, one.value))
-                self._keep(
+                self._store(
                     key, read, self._source(key.tenant).select([matchers], key.end_ms - key.length_ms, key.end_ms)
                 )
             assert read.series is not None
             return read.series
 
     def _read_with_others(self, key: _Key, read: _Read) -> None:
-        """Read a small metric together with others that rules will ask for, if there are any."""
+        """Read a small metric together with any other small metrics that rules are expected to need."""
         with ExitStack() as held:
             reads = {key: read}
             with self._lock:
@@ -184,33 +187,33 @@ class SharedReads:
                     self._reads[other] = [reads[other]]
             if len(reads) == 1:
                 return
-            for one in reads:  # unless this succeeds, each is read alone next time
+            for one in reads:  # if this read fails, each metric is read alone next time
                 self._beside(one)[one.metric].whole_size = 0
             names = Matcher(METRIC_NAME_LABEL, "=~", "|".join(one.metric for one in reads))
             found = self._source(key.tenant).select([[names]], key.end_ms - key.length_ms, key.end_ms)
             by_metric = _rows_by(METRIC_NAME_LABEL, found)
             for one, own in reads.items():
-                self._keep(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
+                self._store(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
 
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
-        """Yield small metrics that are read whole over the same range and were not yet; none unless this is one."""
+        """Yield other small, unread metrics that rules read in full over the same range, if ``key`` is one too."""
 
         def is_small(metric: str, family: Family) -> bool:
             is_whole = family.whole_size > 0 and len(family.common) == 1 and not family.is_large
-            return is_whole and family.whole_size <= room and _PLAIN_NAME.fullmatch(metric) is not None
+            return is_whole and family.whole_size <= budget and _PLAIN_NAME.fullmatch(metric) is not None
 
-        families, room, count = self._beside(key), _READ_SAMPLES, 1
+        families, budget, count = self._beside(key), _READ_SAMPLES, 1
         if key.length_ms > _LONGEST_JOINT_MS or not is_small(key.metric, families[key.metric]):
             return
-        room -= families[key.metric].whole_size
-        for metric, family in list(families.items()):  # to which another round may add
+        budget -= families[key.metric].whole_size
+        for metric, family in list(families.items()):  # copied because another cycle may add entries
             if is_small(metric, family) and (other := key._replace(metric=metric)) not in self._reads:
                 yield other, family
-                room, count = room - family.whole_size, count + 1
+                budget, count = budget - family.whole_size, count + 1
                 if count == _MOST_METRICS:
                     return
 
-    def _keep(self, key: _Key, read: _Read, series: Series) -> None:
+    def _store(self, key: _Key, read: _Read, series: Series) -> None:
         read.series, size = series, _size(series)
         if len(read.matchers) == 1:
             self._beside(key)[key.metric].whole_size = size
@@ -219,7 +222,7 @@ class SharedReads:
         self._count(key, size)
 
     def _count(self, key: _Key, size: int) -> None:
-        """Note the size of a read, and forget what was used longest ago until all fits."""
+        """Record the size of a read, and evict the least recently used reads until the cache fits its limit."""
         with self._lock:
             if key in self._reads:
                 self._sizes[key] = self._sizes.get(key, 0) + size
@@ -233,7 +236,7 @@ def _size(series: Series) -> int:
 
 
 def _rows_by(name: str, series: Series) -> dict[str, list[int]]:
-    """Return the rows of the series by their values of a label."""
+    """Group the row numbers of the series by the value of one label."""
     rows = defaultdict(list)
     for row, labels in enumerate(series.labels):
         rows[label_value(labels, name)].append(row)
@@ -243,7 +246,7 @@ def _rows_by(name: str, series: Series) -> dict[str, list[int]]:
 def _with_written(
     read: Series, written: Sequence[Series], matchers: Sequence[Matcher], start_ms: int, end_ms: int
 ) -> Series:
-    """Return floats together with those of the written ones that were asked for, as ingesters would unite them."""
+    """Merge the matching written samples into the float samples that were read, as an ingester would."""
     numbers = {labels: row for row, labels in enumerate(read.labels)}
     columns = [(np.arange(len(numbers)).repeat(np.diff(read.offsets)), read.times_ms, read.values)]
     for one in written:

@@ -1,4 +1,4 @@
-"""The functions of templates: those of Prometheus, and those that Go gives every template."""
+"""Template functions: those of Prometheus, and Go's built-in ones."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ import re2
 from ingest.rules.template_times import duration_text, time_text
 from ingest.text.units import parse_duration
 
-#: Of any text that a template makes: a short one could fill the memory.
+#: Maximum length of any string that a template produces. Otherwise a short template could exhaust memory.
 MAX_CHARS: Final = 1 << 16
-#: Widths have two digits, for the same reason.
+#: Width and precision are limited to two digits, for the same reason.
 _VERB: Final = re.compile(r"%([-+ 0#]{0,5}\d{0,2}(?:\.\d{0,2})?)([a-zA-Z%])")
 _GROUP: Final = re.compile(r"\$(?:\$|\{(\w+)\}|(\w+))", re.ASCII)
 _HOST_AND_PORT: Final = re.compile(r"\[([^\[\]]*)\]:([^:]*)|([^:\[\]]*):([^:]*)")
@@ -34,14 +34,14 @@ _IN_SCRIPTS: Final = {
 
 
 def bounded(text: str) -> str:
-    """Return a text unless it is too long."""
+    """Return ``text``, or raise ValueError if it exceeds ``MAX_CHARS``."""
     if len(text) > MAX_CHARS:
         raise ValueError(f"a text has more than {MAX_CHARS} characters")
     return text
 
 
 def shown(value: object) -> str:
-    """Return a value as a text without a format has it."""
+    """Format a value the way a Go template prints it by default."""
     if isinstance(value, Mapping):
         return bounded(f"map[{' '.join(f'{name}:{shown(one)}' for name, one in sorted(value.items()))}]")
     if isinstance(value, list):
@@ -64,7 +64,7 @@ def shown(value: object) -> str:
 
 
 def _digits(value: float) -> str:
-    """Return a number with four digits."""
+    """Format a number with four significant digits."""
     return f"{value:.4g}" if math.isfinite(value) else shown(value)
 
 
@@ -76,7 +76,7 @@ def _scaled(value: float, base: int, units: Sequence[str]) -> str:
 
 
 def _reduced(value: float) -> str:
-    """Return a number below 1 with the unit that fits."""
+    """Format a number below 1 with an SI prefix."""
     power = 0
     while abs(value) < 1 and power < len(_SMALL) - 1:
         value, power = value * 1000, power + 1
@@ -84,7 +84,7 @@ def _reduced(value: float) -> str:
 
 
 def humanize(value: Any) -> str:
-    """Return a number with the unit that fits."""
+    """Format a number with an SI prefix."""
     number = float(value)
     if number == 0 or not math.isfinite(number):
         return _digits(number)
@@ -92,7 +92,7 @@ def humanize(value: Any) -> str:
 
 
 def humanize_1024(value: Any) -> str:
-    """Return a number with the binary unit that fits."""
+    """Format a number with a binary prefix."""
     return _scaled(float(value), 1024, _BINARY)
 
 
@@ -115,7 +115,7 @@ def humanize_duration(value: Any) -> str:
 
 
 def humanize_percentage(value: Any) -> str:
-    """Return a part of 1 as percent."""
+    """Format a ratio as a percentage."""
     return f"{_digits(100 * float(value))}%"
 
 
@@ -128,7 +128,7 @@ def humanize_timestamp(value: Any) -> str:
 
 
 def to_time(value: Any) -> datetime:
-    """Return Unix seconds as a time, to the millisecond."""
+    """Convert Unix seconds to a UTC datetime with millisecond precision."""
     return datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=round(float(value) * 1e6) // 1000)
 
 
@@ -141,7 +141,7 @@ def seconds_of(text: Any) -> float:
 
 
 def printf(template: Any, *values: Any) -> str:
-    """Return values in a format such as ``%.2f``."""
+    """Implement Go's ``printf`` for formats such as ``%.2f``."""
     left = list(values)
 
     def put(found: re.Match[str]) -> str:
@@ -162,7 +162,7 @@ def printf(template: Any, *values: Any) -> str:
 
 
 def joined(*values: Any) -> str:
-    """Return values as Go's ``print`` does: with a blank between two of which neither is a text."""
+    """Implement Go's ``print``: a space is added between two operands if neither is a string."""
     is_text = [isinstance(one, str) for one in values]
     blanks = [bool(at) and not (is_text[at - 1] or is_text[at]) for at in range(len(values))]
     return "".join(" " * blank + shown(one) for blank, one in zip(blanks, values, strict=True))
@@ -176,7 +176,7 @@ def first(results: Any) -> object:
 
 
 def index(found: Any, *keys: Any) -> object:
-    """Return an entry of labels or of a list."""
+    """Implement Go's ``index`` for mappings and lists. A missing key gives an empty string."""
     for key in keys:
         found = found.get(key, "") if isinstance(found, Mapping) else found[key]
     return found
@@ -194,10 +194,10 @@ def _regex(pattern: Any) -> Any:
 def replace_all(pattern: Any, replacement: Any, text: Any) -> str:
     """Replace all matches of a regular expression; ``$1`` and ``${name}`` stand for its groups."""
     regex, text = _regex(pattern), str(text)
-    parts = _GROUP.split(str(replacement))  # a text, then a name in braces or without, and so on
+    parts = _GROUP.split(str(replacement))  # repeating triples: literal, braced name, bare name
     made, end = "", -1
     for found in regex.finditer(text):
-        if found.end() == end:  # an empty match right behind another one
+        if found.end() == end:  # an empty match directly after another match
             continue
         made += text[max(0, end) : found.start()] + parts[0]
         for braced, plain, written in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
@@ -216,7 +216,7 @@ def strip_port(address: Any) -> str:
 
 
 def strip_domain(address: Any) -> str:
-    """Return the first part of a host's name, with the port if there is one."""
+    """Strip the domain from a host name, preserving the port. IP addresses are returned unchanged."""
     host = strip_port(address)
     try:
         ipaddress.ip_address(host)
@@ -233,7 +233,7 @@ def _sorted_by_label(name: Any, results: Sequence[Any]) -> list[Any]:
     return sorted(results, key=lambda result: str(result.labels.get(name, "")))
 
 
-#: Those that need nothing but their arguments.
+#: Functions that depend only on their arguments.
 FUNCTIONS: Final[Mapping[str, Callable[..., object]]] = {
     **{name: getattr(operator, name) for name in ("ne", "lt", "le", "gt", "ge")},
     "args": lambda *values: {f"arg{number}": value for number, value in enumerate(values)},

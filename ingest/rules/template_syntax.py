@@ -1,4 +1,4 @@
-"""Reads the language of Go's ``text/template`` into a tree."""
+"""Parses Go ``text/template`` syntax into a tree."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ _MAX_DEPTH: Final = 50
 
 
 class TemplateSyntaxError(ValueError):
-    """The text is no template that is understood; says why, without a point."""
+    """The template is invalid or unsupported. The message has no final full stop, so that it can be embedded."""
 
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """A number, a text or a truth."""
+    """A number, string, boolean or nil literal."""
 
     value: object
 
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """A variable (``.`` is one) or a pipeline in brackets, then fields of that. The last may be a method."""
+    """A chain of field accesses on a variable, ``.`` or a parenthesized pipeline. The last may be a method call."""
 
     of: str | Pipeline
     names: Sequence[str]
@@ -57,7 +57,7 @@ Expression = Constant | Fields | Call
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """An expression, whose value may go to variables. ``a | f`` has become ``f a``."""
+    """An expression, optionally assigned to variables. The parser has rewritten ``a | f`` as ``f a``."""
 
     expression: Expression
     variables: Sequence[str] = ()
@@ -66,7 +66,7 @@ class Pipeline:
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """``if``, ``with`` or ``range``."""
+    """An ``if``, ``with`` or ``range`` action."""
 
     word: str
     pipeline: Pipeline
@@ -76,7 +76,7 @@ class Control:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """``template``: one that was defined, with its value of ``.``."""
+    """A ``template`` action, which runs a named template with ``.`` set to the pipeline's value."""
 
     name: str
     pipeline: Pipeline
@@ -84,17 +84,17 @@ class Use:
 
 @dataclass(frozen=True, slots=True)
 class Jump:
-    """``break`` or ``continue``."""
+    """A ``break`` or ``continue`` action."""
 
     word: str
 
 
-#: A text is one that the author wrote.
+#: A string node is literal text.
 Node = str | Pipeline | Control | Use | Jump
 
 
 class Template(NamedTuple):
-    """A template with those that it defines."""
+    """A parsed template and the named templates that it defines."""
 
     nodes: Sequence[Node]
     defined: Mapping[str, Sequence[Node]]
@@ -106,9 +106,9 @@ class _Token(NamedTuple):
 
 
 def parse_template(text: str, variables: Sequence[str], check_call: Callable[[str, int], None]) -> Template:
-    """Return the tree of a text. ``check_call`` is given each function with its number of arguments.
+    """Parse a template. Raises TemplateSyntaxError.
 
-    Raises TemplateSyntaxError, as ``check_call`` does.
+    ``check_call`` is called with the name and argument count of each function call, and may raise the same error.
     """
     parser = _Parser(list(_tokens(text)), list(variables), check_call)
     nodes = parser.nodes()
@@ -138,7 +138,7 @@ class _Parser:
     """A recursive-descent parser."""
 
     def __init__(self, tokens: list[_Token], variables: list[str], check_call: Callable[[str, int], None]) -> None:
-        self._tokens = [_Token("", ""), *reversed(tokens)]  # the next one is the last
+        self._tokens = [_Token("", ""), *reversed(tokens)]  # reversed, so that pop() gives the next
         self._variables = variables
         self._check_call = check_call
         self._depth = self._loops = 0
@@ -146,15 +146,15 @@ class _Parser:
 
     @property
     def next(self) -> _Token:
-        """The next token; of no kind at the end."""
+        """The next token. Its kind is empty at the end of the input."""
         return self._tokens[-1]
 
     def out_of_place(self) -> TemplateSyntaxError:
-        """Return the fault that the next token is."""
+        """Return the error for an unexpected next token."""
         return TemplateSyntaxError(f"{self.next.text!r} is out of place")
 
     def nodes(self) -> Sequence[Node]:
-        """Take nodes up to ``else``, ``end`` or the end of the text."""
+        """Parse nodes up to ``else``, ``end`` or the end of the input."""
         nodes: list[Node] = []
         while self.next.kind and self.next not in (("word", "else"), ("word", "end")):
             if self.next.kind == "written":
@@ -164,7 +164,7 @@ class _Parser:
         return [node for node in nodes if node != ""]
 
     def _takes(self, kind: str, *texts: str) -> str:
-        """Take the next token if it is of this kind and one of these texts; return its text, or nothing."""
+        """Consume the next token and return its text if it matches ``kind`` and ``texts``. Otherwise return ""."""
         is_it = self.next.kind == kind and (not texts or self.next.text in texts)
         return self._tokens.pop().text if is_it else ""
 
@@ -205,7 +205,7 @@ class _Parser:
         self._loops -= word == "range"
         otherwise: Sequence[Node] = ()
         has_else = self._takes("word", "else")
-        if has_else and (chained := self._takes("word", "if", "with")):  # both have one end
+        if has_else and (chained := self._takes("word", "if", "with")):  # the chain shares one ``end``
             otherwise = [self._control(chained)]
         else:
             if has_else:

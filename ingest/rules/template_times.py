@@ -1,4 +1,4 @@
-"""Times and durations in templates, as Go shows them, and those of their methods that templates call."""
+"""Go-compatible formatting and methods for times and durations in templates."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-#: How Go writes its time of reference, and the same as a format; longer ones first. All times are in UTC.
+#: Maps the elements of Go's reference time to Python formats, longer ones first. All times are in UTC.
 _LAYOUT: Final = {
     "January": "{0:%B}", "Jan": "{0:%b}", "Monday": "{0:%A}", "Mon": "{0:%a}", "MST": "UTC", "2006": "{0:%Y}",
     "Z07:00": "Z", "Z0700": "Z", "Z07": "Z", "-07:00": "+00:00", "-0700": "+0000", "-07": "+00",
@@ -18,20 +18,20 @@ _LAYOUT: Final = {
 _PART: Final = re.compile("|".join([r"\.(?:0+|9+)(?!\d)", *_LAYOUT]))
 
 
-def time_text(moment: datetime, layout: str = "2006-01-02 15:04:05.999999 -0700 MST") -> str:
-    """Return a time in a layout of Go."""
+def time_text(time: datetime, layout: str = "2006-01-02 15:04:05.999999 -0700 MST") -> str:
+    """Format a time with a Go layout string."""
 
     def put(found: re.Match[str]) -> str:
         if found[0] in _LAYOUT:
-            return _LAYOUT[found[0]].format(moment)
-        fraction = f".{moment:%f}000"[: len(found[0])]
+            return _LAYOUT[found[0]].format(time)
+        fraction = f".{time:%f}000"[: len(found[0])]
         return fraction.rstrip("0").rstrip(".") if found[0].endswith("9") else fraction
 
     return _PART.sub(put, layout)
 
 
 def duration_text(duration: timedelta) -> str:
-    """Return a duration such as ``1h0m2.5s``."""
+    """Format a duration as Go does, such as ``1h0m2.5s``."""
     sign, micros = "-" * (duration < timedelta()), abs(duration) // timedelta(microseconds=1)
     if 0 < micros < 10**6:
         return f"{sign}{micros}µs" if micros < 1000 else f"{sign}{micros / 1000:g}ms"
@@ -41,13 +41,13 @@ def duration_text(duration: timedelta) -> str:
 
 
 METHODS: Final[Mapping[tuple[type, str], Callable[..., Any]]] = {
-    (datetime, "Add"): lambda moment, duration: moment + duration,
+    (datetime, "Add"): lambda time, duration: time + duration,
     (datetime, "Format"): time_text,
     (datetime, "String"): time_text,
-    (datetime, "Sub"): lambda moment, other: moment - other,
-    (datetime, "UTC"): lambda moment: moment,
-    (datetime, "Unix"): lambda moment: int(moment.timestamp()),
-    (datetime, "UnixMilli"): lambda moment: round(moment.timestamp() * 1000),
+    (datetime, "Sub"): lambda time, other: time - other,
+    (datetime, "UTC"): lambda time: time,
+    (datetime, "Unix"): lambda time: int(time.timestamp()),
+    (datetime, "UnixMilli"): lambda time: round(time.timestamp() * 1000),
     (timedelta, "Hours"): lambda duration: duration / timedelta(hours=1),
     (timedelta, "Minutes"): lambda duration: duration / timedelta(minutes=1),
     (timedelta, "Seconds"): timedelta.total_seconds,

@@ -1,6 +1,6 @@
-"""Texts of alerts with values in them, as Prometheus' templates have them: ``{{ $value | humanizePercentage }}``.
+"""Expands Prometheus alert templates such as ``{{ $value | humanizePercentage }}``.
 
-More is taken than Go takes: whole numbers compare with others, and texts with digits count as numbers in ``printf``.
+This is more lenient than Go: integers can be compared with floats, and ``printf`` accepts numeric strings as numbers.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from ingest.rules.template_syntax import (
 )
 from ingest.rules.template_times import METHODS
 
-#: Work for one text: nodes that are run, and queries.
+#: Limits per expansion: executed nodes, and queries.
 _MAX_STEPS: Final = 20_000
 _MAX_QUERIES: Final = 50
 _FAULTS: Final = (TypeError, ValueError, ArithmeticError, AttributeError, LookupError, RecursionError)
@@ -38,23 +38,23 @@ _FAULTS: Final = (TypeError, ValueError, ArithmeticError, AttributeError, Lookup
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """Variables of a template; also one result of a query in it."""
+    """The data that a template is expanded with. Also represents one result of a template's query."""
 
     labels: Mapping[str, str]
     value: float
     query: Callable[[str], Sequence[Subject]] = field(default=lambda _: (), repr=False)
     moment_ms: int = field(default=0, repr=False)
-    site: str = field(default="", repr=False)  #: address of the pages
+    site: str = field(default="", repr=False)  #: external URL
 
     def __str__(self) -> str:
         return f"{{{shown(self.labels)} {shown(self.value)}}}"
 
 
 class Piece(NamedTuple):
-    """A piece of a text that was made from a template."""
+    """A fragment of a template's output."""
 
     text: str
-    is_written: bool  #: by the author of the rule; otherwise it is a value, which may be anybody's
+    is_written: bool  #: True for the rule author's literal text; False for a substituted, untrusted value
 
 
 _FIELDS: Final[Mapping[str, Callable[[Subject], object]]] = {
@@ -73,17 +73,17 @@ _OF_SUBJECT: Final[Mapping[str, Callable[[Subject], object]]] = {
     "now": lambda subject: subject.moment_ms / 1000,
     "pathPrefix": lambda subject: urlsplit(subject.site).path,
 }
-#: Least and most arguments of those that are not in ``FUNCTIONS``.
+#: Minimum and maximum argument counts of the functions that are not in ``FUNCTIONS``.
 _ARGUMENTS: Final = {**dict.fromkeys(_OF_SUBJECT, (0, 0)), "query": (1, 1), "and": (1, MAX_CHARS), "or": (1, MAX_CHARS)}
 
 
 def expand(text: str, subject: Subject) -> str:
-    """Return a text with the values in it. One that cannot be shaped so says it in its place."""
+    """Expand a template. If that fails, return an error message in its place."""
     return "".join(piece.text for piece in expand_pieces(text, subject)) if "{{" in text else text
 
 
 def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
-    """Return the same in pieces, for those who show what was written in another way than values."""
+    """Like :func:`expand`, but return pieces, so that the caller can escape values and not literal text."""
     try:
         return _Expansion(compiled(text), subject).pieces()
     except _FAULTS as error:
@@ -92,7 +92,7 @@ def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
 
 @lru_cache(maxsize=10_000)
 def compiled(text: str) -> Template:
-    """Return the tree of a template. Raises TemplateSyntaxError."""
+    """Parse a template, with caching. Raises TemplateSyntaxError."""
     return parse_template(text, list(_VARIABLES), _check_call)
 
 
@@ -116,7 +116,7 @@ Scope = ChainMap[str, Any]
 
 
 class _Expansion:
-    """One run of a template. Raises what is in ``_FAULTS``."""
+    """One expansion of a template. May raise any exception in ``_FAULTS``."""
 
     def __init__(self, template: Template, subject: Subject) -> None:
         self._template = template
@@ -125,7 +125,7 @@ class _Expansion:
         self._steps = self._queries = self._chars = 0
 
     def pieces(self) -> tuple[Piece, ...]:
-        """Return the text."""
+        """Run the template and return its output."""
         variables = {name: of(self._subject) for name, of in _VARIABLES.items()}
         self._run(self._template.nodes, ChainMap({".": self._subject, **variables}))
         return tuple(self._pieces)
@@ -136,7 +136,7 @@ class _Expansion:
             raise ValueError(f"the template takes more than {_MAX_STEPS} steps")
 
     def _run(self, nodes: Sequence[Node], scope: Scope) -> Jump | None:
-        """Add the text of nodes; return the jump that ended them early."""
+        """Execute the nodes. Return the ``break`` or ``continue`` that stopped them, if any."""
         self._step()
         for node in nodes:
             match node:
@@ -196,7 +196,7 @@ class _Expansion:
         return bounded(value) if isinstance(value, str) else value
 
     def _call(self, name: str, arguments: Iterable[Any]) -> Any:
-        if name in ("and", "or"):  # what follows the value that decides is not evaluated
+        if name in ("and", "or"):  # short-circuit evaluation
             for value in arguments:
                 if bool(value) == (name == "or"):
                     break
@@ -218,7 +218,7 @@ def _entries(value: Any) -> Iterable[tuple[object, object]]:
 
 
 def _assign(pipeline: Pipeline, values: tuple[object, object], scope: Scope) -> None:
-    """Give the last variable the last value, and the one before it the first."""
+    """Assign ``values`` to the pipeline's variables. A single variable gets the second value."""
     for name, value in zip(reversed(pipeline.variables), reversed(values), strict=False):
         owner = scope if pipeline.declares else next((one for one in scope.maps if name in one), scope)
         owner[name] = value

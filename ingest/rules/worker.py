@@ -1,4 +1,4 @@
-"""Evaluates the groups of rules that are due, and has receivers told of their alerts."""
+"""Evaluates the rule groups that are due, and passes their alerts to the notifiers."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from ingest.rules.notifier import AlertOrigin, Notifier, PendingNotifications, i
 
 log = structlog.get_logger(__name__)
 
-#: Groups that one worker evaluates side by side: most of the time a rule waits for ingesters.
+#: Number of groups that one worker evaluates concurrently. A rule spends most of its time waiting for ingesters.
 LANES: Final = 4
-#: Least time until the same group is evaluated again, or tried again if somebody was away.
+#: Minimum delay before a group is evaluated again, or retried after a service was unavailable.
 _PAUSE_MS: Final = 10_000
-#: Least time between two rounds, or a process that is ending would spin on the groups that it leaves to others.
+#: Minimum delay between cycles. Without it, a process that is shutting down would spin on groups it no longer claims.
 _SOONEST_MS: Final = 100
-#: After so long a group is looked at again of which a receiver did not hear.
+#: Delay before a group runs again after a failed notification.
 _AGAIN_MS: Final = 60_000
-#: After so long a worker says that it still evaluates a group.
+#: A worker renews its lease on a group once the evaluation has taken this long.
 _LONG_MS: Final = 60_000
-#: How long after a start senders may take for the samples that they kept meanwhile, unless a group's offset is shorter.
+#: Time that senders get after a server start to deliver their buffered samples, unless a group's offset is shorter.
 _BACKLOG_MS: Final = 30_000
 
 _states = msgspec.msgpack.Decoder(dict[str, RuleState])
@@ -41,16 +41,16 @@ _states = msgspec.msgpack.Decoder(dict[str, RuleState])
 
 @dataclass(frozen=True, slots=True)
 class StoredRuleGroup:
-    """A group as it is kept."""
+    """A rule group with its stored state."""
 
     id: int
-    token: int  #: another one once another worker has taken the group
+    token: int  #: fencing token; changes when another worker claims the group
     tenant: str
     namespace: str
-    group: Group  #: without rules once it was deleted
+    group: Group  #: has no rules if the group was deleted
     is_deleted: bool
     state: bytes
-    now_ms: int = 0  #: when it was taken
+    now_ms: int = 0  #: when the group was claimed
 
     def states(self) -> States:
         """Return the states of the rules, by their keys."""
@@ -58,33 +58,34 @@ class StoredRuleGroup:
 
 
 class RuleGroupStore(Protocol):
-    """Storage of groups, and of which worker has which. Everything raises RetryLaterError while it is away."""
+    """Stores rule groups and the workers' leases on them. All methods raise RetryLaterError if it is unavailable."""
 
     def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
-        """Return the group whose turn it is, for this worker alone; None if none is due. Those of ``busy`` tenants come
-        last.
-        """
+        """Claim the next due group exclusively, or return None if none is due. Groups of ``busy`` tenants come last."""
 
     def until_due_ms(self) -> int | None:
-        """Return how long it is until the next group is due; None without any group."""
+        """Return the time until the next group is due, or None if there are no groups."""
 
     def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
-        """Renew the worker's claim, so long after it took the group; returns whether it still has it."""
+        """Renew the lease ``after_ms`` after the group was claimed. Return whether this worker still holds it."""
 
     def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
-        """Store the state of a group; returns whether this worker still had it."""
+        """Save the group's state and next due time. Return whether this worker still held the lease."""
 
     def is_latest(self, kept: StoredRuleGroup) -> bool:
-        """Return whether no other worker has taken the group since."""
+        """Return whether no other worker has claimed the group since."""
 
     def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
-        """Store the messages that receivers got, unless another worker has the group by now."""
+        """Save the state with the delivered notifications, unless another worker has claimed the group since."""
 
     def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
-        """Have the group taken at a time unless it is sooner, or another worker has it by now."""
+        """Move the next evaluation forward to ``due_ms``.
+
+        Does nothing if it is already due earlier, or if another worker has claimed the group since.
+        """
 
     def forget(self, kept: StoredRuleGroup) -> None:
-        """Remove a deleted group, unless it was made anew meanwhile."""
+        """Remove a deleted group, unless it has been recreated."""
 
 
 class Claims:
@@ -96,48 +97,52 @@ class Claims:
         self._lock = threading.Lock()
 
     def take(self, records: RuleGroupStore) -> StoredRuleGroup | None:
-        """Return the group whose turn it is; None if none is due, or the process is ending."""
-        with self._lock:  # or two threads would take groups of one tenant while others wait
-            kept = None if self._is_ending else records.take([one.tenant for one in self._taken])
-            if kept is not None:
-                self._taken.append(kept)
-            return kept
+        """Claim the next due group. Return None if none is due or the process is shutting down."""
+        with self._lock:  # otherwise two threads could claim one tenant's groups while other tenants wait
+            stored = None if self._is_ending else records.take([one.tenant for one in self._taken])
+            if stored is not None:
+                self._taken.append(stored)
+            return stored
 
-    def done(self, kept: StoredRuleGroup) -> None:
+    def done(self, stored: StoredRuleGroup) -> None:
         """Note that the evaluation of a group has ended."""
         with self._lock:
-            self._taken.remove(kept)
+            self._taken.remove(stored)
 
     def give_up(self, records: RuleGroupStore) -> None:
-        """Take no more groups, and let others have those under way at once, not when the claims on them expire."""
+        """Stop claiming groups, and release those in progress without waiting for their leases to expire."""
         with self._lock:
             self._is_ending = True
             try:
-                for kept in self._taken:
-                    records.reschedule(kept, kept.now_ms)
+                for stored in self._taken:
+                    records.reschedule(stored, stored.now_ms)
             except RetryLaterError as error:
                 log.warning("rules_not_handed_over", problem=str(error))
 
 
 @dataclass(frozen=True, slots=True)
 class RuleWorker:
-    """Evaluates groups, some side by side. ``ask`` and ``write`` are given the tenant and raise as those of
-    :func:`evaluate`.
+    """Evaluates rule groups, up to ``LANES`` concurrently.
+
+    ``ask`` and ``write`` are like the callbacks of :func:`evaluate`, with the tenant as an extra first argument.
     """
 
     records: RuleGroupStore
     ask: Callable[[str, str, Range], Value]
     write: Callable[[str, Sequence[Series]], None]
     messengers: Sequence[Notifier]
-    about: Callable[[str, int], AlertOrigin]  #: given the tenant and the time between two moments
-    lanes: Executor  #: threads for groups beside the first one
-    show_delay: Callable[[float], None]  #: given how many seconds after its moment a group was done
+    about: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
+    lanes: Executor  #: threads for all groups but the first
+    show_delay: Callable[[float], None]  #: records how many seconds after its due time a group finished
     seconds: Callable[[], float] = time.monotonic
-    started_seconds: float = -math.inf  #: when the process began, by ``seconds``
+    started_seconds: float = -math.inf  #: process start time on the ``seconds`` clock
     claims: Claims = field(default_factory=Claims)
 
     def evaluate_due(self) -> float | None:
-        """Evaluate all groups that are due; returns the seconds until the next is. What is in the way is logged."""
+        """Evaluate all due groups, and return the seconds until the next one is due.
+
+        Returns None if there are no groups, or if the store is unavailable, which is logged.
+        """
         try:
             first = self.claims.take(self.records)
             if first is not None:
@@ -152,57 +157,58 @@ class RuleWorker:
         return None if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
     def _evaluate_all(self, first: StoredRuleGroup | None) -> None:
-        """Evaluate a group that was taken, and then all that are due."""
-        kept = first or self.claims.take(self.records)
-        while kept is not None:
+        """Evaluate ``first``, if given, and then claim and evaluate groups until none is due."""
+        stored = first or self.claims.take(self.records)
+        while stored is not None:
             try:
-                self._evaluate(kept)
+                self._evaluate(stored)
             except RetryLaterError:
                 raise
-            except Exception:  # one group must not keep the others from being evaluated
-                log.exception("rules_failed", tenant=kept.tenant, namespace=kept.namespace, group=kept.group.name)
+            except Exception:  # one failing group must not block the others
+                log.exception("rules_failed", tenant=stored.tenant, namespace=stored.namespace, group=stored.group.name)
             finally:
-                self.claims.done(kept)
-            kept = self.claims.take(self.records)
+                self.claims.done(stored)
+            stored = self.claims.take(self.records)
 
-    def _evaluate(self, kept: StoredRuleGroup) -> None:
-        group, now_ms = kept.group, kept.now_ms
-        started, before = self.seconds(), kept.states()
+    def _evaluate(self, stored: StoredRuleGroup) -> None:
+        group, now_ms = stored.group, stored.now_ms
+        started, before = self.seconds(), stored.states()
         early_ms = _backlog_ms(group, before, now_ms) - 1000 * (started - self.started_seconds)
         if early_ms > 0:
-            self.records.keep(kept, kept.state, now_ms + round(early_ms))
+            self.records.keep(stored, stored.state, now_ms + round(early_ms))
             return
 
         def ask(expr: str, when: Range) -> Value:
             after_ms = round(1000 * (self.seconds() - started))
-            if after_ms > _LONG_MS and not self.records.hold(kept, after_ms):
+            if after_ms > _LONG_MS and not self.records.hold(stored, after_ms):
                 raise RetryLaterError("Another worker has taken the group.")
-            return self.ask(kept.tenant, expr, when)
+            return self.ask(stored.tenant, expr, when)
 
-        about = self.about(kept.tenant, group.every_ms)
-        states = evaluate(group, before, now_ms, ask, partial(self.write, kept.tenant), self.seconds, about.site)
+        about = self.about(stored.tenant, group.every_ms)
+        states = evaluate(group, before, now_ms, ask, partial(self.write, stored.tenant), self.seconds, about.site)
         last_ms = last_evaluation_ms(group, now_ms)
         is_done = all(states[key].until_ms >= last_ms for key in group.rule_keys())
         due_ms = max(last_ms + group.every_ms + group.behind_ms if is_done else 0, now_ms + _PAUSE_MS)
-        # Kept before anybody is told: whoever lost the group to another worker tells nobody.
-        if not self.records.keep(kept, msgspec.msgpack.encode(states), due_ms):
+        # Save before notifying, so that a worker that has lost its lease sends nothing.
+        if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
             return
         self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
-        self.forget_if_known(kept, states)
-        news = PendingNotifications(about, states, now_ms, _GroupStateStore(self, kept))
-        for messenger in self.messengers:
-            messenger.take(kept.id, news)
+        self.forget_if_known(stored, states)
+        pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))
+        for notifier in self.messengers:
+            notifier.take(stored.id, pending)
 
-    def forget_if_known(self, kept: StoredRuleGroup, states: States) -> None:
-        """Remove a deleted group once all receivers know how its alerts ended."""
-        if kept.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
-            self.records.forget(kept)
+    def forget_if_known(self, stored: StoredRuleGroup, states: States) -> None:
+        """Remove a deleted group once all receivers have been notified that its alerts are resolved."""
+        if stored.is_deleted and is_known(states, [one.receiver.name for one in self.messengers]):
+            self.records.forget(stored)
 
 
 def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
-    """Return how long after a start a group waits for the samples that senders kept while the server was away.
+    """Return how long after a server start a group waits for samples that senders buffered during the downtime.
 
-    At the short offset of metrics any moment may lack them. At others, alerts that fire wait if a round was missed.
+    With the short default offset for metrics, any evaluation may lack those samples. With other offsets, a group waits
+    only if it has firing alerts and has missed an evaluation.
     """
     late_ms = lag_ms(group, states, now_ms)
     if late_ms is None:
@@ -215,7 +221,7 @@ def _backlog_ms(group: Group, states: States, now_ms: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _GroupStateStore:
-    """Keeps what receivers have heard of a group. While the records are away they may hear of it twice."""
+    """Saves a group's notification state. While the store is unavailable, receivers may get duplicates."""
 
     worker: RuleWorker
     kept: StoredRuleGroup
