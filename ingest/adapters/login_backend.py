@@ -1,4 +1,4 @@
-"""Signing in with a password, bounded: whoever guesses is told to wait, before a slow hash is spent on them."""
+"""Password authentication with rate limiting. A client that guesses is rejected before any password is hashed."""
 
 from __future__ import annotations
 
@@ -24,49 +24,49 @@ from ingest.administration.types import Actor
 
 log = structlog.get_logger(__name__)
 
-#: Wrong passwords one source may send in a period, in each web process.
+#: Failed attempts allowed per client address and period, in each web process.
 ALLOWED_FAILURES = 10
 FAILURE_PERIOD_SECONDS = 300.0
-#: At most one line of the audit log for a source in this time, and as many over all.
+#: Per period, the audit log gets at most one entry per client address and AUDIT_LINES entries in total.
 AUDIT_PERIOD_SECONDS = 60.0
 AUDIT_LINES = 30
-#: Longest password that is hashed, in characters.
+#: Longer passwords are rejected without hashing.
 MAX_PASSWORD_CHARS = 1024
 
 _DENIED = Counter("phlare_denied_requests", "Requests denied for lack of permission.", ["reason"])
 
 
 class LoginLimiter:
-    """Counts failed sign-ins of each source in this process. Thread-safe."""
+    """Counts failed sign-ins per client address in this process. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._attempts = AttemptLimiter(ALLOWED_FAILURES, FAILURE_PERIOD_SECONDS)
-        self._sparing = LogThrottle(AUDIT_PERIOD_SECONDS, AUDIT_LINES)
+        self._log_throttle = LogThrottle(AUDIT_PERIOD_SECONDS, AUDIT_LINES)
 
     def begin(self, address: str) -> float:
-        """Count the check of a password; returns 0, or the seconds for which this source may try none."""
+        """Count a sign-in attempt. Return 0 if it is allowed, otherwise the seconds that the client must wait."""
         with self._lock:
             return self._attempts.begin(source_of(address), time.monotonic())
 
     def succeeded(self, address: str) -> None:
-        """Take the last check back, because the password was right."""
+        """Refund the last attempt, because it succeeded."""
         with self._lock:
             self._attempts.succeeded(source_of(address))
 
     def refused(self, actor: Actor, action: AccessAction, tenant: str, detail: str, typed_name: str = "") -> None:
-        """Write a line of the audit log, unless this source, or all together, had theirs. Never raises.
+        """Record a rejected request in the audit log, subject to throttling. Never raises.
 
-        ``typed_name`` came in the place of a user name. It is told only if there is such a user: people type passwords
-        there, and programs send tokens.
+        ``typed_name`` is the submitted user name. It is logged only if such a user exists, because people mistakenly
+        type passwords there and programs send tokens.
         """
         with self._lock:
-            left_out = self._sparing.admit(f"{action.value} {source_of(actor.source)}", time.monotonic())
-        if left_out is None:
+            suppressed = self._log_throttle.admit(f"{action.value} {source_of(actor.source)}", time.monotonic())
+        if suppressed is None:
             return
-        more = f" ({left_out} more since the last line)" if left_out else ""
+        more = f" ({suppressed} more since the last line)" if suppressed else ""
         try:
-            renew()  # a push comes past what looks after connections
+            renew()  # pushes bypass Django's connection handling
             if typed_name and get_user_model().objects.filter(username=typed_name).exists():
                 actor = Actor(typed_name, actor.source)
             record_access(actor, action, tenant, detail + more)
@@ -76,17 +76,17 @@ class LoginLimiter:
             give_back()
 
 
-#: Of this process, whoever asks: forms of the admin, the login page and Basic credentials share it.
+#: Shared within the process by the admin's form, the login page and Basic authentication.
 login_limiter = LoginLimiter()
 
 
 def count_denied(reason: str) -> None:
-    """Count a request that was refused for want of permission."""
+    """Count a request that was denied for lack of permission."""
     _DENIED.labels(reason).inc()
 
 
 def source_address(meta: Mapping[str, Any]) -> str:
-    """Return the client address of a request: the last one a trusted proxy added, else that of the connection."""
+    """Return the client address: the last X-Forwarded-For entry behind a trusted proxy, otherwise the peer address."""
     if settings.BEHIND_TLS_PROXY:
         forwarded = str(meta.get("HTTP_X_FORWARDED_FOR", "")).rpartition(",")[2].strip()
         if forwarded:
@@ -95,12 +95,12 @@ def source_address(meta: Mapping[str, Any]) -> str:
 
 
 class BoundedModelBackend(ModelBackend):
-    """Users of the database. A source that was wrong too often is refused without a look at its password."""
+    """Django's model backend with rate limiting. After too many failures, a client's password is not checked."""
 
     def authenticate(
         self, request: HttpRequest | None, username: str | None = None, password: str | None = None, **kwargs: Any
     ) -> Any:
-        """Return the user; raises PermissionDenied, which ends the search in other backends, when there is to wait."""
+        """Return the user or None. Raises PermissionDenied for a rate-limited client, so no other backend is tried."""
         if "remote_user" in kwargs:
             return None  # single sign-on: the next backend handles it, and no password was tried
         if request is None:

@@ -1,4 +1,4 @@
-"""The accounts of users whom a trusted proxy has authenticated. Their rights follow their groups."""
+"""Accounts for users authenticated by a trusted proxy. Their permissions are derived from their groups."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class SsoBackend(RemoteUserBackend):
         return user if self.user_can_authenticate(user) else None
 
     def user_can_authenticate(self, user: Any) -> bool:
-        """Return whether an account may be used, also by a session that exists already."""
+        """Return whether the account may be used. This also applies to existing sessions."""
         return bool(super().user_can_authenticate(user)) and not user.has_usable_password()
 
 

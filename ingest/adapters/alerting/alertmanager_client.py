@@ -34,21 +34,19 @@ _checking = threading.Lock()
 
 
 class AlertmanagerResponse(NamedTuple):
-    """A response of Alertmanager."""
-
     status: int
     content_type: str
     body: bytes
 
 
 def environment(folder: Path) -> Mapping[str, str]:
-    """Return the variables of the program. It must not sign in to Amazon's SNS with the role of the machine."""
+    """Return the environment for Alertmanager and amtool, which must not use the machine's AWS role for SNS."""
     own = {"HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
     return {**{name: os.environ[name] for name in _PASSED_ON if name in os.environ}, **own}
 
 
 def write_config(config: AlertmanagerConfig, folder: Path) -> None:
-    """Make the files of a configuration the only ones in a folder. Raises InvalidConfigError and OSError."""
+    """Replace the contents of `folder` with the configuration's files. Raises InvalidConfigError and OSError."""
     files = files_of(config)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
@@ -108,9 +106,9 @@ def request(address: str, method: str, path: str, body: bytes | None = None) -> 
     try:
         with urllib3.PoolManager(timeout=_TIMEOUT, retries=False) as pool:
             headers = {"Content-Type": "application/json"} if body else {}
-            answer = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
+            response = pool.request(method, f"{address}{path}", body=body, headers=headers, redirect=False)
     except urllib3.exceptions.HTTPError as error:
         raise UnavailableError(
             "The tenant's Alertmanager does not respond. Check that `manage.py alertmanagers` is running."
         ) from error
-    return AlertmanagerResponse(answer.status, answer.headers.get("Content-Type", "text/plain"), answer.data)
+    return AlertmanagerResponse(response.status, response.headers.get("Content-Type", "text/plain"), response.data)

@@ -1,6 +1,6 @@
-"""Keeps one process of Alertmanager running for each tenant that has a configuration.
+"""Supervises one Alertmanager process for each tenant that has a configuration.
 
-A process of its own keeps a tenant's silences, templates and receivers apart from those of others without any help.
+Separate processes isolate the tenants' silences, templates and receivers from each other.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from ingest.storage.files.fs import escape_component
 
 log = structlog.get_logger(__name__)
 
-#: Time until what failed for a tenant is tried again.
+#: Delay before a tenant's failed start or reload is retried.
 _PAUSE_SECONDS: Final = 5.0
 _STOP_SECONDS: Final = 5.0
-#: How often silences and sent notifications are written to the disk: what a crash loses.
+#: How often silences and the notification log are written to disk. A crash loses at most this interval.
 _SAVED_EVERY: Final = "15s"
 
 
@@ -40,14 +40,16 @@ class _Running:
     process: subprocess.Popen[bytes]
     address: str
     log: AlertmanagerLog
-    digest: str = ""  #: of the configuration that it is known to have
+    digest: str = ""  #: digest of the loaded configuration
 
 
 class Alertmanagers:
-    """The processes of all tenants. For one thread, which lives as long as they do."""
+    """Supervises the Alertmanager processes of all tenants. Use it from a single thread that outlives the processes."""
 
     def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str) -> None:
-        """``command`` starts the program; all listen at ``host``, and link to ``site_url`` in their messages."""
+        """`command` starts Alertmanager. Each process listens on `host` and links to `site_url` in its
+        notifications.
+        """
         self._command = command
         self._folder = folder
         self._host = host
@@ -56,7 +58,7 @@ class Alertmanagers:
         self._paused: dict[str, float] = {}
 
     def adjust(self) -> None:
-        """Start, reload and stop processes until they are what the database says. Raises UnavailableError."""
+        """Start, reload and stop processes to match the database. Raises UnavailableError."""
         states = records.states()
         for tenant in self._running.keys() - states.keys():
             _stop([self._running.pop(tenant).process])
@@ -70,11 +72,11 @@ class Alertmanagers:
                     self._paused[tenant] = time.monotonic() + _PAUSE_SECONDS
 
     def failures(self) -> Mapping[str, Sequence[DeliveryFailure]]:
-        """Return the integrations whose last notification failed, of the tenants that have any."""
+        """Return the integrations whose last notification failed, by tenant. Tenants without failures are omitted."""
         return {tenant: found for tenant, one in self._running.items() if (found := one.log.failures())}
 
     def stop(self) -> None:
-        """End all processes, which save their silences."""
+        """Stop all processes. They save their silences on exit."""
         _stop([one.process for one in self._running.values()])
         with suppress(UnavailableError):
             for tenant in self._running:
@@ -98,7 +100,7 @@ class Alertmanagers:
         if config is None:
             return
         write_config(config, folder / "config")
-        # The secret prefix keeps other clients from the API, above all the webhooks of other tenants.
+        # The secret prefix protects the API from other clients, especially from other tenants' webhooks.
         listen, prefix = _free_address(self._host), f"/{secrets.token_hex(16)}"
         options = {
             "config.file": folder / "config" / CONFIG_FILE,
@@ -125,7 +127,7 @@ class Alertmanagers:
             write_config(config, self._folder_of(tenant) / "config")
             running.log.reset()
             reply = request(running.address, "POST", "/-/reload")
-        except UnavailableError:  # it does not listen yet
+        except UnavailableError:  # not listening yet
             return
         if reply.status != 200:
             raise InvalidConfigError(reply.body.decode(errors="replace").strip())
@@ -137,7 +139,7 @@ class Alertmanagers:
 
 
 def _free_address(host: str) -> str:
-    """Return the host with a port that is free now. Raises OSError."""
+    """Return `host:port` with a port that is currently free. Raises OSError."""
     with socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET) as server:
         port = server.getsockname()[1]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

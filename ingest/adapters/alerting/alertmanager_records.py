@@ -1,6 +1,6 @@
-"""The configurations of tenants' Alertmanagers in the relational database, and where these listen.
+"""Stores each tenant's Alertmanager configuration and listen address in the database.
 
-Everything raises UnavailableError while the database is away.
+All functions raise UnavailableError if the database is unavailable.
 """
 
 from __future__ import annotations
@@ -19,16 +19,14 @@ from ingest.alertmanager.config import AlertmanagerConfig, InvalidConfigError
 from ingest.models import AlertmanagerRecord
 from ingest.querier.types import UnavailableError
 
-#: Each is a process.
+#: Each Alertmanager is a separate process.
 MAX_ALERTMANAGERS: Final = 100
 
 
 class AlertmanagerState(NamedTuple):
-    """State of a tenant's Alertmanager."""
-
-    digest: str  #: of the configuration that it should have
-    running: str  #: of the one that it has
-    address: str  #: empty while it does not run
+    digest: str  #: digest of the desired configuration
+    running: str  #: digest of the loaded configuration
+    address: str  #: empty if the process is not running
 
 
 def states() -> Mapping[str, AlertmanagerState]:
@@ -39,7 +37,7 @@ def states() -> Mapping[str, AlertmanagerState]:
 
 
 def state_of(tenant: str) -> AlertmanagerState | None:
-    """Return the state of one tenant; None without a configuration."""
+    """Return the state of a tenant's Alertmanager, or None if the tenant has no configuration."""
     with database(UnavailableError):
         row = AlertmanagerRecord.objects.filter(tenant=tenant).values_list(*AlertmanagerState._fields).first()
     return None if row is None else AlertmanagerState(*row)
@@ -70,6 +68,6 @@ def delete_config(tenant: str, actor: Actor) -> None:
 
 
 def note_running(tenant: str, digest: str, address: str) -> None:
-    """Store with which configuration a tenant's Alertmanager runs, and where; both are empty once it has ended."""
+    """Record the configuration digest and address of a tenant's Alertmanager. Both are empty after it has exited."""
     with database(UnavailableError):
         AlertmanagerRecord.objects.filter(tenant=tenant).update(running=digest, address=address)

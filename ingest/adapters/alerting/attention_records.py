@@ -1,4 +1,4 @@
-"""What there is to say to tenants, and what was put aside, in the database. All functions raise UnavailableError."""
+"""Stores each tenant's findings and their dismissals in the database. All functions raise UnavailableError."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from ingest.attention.watch import AttentionState
 from ingest.models import AttentionRecord, BlockRecord, PutAsideRecord
 from ingest.querier.types import UnavailableError
 
-#: Longer than anything is told: what was put aside before is forgotten.
-_KEPT_MS: Final = 90 * 86_400_000
+#: Older dismissals are deleted. No finding is shown for this long.
+_RETENTION_MS: Final = 90 * 86_400_000
 _state = msgspec.msgpack.Decoder(AttentionState)
 
 
 def stored_since(since_ms: int) -> dict[str, int]:
-    """Return the time of the newest stored profile by tenant, of those that have one since a time."""
+    """Return the time of each tenant's newest stored profile, for tenants that have profiles since `since_ms`."""
     with database(UnavailableError):
         rows = BlockRecord.objects.filter(max_time_ns__gte=since_ms * 1_000_000).order_by().values_list("tenant")
         return {tenant: last_ns // 1_000_000 for tenant, last_ns in rows.annotate(Max("max_time_ns"))}
 
 
 def read_state(tenant: str) -> AttentionState:
-    """Return what the last look found; nothing yet if an earlier version wrote it otherwise."""
+    """Return the result of the last check, or an empty state if there is none or its format is outdated."""
     with database(UnavailableError):
         row = AttentionRecord.objects.filter(tenant=tenant).first()
     try:
@@ -36,27 +36,27 @@ def read_state(tenant: str) -> AttentionState:
 
 
 def write_state(tenant: str, state: AttentionState) -> None:
-    """Keep what a look found."""
+    """Store the result of a check."""
     with database(UnavailableError):
         AttentionRecord.objects.update_or_create(tenant=tenant, defaults={"state": msgspec.msgpack.encode(state)})
 
 
 def aside(tenant: str, person: str) -> list[Dismissal]:
-    """Return what a person does not want to see, and what nobody does."""
+    """Return the dismissals that apply to `person`: their own and the tenant-wide ones."""
     with database(UnavailableError):
         rows = PutAsideRecord.objects.filter(tenant=tenant, person__in=["", person])
         return [Dismissal(row.finding, row.size, row.at_ms) for row in rows]
 
 
 def dismiss(tenant: str, person: str, finding: Finding, now_ms: int) -> None:
-    """Hide a finding from a person, or from everybody."""
+    """Hide a finding from `person`, or from all users if `person` is empty."""
     with database(UnavailableError):
-        PutAsideRecord.objects.filter(at_ms__lt=now_ms - _KEPT_MS).delete()
+        PutAsideRecord.objects.filter(at_ms__lt=now_ms - _RETENTION_MS).delete()
         seen = {"size": finding.size, "at_ms": now_ms}
         PutAsideRecord.objects.update_or_create(tenant=tenant, person=person, finding=finding.id, defaults=seen)
 
 
 def take_back(tenant: str, persons: list[str], finding: str) -> None:
-    """Show a finding again to a person, or to everybody."""
+    """Undo the dismissals of a finding for `persons`. An empty name selects the tenant-wide dismissal."""
     with database(UnavailableError):
         PutAsideRecord.objects.filter(tenant=tenant, person__in=persons, finding=finding).delete()

@@ -1,6 +1,6 @@
-"""State of the receivers of alerts and releases, in Redis: workers write it, pages and commands read it.
+"""Stores the state of alert and release receivers in Redis. Workers write it; pages and commands read it.
 
-Workers have the addresses; what is written down has none of their secrets.
+Only workers have the receivers' full URLs. The stored state contains no secrets.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from ingest.querier.types import UnavailableError
 from ingest.text.units import counted
 
 TEST_TASK: Final = "ingest.test_receiver"
-_KEPT_SECONDS: Final = 30 * 86_400
-#: What is written down of a receiver while it fails.
+_TTL_SECONDS: Final = 30 * 86_400
+#: Hash fields that are set while a receiver is failing.
 _FAILING: Final = ("problem", "advice", "failing_ms", "failures")
-#: How long it is known that a message was refused, since the last one was.
-_REFUSED_SECONDS: Final = 86_400
+#: How long rejections are retained after the most recent one.
+_REJECTION_TTL_SECONDS: Final = 86_400
 #: A hash of tenant to the delivery failures of its Alertmanager.
 _UNDELIVERED_KEY: Final = f"{RECEIVER_PREFIX}undelivered"
-#: How long a test is waited for: above the time that a receiver may take.
+#: How long to wait for a test notification. Must exceed the timeout of the request to the receiver.
 _TEST_SECONDS: Final = 25.0
 _NO_WORKER: Final = "Check the status page: the workers are unavailable or busy."
 
 
 class ReceiverKind(StrEnum):
-    """Kind of a receiver, which decides the messages it gets."""
+    """The kind of a receiver, which determines the notifications it gets."""
 
     ALERTMANAGER = "alertmanager"
     WEBHOOK = "webhook"
@@ -44,35 +44,37 @@ class ReceiverKind(StrEnum):
 
 
 class ReceiverInfo(msgspec.Struct, frozen=True):
-    """A receiver as people know it."""
+    """The description of a receiver that is safe to show to users."""
 
     name: str
     kind: ReceiverKind
-    origin: str  #: scheme, host and port of its address
-    digest: str  #: of its whole address: another one begins anew
+    origin: str  #: scheme, host and port of the URL
+    digest: str  #: hash of the full URL, so that changing the URL resets the state
 
 
 class NotificationSubject(msgspec.Struct, frozen=True, array_like=True):
-    """The alert or release of a message."""
+    """The alert or release that a notification is about."""
 
-    tenant: str  #: empty = there is only one
-    name: str  #: of an alert or a service
+    tenant: str  #: empty in single-tenant mode
+    name: str  #: alert name or service name
 
 
 class ReceiverState(msgspec.Struct, frozen=True):
-    """State of a receiver. Times are Unix milliseconds, 0 = never."""
+    """The delivery state of a receiver. Times are Unix milliseconds, and 0 means never."""
 
-    told_ms: int = 0  #: when it last took a message
-    failing_ms: int = 0  #: since when it takes none; 0 = it does
-    failures: int = 0  #: messages that it did not take since then
+    told_ms: int = 0  #: time of the last successful delivery
+    failing_ms: int = 0  #: when deliveries began to fail; 0 if they succeed
+    failures: int = 0  #: failed deliveries since `failing_ms`
     problem: str = ""
     advice: str = ""
-    refused: dict[NotificationSubject, str] = {}  #: messages that it does not take though it takes others, and why
-    undelivered: tuple[DeliveryFailure, ...] = ()  #: of a tenant's Alertmanager, which accepted the alerts
+    refused: dict[NotificationSubject, str] = {}  #: why the receiver rejects individual notifications
+    undelivered: tuple[DeliveryFailure, ...] = ()  #: failures reported by the tenant's Alertmanager
 
     def state(self, tenants: Collection[str]) -> tuple[str, str]:
-        """Return the state of a receiver, in a word and in sentences: why it takes no messages, or not some about these
-        tenants, since when, and what to do.
+        """Return the status ("failing", "working" or "untested") and an explanation.
+
+        The explanation says why and since when deliveries fail, and what to do. It includes rejected notifications only
+        for `tenants`.
         """
         sentences = [f"Refuses {one.name}: {why}" for one, why in self.refused.items() if one.tenant in tenants]
         sentences += [
@@ -87,22 +89,22 @@ class ReceiverState(msgspec.Struct, frozen=True):
 
 
 class ReceiverTestRequest(msgspec.Struct, frozen=True):
-    """A test that somebody asked for."""
+    """A user's request to send a test notification."""
 
     receiver: str
-    tenant: str  #: in whose name
+    tenant: str  #: the tenant that the test is sent for
     by: str
 
 
 _named = msgspec.json.Decoder(tuple[ReceiverInfo, ...])
-_answers = msgspec.json.Decoder(DeliveryResult)
+_results = msgspec.json.Decoder(DeliveryResult)
 _subjects = msgspec.json.Decoder(NotificationSubject)
 _undelivered = msgspec.json.Decoder(tuple[DeliveryFailure, ...])
-_orders = msgspec.json.Decoder(ReceiverTestRequest)
+_test_requests = msgspec.json.Decoder(ReceiverTestRequest)
 
 
 class ReceiverRecords:
-    """Stores the state of receivers. All methods raise UnavailableError while Redis is away."""
+    """Stores the state of receivers. All methods raise UnavailableError if Redis is unavailable."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -113,55 +115,55 @@ class ReceiverRecords:
             self._client.set(RECEIVERS_KEY, msgspec.json.encode(receivers))
 
     def listed(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
-        """Return the receivers and how it goes with them; None before any worker has named them."""
+        """Return all receivers with their states, or None if no worker has announced them yet."""
         with _redis():
             raw: Any = self._client.get(RECEIVERS_KEY)
         return None if raw is None else self.states(_named.decode(raw))
 
     def states(self, receivers: Sequence[ReceiverInfo]) -> Sequence[tuple[ReceiverInfo, ReceiverState]]:
-        """Return some receivers, each with how it goes with it."""
+        """Return the given receivers with their states."""
         with _redis():
             pipeline = self._client.pipeline(transaction=False)
             for one in receivers:
                 pipeline.hgetall(RECEIVER_PREFIX + one.digest)
-                pipeline.hgetall(_refused_key(one))
+                pipeline.hgetall(_rejections_key(one))
             found = pipeline.execute()
             return [(one, _record(*found[2 * at : 2 * at + 2])) for at, one in enumerate(receivers)]
 
-    def note(self, receiver: ReceiverInfo, answer: DeliveryResult, now_ms: int) -> str:
-        """Write down what became of a message; returns the problem there was before, empty = none.
+    def note(self, receiver: ReceiverInfo, result: DeliveryResult, now_ms: int) -> str:
+        """Record a delivery result and return the previous problem, or "" if there was none.
 
-        Of several processes that meet the same problem one alone finds it new.
+        The update is atomic, so if several processes hit the same problem, only one sees it as new.
         """
         key = RECEIVER_PREFIX + receiver.digest
         pipeline = self._client.pipeline(transaction=True)
         pipeline.hget(key, "problem")
-        if answer.problem:
-            pipeline.hset(key, mapping={"problem": answer.problem, "advice": answer.advice})
+        if result.problem:
+            pipeline.hset(key, mapping={"problem": result.problem, "advice": result.advice})
             pipeline.hsetnx(key, "failing_ms", now_ms)
             pipeline.hincrby(key, "failures", 1)
         else:
             pipeline.hdel(key, *_FAILING)
             pipeline.hset(key, "told_ms", now_ms)
-        pipeline.expire(key, _KEPT_SECONDS)
+        pipeline.expire(key, _TTL_SECONDS)
         with _redis():
             before: bytes | None = pipeline.execute()[0]
         return (before or b"").decode()
 
     def record_rejection(self, receiver: ReceiverInfo, subject: NotificationSubject, why: str) -> bool:
-        """Write down that a receiver does not take what others sent it; returns whether that is new."""
-        key = _refused_key(receiver)
+        """Record that a working receiver rejected a notification. Return whether the rejection is new."""
+        key = _rejections_key(receiver)
         pipeline = self._client.pipeline(transaction=True)
         pipeline.hset(key, msgspec.json.encode(subject), why)
-        pipeline.expire(key, _REFUSED_SECONDS)
-        pipeline.hdel(RECEIVER_PREFIX + receiver.digest, *_FAILING)  # it can be reached
+        pipeline.expire(key, _REJECTION_TTL_SECONDS)
+        pipeline.hdel(RECEIVER_PREFIX + receiver.digest, *_FAILING)  # the receiver is reachable
         with _redis():
             return bool(pipeline.execute()[0])
 
     def clear_rejection(self, receiver: ReceiverInfo, subject: NotificationSubject) -> None:
-        """Write down that a receiver takes messages about a subject."""
+        """Record that a receiver accepts notifications about `subject` again."""
         with _redis():
-            self._client.hdel(_refused_key(receiver), msgspec.json.encode(subject))
+            self._client.hdel(_rejections_key(receiver), msgspec.json.encode(subject))
 
     def publish_undelivered(self, failures: Mapping[str, Sequence[DeliveryFailure]]) -> None:
         """Replace the delivery failures of all tenants' Alertmanagers."""
@@ -169,7 +171,7 @@ class ReceiverRecords:
         pipeline.delete(_UNDELIVERED_KEY)
         for tenant, found in failures.items():
             pipeline.hset(_UNDELIVERED_KEY, tenant, msgspec.json.encode(found))
-        pipeline.expire(_UNDELIVERED_KEY, _REFUSED_SECONDS)
+        pipeline.expire(_UNDELIVERED_KEY, _REJECTION_TTL_SECONDS)
         with _redis():
             pipeline.execute()
 
@@ -180,7 +182,9 @@ class ReceiverRecords:
         return () if raw is None else _undelivered.decode(raw)
 
     def test(self, receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
-        """Have a worker send a test, one at a time; returns what became of it."""
+        """Send a test notification through a worker and return the result. Only one test per receiver runs
+        at a time.
+        """
         lock, name = f"{RECEIVER_PREFIX}{receiver.digest}:test", new_name()
         order = msgspec.json.encode(ReceiverTestRequest(receiver.name, tenant, by))
         with _redis():
@@ -193,31 +197,31 @@ class ReceiverRecords:
             finally:
                 self._client.delete(lock)
         return (
-            _answers.decode(raw)
+            _results.decode(raw)
             if raw
             else DeliveryResult(problem="No worker sent the test in time.", advice=_NO_WORKER)
         )
 
     def take_test(self, name: str) -> ReceiverTestRequest | None:
-        """Return the test to be sent; None once nobody waits for it."""
+        """Claim a test request. Return None if its caller is no longer waiting."""
         with _redis():
             raw: Any = self._client.getdel(payload_key(name))
-        return None if raw is None else _orders.decode(raw)
+        return None if raw is None else _test_requests.decode(raw)
 
 
 def _utc(unix_ms: int) -> str:
     return f"{datetime.fromtimestamp(unix_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _refused_key(receiver: ReceiverInfo) -> str:
+def _rejections_key(receiver: ReceiverInfo) -> str:
     return f"{RECEIVER_PREFIX}{receiver.digest}:refused"
 
 
-def _record(found: dict[bytes, bytes], refused: dict[bytes, bytes]) -> ReceiverState:
+def _record(found: dict[bytes, bytes], rejections: dict[bytes, bytes]) -> ReceiverState:
     record = msgspec.convert(
         {name.decode(): text.decode() for name, text in found.items()}, ReceiverState, strict=False
     )
-    why = {_subjects.decode(subject): text.decode() for subject, text in refused.items()}
+    why = {_subjects.decode(subject): text.decode() for subject, text in rejections.items()}
     return msgspec.structs.replace(record, refused=why)
 
 

@@ -1,4 +1,4 @@
-"""Sends messages to receivers of alerts and releases, and writes down what became of them."""
+"""Sends notifications to alert and release receivers, and records the results."""
 
 from __future__ import annotations
 
@@ -33,27 +33,27 @@ from ingest.text.urls import ServerUrl
 
 log = structlog.get_logger(__name__)
 
-#: Below the address of an Alertmanager.
+#: Relative to an Alertmanager's base URL.
 _ALERTS_PATH: Final = "/api/v2/alerts"
 _CPU: Final = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 
 
 @dataclass(frozen=True, slots=True)
 class ReceiverEndpoint:
-    """A receiver as workers reach it."""
+    """A receiver with its full URL, which only workers have."""
 
     named: ReceiverInfo
     address: ServerUrl
 
     @property
     def escape(self) -> Escape:
-        """Escapes names in messages to this receiver."""
+        """The function that escapes names in messages to this receiver."""
         return escape_for(self.address.host)
 
 
 @dataclass(frozen=True, slots=True)
 class NotificationSender:
-    """Sends messages to endpoints."""
+    """Sends notifications and records the results."""
 
     records: ReceiverRecords
 
@@ -75,43 +75,43 @@ class NotificationSender:
         path: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> DeliveryResult:
-        """Send a message, and write down what became of it."""
+        """Send a message and record the result."""
         return self.note(endpoint, subject, post(endpoint.address, path, message, headers))
 
-    def note(self, endpoint: ReceiverEndpoint, subject: NotificationSubject, answer: DeliveryResult) -> DeliveryResult:
-        """Write down the fate of a message, and say aloud when a receiver begins or ceases to fail."""
+    def note(self, endpoint: ReceiverEndpoint, subject: NotificationSubject, result: DeliveryResult) -> DeliveryResult:
+        """Record a delivery result, and log when a receiver starts failing or recovers."""
         named = endpoint.named
-        if not answer.problem:
+        if not result.problem:
             event, outcome = "receiver_recovered", "taken"
-        elif answer.is_refusal:
+        elif result.is_refusal:
             event, outcome = "message_refused", "refused"
         else:
             event, outcome = "receiver_failed", "failed"
         count_message(named.name, outcome)
-        if self._is_news(named, subject, answer):
-            found = {"problem": answer.problem, "hint": answer.advice, "answer": answer.said}
-            found |= {"tenant": subject.tenant, "about": subject.name} if answer.is_refusal else {}
-            say = log.warning if answer.problem else log.info
-            told = {name: text for name, text in found.items() if text}
-            say(event, receiver=named.name, address=named.origin, **told)
-        return answer
+        if self._record_result(named, subject, result):
+            found = {"problem": result.problem, "hint": result.advice, "answer": result.said}
+            found |= {"tenant": subject.tenant, "about": subject.name} if result.is_refusal else {}
+            emit = log.warning if result.problem else log.info
+            fields = {name: text for name, text in found.items() if text}
+            emit(event, receiver=named.name, address=named.origin, **fields)
+        return result
 
-    def _is_news(self, named: ReceiverInfo, subject: NotificationSubject, answer: DeliveryResult) -> bool:
-        """Write down what became of a message; returns whether the one before fared otherwise."""
+    def _record_result(self, named: ReceiverInfo, subject: NotificationSubject, result: DeliveryResult) -> bool:
+        """Record a delivery result and return whether it differs from the previous one."""
         try:
-            if answer.is_refusal:
-                return self.records.record_rejection(named, subject, f"{answer.problem} {answer.said}".strip())
-            before = self.records.note(named, answer, time.time_ns() // 1_000_000)
-            if not answer.problem:
+            if result.is_refusal:
+                return self.records.record_rejection(named, subject, f"{result.problem} {result.said}".strip())
+            before = self.records.note(named, result, time.time_ns() // 1_000_000)
+            if not result.problem:
                 self.records.clear_rejection(named, subject)
         except UnavailableError:
-            return bool(answer.problem)
-        return answer.problem != before
+            return bool(result.problem)
+        return result.problem != before
 
     def send_test(
         self, endpoint: ReceiverEndpoint, order: ReceiverTestRequest, site: str, now_ms: int
     ) -> DeliveryResult:
-        """Send a message that reads like any other of its kind."""
+        """Send a test notification in the same format as a real one."""
         summary = (Piece("Test by ", True), Piece(order.by, False), Piece(" from phlareweb; nothing is wrong.", True))
         if endpoint.named.kind is ReceiverKind.RELEASE_WEBHOOK:
             nothing = Comparison(SideSize(0, 0), SideSize(0, 0), ComparisonVerdict.EQUAL)

@@ -1,4 +1,4 @@
-"""Which weeks were told, in the database: Redis may lose everything in a restart."""
+"""Records which weekly reports were sent. Uses the database, because Redis may lose its data in a restart."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ class OrmLedger:
     """See :class:`ingest.reports.weekly.Ledger`."""
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
-        """Reserve a week by one update, which succeeds for one of several workers."""
+        """Claim a week with a conditional update, which succeeds for only one worker."""
         with database(UnavailableError):
             row, _ = WeeklyReportRecord.objects.get_or_create(tenant=tenant)
-            if row.told_until_ms >= week_end_ms:  # as it nearly always is, which needs no write
+            if row.told_until_ms >= week_end_ms:  # the common case needs no write
                 return False
             free = WeeklyReportRecord.objects.filter(
                 tenant=tenant, told_until_ms__lt=week_end_ms, claimed_until_ms__lte=now_ms
@@ -22,7 +22,7 @@ class OrmLedger:
             return bool(free.update(claimed_until_ms=until_ms))
 
     def settle(self, tenant: str, week_end_ms: int) -> None:
-        """Store that a week was told."""
+        """Record that the week's report was sent."""
         with database(UnavailableError):
             earlier = WeeklyReportRecord.objects.filter(tenant=tenant, told_until_ms__lt=week_end_ms)
             earlier.update(told_until_ms=week_end_ms, claimed_until_ms=0)

@@ -1,4 +1,4 @@
-"""Groups of rules in the relational database, and which worker has which of them."""
+"""Stores rule groups in the database, together with the workers' leases on them."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ from ingest.rules.groups import Group
 from ingest.rules.worker import StoredRuleGroup
 from ingest.time_units import NS_PER_MS
 
-#: Most groups of one tenant.
+#: Maximum number of rule groups per tenant.
 MAX_GROUPS = 500
-#: How long a group stays a worker's after its last sign of life.
+#: How long a worker's lease on a group lasts after its last renewal.
 _LEASE_MS = 300_000
-#: Part of every state with an alert that fires: most groups have none and need not be decoded.
+#: Occurs in every encoded state that has a firing alert, so most states need not be decoded.
 _FIRING = AlertState.FIRING.encode()
-#: Written out, because each group runs them in each round: see :func:`ingest.adapters.db.database.rows_of`.
+#: Raw SQL, because these statements run for every evaluation: see :func:`ingest.adapters.db.database.rows_of`.
 _TABLE = RuleGroup._meta.db_table
 _COLUMNS = ("id", "token", "tenant", "namespace", "name", "definition", "state")
 _DUE = f"SELECT {', '.join(_COLUMNS)} FROM {_TABLE} WHERE due_ms <= %s"
-_TAKE = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND token = %s AND due_ms <= %s"
-_KEEP = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
+_CLAIM = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND token = %s AND due_ms <= %s"
+_SAVE_STATE = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
 
 
 def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[StoredRuleGroup]:
-    """Return the groups of some tenants in their order. Raises UnavailableError."""
+    """Return the rule groups of `tenants`, in order. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
     with database(UnavailableError):
         now_ms = database_now_ns() // NS_PER_MS
-        return [_kept(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
+        return [_stored_group(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
 
 
 def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
-    """Add groups to a namespace, or replace those of the same names; ``is_all``: there are no others in it.
+    """Add groups to a namespace, replacing groups of the same name. With `is_all`, delete its other groups.
 
     Raises ValidationError and UnavailableError.
     """
@@ -67,7 +67,10 @@ def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Act
 
 
 def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -> int:
-    """Delete a group, or all of a namespace; returns how many. Their alerts end. Raises UnavailableError."""
+    """Delete one group, or the whole namespace if `name` is None, and return the number of deleted groups.
+
+    Their alerts are resolved. Raises UnavailableError.
+    """
     rows = RuleGroup.objects.filter(tenant=tenant, namespace=namespace).exclude(definition="")
     with database(UnavailableError), transaction.atomic():
         deleted: int = (rows if name is None else rows.filter(name=name)).update(definition="", due_ms=0)
@@ -77,8 +80,9 @@ def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -
 
 
 def take(busy: Collection[str]) -> StoredRuleGroup | None:
-    """Return the group whose turn it is, for this worker alone; None if none is due. Those of ``busy`` tenants come
-    last. Raises RetryLaterError.
+    """Lease the next due group to this worker and return it, or return None if no group is due.
+
+    Groups of `busy` tenants have the lowest priority. Raises RetryLaterError.
     """
     with database(RetryLaterError):
         while True:
@@ -86,13 +90,13 @@ def take(busy: Collection[str]) -> StoredRuleGroup | None:
             row = (_first_due(now_ms, busy) if busy else None) or _first_due(now_ms, ())
             if row is None:
                 return None
-            if _changes(_TAKE, now_ms + _LEASE_MS, row.id, row.token, now_ms):
+            if _changes(_CLAIM, now_ms + _LEASE_MS, row.id, row.token, now_ms):
                 row.token += 1
-                return _kept(row, now_ms)
+                return _stored_group(row, now_ms)
 
 
 def until_due_ms() -> int | None:
-    """Return how long it is until the next group is due; None without any group. Raises RetryLaterError."""
+    """Return the time until the next group is due, or None if there are no groups. Raises RetryLaterError."""
     with database(RetryLaterError):
         [(due_ms,)] = rows_of(f"SELECT MIN(due_ms) FROM {_TABLE}")
         return None if due_ms is None else int(due_ms) - _now_ms()
@@ -105,14 +109,14 @@ def _first_due(now_ms: int, but: Collection[str]) -> RuleGroup | None:
 
 
 def _changes(sql: str, *values: int | bytes) -> bool:
-    """Return whether a statement changed a row."""
+    """Execute a statement and return whether it changed a row."""
     with connection.cursor() as cursor:
         cursor.execute(sql, values)
         return bool(cursor.rowcount)
 
 
 def _now_ms() -> int:
-    """Return the time of the database, which is asked once a second."""
+    """Return the database's time. Its offset from the local clock is measured once per second."""
     return (_ahead_ns(database_now_ns, int(time.monotonic())) + time.monotonic_ns()) // NS_PER_MS
 
 
@@ -121,64 +125,71 @@ def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
     return clock() - time.monotonic_ns()
 
 
-def hold(kept: StoredRuleGroup, after_ms: int) -> bool:
-    """Renew the worker's claim on a group, so long after it took the group; returns whether it still has it. Raises
-    RetryLaterError.
+def hold(stored: StoredRuleGroup, after_ms: int) -> bool:
+    """Renew the lease on a group that was claimed `after_ms` ago.
+
+    Returns False if another worker has claimed the group since. Raises RetryLaterError.
     """
     with database(RetryLaterError):
-        mine = RuleGroup.objects.filter(id=kept.id, token=kept.token)
-        return bool(mine.update(due_ms=kept.now_ms + after_ms + _LEASE_MS))
+        mine = RuleGroup.objects.filter(id=stored.id, token=stored.token)
+        return bool(mine.update(due_ms=stored.now_ms + after_ms + _LEASE_MS))
 
 
-def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
-    """Store the state of a group; returns whether this worker still had it. Raises RetryLaterError."""
+def keep(stored: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    """Store a group's state. Return False if another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return _changes(_KEEP, state, due_ms, kept.id, kept.token)
+        return _changes(_SAVE_STATE, state, due_ms, stored.id, stored.token)
 
 
-def is_latest(kept: StoredRuleGroup) -> bool:
-    """Return whether no other worker has taken the group since. Raises RetryLaterError."""
+def is_latest(stored: StoredRuleGroup) -> bool:
+    """Return whether this is still the latest claim on the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
+        return RuleGroup.objects.filter(id=stored.id, token=stored.token).exists()
 
 
 def firing() -> Sequence[StoredRuleGroup]:
-    """Return the groups with alerts that fire, with the time. Raises RetryLaterError."""
+    """Return the groups that have firing alerts, stamped with the current time. Raises RetryLaterError."""
     with database(RetryLaterError):
         now_ms = database_now_ns() // NS_PER_MS
-        return [_kept(row, now_ms) for row in RuleGroup.objects.exclude(state=b"") if _FIRING in bytes(row.state)]
+        return [
+            _stored_group(row, now_ms) for row in RuleGroup.objects.exclude(state=b"") if _FIRING in bytes(row.state)
+        ]
 
 
-def is_unchanged(kept: StoredRuleGroup) -> bool:
-    """Return whether the states of a group's rules are as they were. Raises RetryLaterError."""
+def is_unchanged(stored: StoredRuleGroup) -> bool:
+    """Return whether the group's stored state is unchanged since it was read. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=kept.id, state=kept.state).exists()
+        return RuleGroup.objects.filter(id=stored.id, state=stored.state).exists()
 
 
-def save_notifications(kept: StoredRuleGroup, state: bytes) -> None:
-    """Store the messages that receivers got, unless another worker has the group by now. Raises RetryLaterError."""
+def save_notifications(stored: StoredRuleGroup, state: bytes) -> None:
+    """Store which notifications were delivered, unless another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state)
+        RuleGroup.objects.filter(id=stored.id, token=stored.token).update(state=state)
 
 
-def reschedule(kept: StoredRuleGroup, due_ms: int) -> None:
-    """Have the group taken at a time unless it is sooner, or another worker has it by now. Raises RetryLaterError."""
+def reschedule(stored: StoredRuleGroup, due_ms: int) -> None:
+    """Move the group's next evaluation forward to `due_ms`.
+
+    Does nothing if it is already due earlier, or if another worker has claimed the group since. Raises RetryLaterError
+    if the database is unavailable.
+    """
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)
+        RuleGroup.objects.filter(id=stored.id, token=stored.token, due_ms__gt=due_ms).update(due_ms=due_ms)
 
 
-def forget(kept: StoredRuleGroup) -> None:
-    """Remove a deleted group, unless it was made anew meanwhile. Raises RetryLaterError."""
+def forget(stored: StoredRuleGroup) -> None:
+    """Remove the row of a deleted group, unless the group has been recreated. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token, definition="").delete()
+        RuleGroup.objects.filter(id=stored.id, token=stored.token, definition="").delete()
 
 
 def decoded(row: RuleGroup) -> Group:
-    """Return the rules of a row."""
+    """Decode the rule group in a row. A deleted group has no rules."""
     return msgspec.json.decode(row.definition, type=Group) if row.definition else Group(row.name, ())
 
 
-def _kept(row: RuleGroup, now_ms: int) -> StoredRuleGroup:
+def _stored_group(row: RuleGroup, now_ms: int) -> StoredRuleGroup:
     return StoredRuleGroup(
         row.id, row.token, row.tenant, row.namespace, decoded(row), not row.definition, bytes(row.state), now_ms
     )

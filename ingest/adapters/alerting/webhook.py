@@ -1,4 +1,4 @@
-"""Messages to addresses that the operator named, and which releases were told there."""
+"""Posts notifications to the URLs that the operator configured, and tracks which releases were notified."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from ingest.text.urls import ServerUrl
 
 _CONNECT_SECONDS: Final = 5.0
 _READ_SECONDS: Final = 10.0
-#: What is read of an answer: a sentence that says why.
+#: How much of a response body is read. Enough for an error message.
 _MOST_READ_BYTES: Final = 1000
-_KEPT_SECONDS: Final = 30 * 86_400
+_TTL_SECONDS: Final = 30 * 86_400
 
 _CREDENTIALS: Final = (
     "The receiver rejects the credentials",
     "Set user and password in its URL: https://user:password@host.",
 )
-#: What a status means that is no success, and what the operator can do; hundreds are for those that are not named.
-_REFUSALS: Final[Mapping[int, tuple[str, str]]] = {
+#: Problem and advice by HTTP status. Statuses that are not listed use the entry of their class (300, 400 or 500).
+_PROBLEMS_BY_STATUS: Final[Mapping[int, tuple[str, str]]] = {
     300: ("The receiver redirects to another URL", "Redirects are not followed: configure the final URL."),
     400: (
         "The receiver rejects the message",
@@ -43,7 +43,7 @@ _REFUSALS: Final[Mapping[int, tuple[str, str]]] = {
     429: ("The receiver is rate-limiting messages", "The message will be retried."),
     500: ("It failed", "Check the receiver's log. The message will be retried."),
 }
-#: Statuses that are about the one message: the next may be taken.
+#: Statuses that reject only this message; the receiver may accept the next one.
 _ABOUT_MESSAGE: Final = frozenset({400, 413, 422})
 _NO_HTTP: Final = ("The receiver's response is not valid HTTP", "Check its address.")
 _AWAY: Final = "Check that it runs and that workers can reach it."
@@ -51,11 +51,11 @@ _AWAY: Final = "Check that it runs and that workers can reach it."
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """Result of sending a message. It contains nothing of the address."""
+    """The result of sending a notification. Contains no part of the receiver's URL."""
 
-    status: int = 0  #: 0 = there was no answer
-    said: str = ""  #: the beginning of the answer
-    problem: str = ""  #: why the message was not taken; empty when it was
+    status: int = 0  #: 0 if there was no response
+    said: str = ""  #: the start of the response body
+    problem: str = ""  #: why delivery failed; empty on success
     advice: str = ""
 
     @property
@@ -64,7 +64,7 @@ class DeliveryResult:
         return self.status in _ABOUT_MESSAGE
 
     def of_test(self, receiver: str) -> str:
-        """Return the result of a test of a receiver in a sentence."""
+        """Describe the result of a test notification for the user."""
         said = f"It answered: {self.said}" if self.said else ""
         if not self.problem:
             return f"{receiver} accepted the test (HTTP {self.status}). {said}".strip()
@@ -72,7 +72,7 @@ class DeliveryResult:
 
 
 def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]) -> DeliveryResult:
-    """Send a message as JSON to a path below an address, which is all that it ever talks to."""
+    """POST `message` as JSON to `path` under the receiver's URL. Redirects are not followed."""
     headers = {**headers, **address.headers, "Content-Type": "application/json"}
     timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=_READ_SECONDS)
     url = f"{address.url.rstrip('/')}{path}" if path else address.url
@@ -86,21 +86,21 @@ def post(address: ServerUrl, path: str, message: Any, headers: Mapping[str, str]
     if 200 <= response.status < 300:
         return DeliveryResult(response.status, said)
     status = response.status
-    problem, advice = _REFUSALS.get(status) or _REFUSALS.get(status // 100 * 100) or _NO_HTTP
+    problem, advice = _PROBLEMS_BY_STATUS.get(status) or _PROBLEMS_BY_STATUS.get(status // 100 * 100) or _NO_HTTP
     return DeliveryResult(status, said, f"{problem} (HTTP {status}).", advice)
 
 
 def _beginning(response: urllib3.BaseHTTPResponse) -> str:
-    """Return the beginning of an answer, without waiting for all of it: a server may never end one."""
+    """Return the start of the response body without waiting for the rest, which may never end."""
     try:
         read = response.read1(_MOST_READ_BYTES)
-    except urllib3.exceptions.HTTPError:  # the status has come, and says what counts
+    except urllib3.exceptions.HTTPError:  # the status code is enough
         return ""
     return " ".join(read.decode("utf-8", "replace").split())
 
 
 def _why(error: urllib3.exceptions.HTTPError) -> str:
-    """Return why there was no answer, in the words of the system: those of the library have the address."""
+    """Describe a connection failure using the underlying error, because urllib3's messages contain the secret URL."""
     if isinstance(error, urllib3.exceptions.TimeoutError) and not isinstance(
         error, urllib3.exceptions.NewConnectionError
     ):
@@ -109,14 +109,14 @@ def _why(error: urllib3.exceptions.HTTPError) -> str:
     while (before := cause.__cause__ or cause.__context__) is not None:
         cause = before
     if isinstance(cause, ssl.SSLError):
-        words = getattr(cause, "verify_message", "") or (cause.reason or "TLS fails").replace("_", " ").lower()
+        reason = getattr(cause, "verify_message", "") or (cause.reason or "TLS fails").replace("_", " ").lower()
     else:
-        words = getattr(cause, "strerror", None) or ""
-    return f"The receiver cannot be reached: {words}." if words else f"{_NO_HTTP[0]}."
+        reason = getattr(cause, "strerror", None) or ""
+    return f"The receiver cannot be reached: {reason}." if reason else f"{_NO_HTTP[0]}."
 
 
 class RedisNotifiedReleases:
-    """Stores the releases with a message in Redis: see :class:`ingest.querier.release_watch.NotifiedReleases`."""
+    """Tracks notified releases in Redis. Implements :class:`ingest.querier.release_watch.NotifiedReleases`."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -129,9 +129,9 @@ class RedisNotifiedReleases:
             raise UnavailableError(f"Redis does not respond: {error}") from error
 
     def add(self, tenant: str, release: Release) -> None:
-        """Store a release for a month."""
+        """Mark a release as notified for 30 days."""
         try:
-            self._client.set(_key(tenant, release), "", ex=_KEPT_SECONDS)
+            self._client.set(_key(tenant, release), "", ex=_TTL_SECONDS)
         except redis.RedisError as error:
             raise UnavailableError(f"Redis does not respond: {error}") from error
 

@@ -1,1 +1,1 @@
-"""The block catalogue in SQL as compaction, retention, verification and queries use it, and the bucket backends."""
+"""The SQL block catalogue, used by compaction, retention, verification and queries, and the bucket backends."""

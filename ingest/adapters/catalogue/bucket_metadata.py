@@ -1,7 +1,7 @@
-"""Copies in the bucket of the rows that must survive the database: deletions, and tenants' retention settings.
+"""Copies deletions and tenants' retention settings to the bucket, so that they survive the loss of the database.
 
-Without the former, deleted profiles would reappear. Without the latter, an older or a new database would have blocks
-deleted by the wrong period. All functions raise BucketError and django.db.DatabaseError.
+Without the deletions, deleted profiles would reappear. Without the settings, a restored or new database would delete
+blocks using the wrong retention period. All functions raise BucketError and django.db.DatabaseError.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class RetentionSettings(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RetentionDifference:
-    """A tenant whose retention settings in the database are not those that the bucket last recorded."""
+    """A tenant whose retention settings differ between the database and the bucket."""
 
     tenant: str
     recorded: RetentionSettings
@@ -49,13 +49,13 @@ class RetentionDifference:
 
 
 _DEFAULTS: Final = RetentionSettings()
-# At import: preparing a type is not thread-safe.
+# Created at import time, because building a decoder is not thread-safe.
 _DELETION_DECODER: Final = msgspec.json.Decoder(_Deletion)
 _RETENTION_DECODER: Final = msgspec.json.Decoder(dict[str, RetentionSettings])
 
 
 def write_deletions(bucket: Bucket) -> None:
-    """Write an object for each deletion that has none."""
+    """Copy to the bucket the deletions that it does not have yet."""
     objects = _deletion_objects()
     if objects:
         for key in objects.keys() - set(bucket.list(f"{DELETIONS_FOLDER}/")):

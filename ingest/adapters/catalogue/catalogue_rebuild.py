@@ -1,11 +1,11 @@
-"""Making the catalogue again from the bucket while ingesters go on uploading.
+"""Rebuilds the catalogue from the bucket while ingesters continue to upload.
 
-An ingester puts ``meta.json`` and then adds the row. So whatever order its two steps and ours come in, a block that is
-complete has its row in the end:
+An ingester writes ``meta.json`` and then adds the row. However its two steps interleave with the rebuild, every
+complete block ends up with a row:
 
-* a meta that is listed is written to the catalogue, replacing what the row said;
-* a row whose block was not listed is only removed if its meta is not in the bucket, and after the removal the bucket is
-  asked once more: who put the meta before that is seen now, and who puts it later adds its row after the removal.
+* Each listed ``meta.json`` is written to the catalogue, replacing the existing row.
+* The row of an unlisted block is removed only if its ``meta.json`` is missing, and the bucket is checked again after
+  the removal. That check sees an earlier upload, and a later upload adds the row itself.
 """
 
 from __future__ import annotations
@@ -23,35 +23,33 @@ from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 
-#: Rows written in one statement.
+#: Rows per SQL statement.
 _ROWS_AT_ONCE = 200
 
 
 @dataclass(frozen=True, slots=True)
 class RebuildResult:
-    """Result of a rebuild."""
-
     blocks: int  #: complete blocks found
     removed: tuple[str, ...]  #: ULIDs of rows without a block in the bucket
-    left_out: tuple[str, ...]  #: ``key: reason`` of metas that cannot be read
+    left_out: tuple[str, ...]  #: ``key: reason`` for each unreadable meta.json
 
 
 @dataclass(slots=True)
 class _BucketScan:
-    """What metas say."""
+    """The blocks found by reading the ``meta.json`` files."""
 
-    profiles: set[str] = field(default_factory=set)  #: ULIDs of complete blocks
-    metrics: set[str] = field(default_factory=set)  #: the same of blocks of metrics
-    compacted: list[tuple[BlockMeta, str]] = field(default_factory=list)  #: with their prefixes; not written yet
-    left_out: list[str] = field(default_factory=list)  #: ``key: reason`` of metas that cannot be read
+    profiles: set[str] = field(default_factory=set)  #: ULIDs of complete profile blocks
+    metrics: set[str] = field(default_factory=set)  #: ULIDs of complete metric blocks
+    compacted: list[tuple[BlockMeta, str]] = field(default_factory=list)  #: (meta, prefix), not yet written
+    left_out: list[str] = field(default_factory=list)  #: ``key: reason`` for each unreadable meta.json
 
 
 def rebuild_catalogue(
     bucket: Bucket, catalogue: OrmCatalogue, progress: Callable[[Sequence[str]], Iterable[str]]
 ) -> RebuildResult:
-    """Make the catalogue say what the bucket holds. ``progress`` passes the keys through that are read.
+    """Update the catalogue to match the bucket. `progress` wraps the keys to be read, for a progress bar.
 
-    Raises BucketError when the bucket cannot be read; then no row was removed, and those written are right.
+    Raises BucketError if the bucket cannot be read. The rows written up to then are valid.
     """
     found = _put(bucket, catalogue, progress(_metas(bucket)))
     _put_compacted(catalogue, found.compacted, catalogue.visible_sources() & found.profiles)
@@ -77,7 +75,7 @@ def discard_interrupted_compactions(bucket: Bucket) -> None:
 
 
 def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue) -> RebuildResult:
-    """Add the blocks that the bucket has and the catalogue does not know, and change nothing else.
+    """Add the blocks that are in the bucket but not in the catalogue. Existing rows are not changed.
 
     Raises BucketError and django.db.DatabaseError.
     """
@@ -101,7 +99,7 @@ def _metas(bucket: Bucket) -> list[str]:
 
 
 def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _BucketScan:
-    """Write what these metas say to the catalogue, except for compacted blocks."""
+    """Read the metas at `keys` and add their blocks to the catalogue. Compacted blocks are only collected."""
     found = _BucketScan()
     waiting: list[tuple[BlockMeta, str]] = []
     for key in keys:
@@ -122,7 +120,7 @@ def _put(bucket: Bucket, catalogue: OrmCatalogue, keys: Iterable[str]) -> _Bucke
 
 
 def _put_compacted(catalogue: OrmCatalogue, blocks: Sequence[tuple[BlockMeta, str]], whole: set[str]) -> None:
-    """Write compacted blocks. Superseded are those whose sources are all ``whole``: queries see these."""
+    """Add compacted blocks. A block is marked as superseded if all its sources are in `whole`, the visible blocks."""
     for is_superseded in (False, True):
         rows = [row for row in blocks if whole.issuperset(row[0].sources) == is_superseded]
         for start in range(0, len(rows), _ROWS_AT_ONCE):
@@ -130,7 +128,7 @@ def _put_compacted(catalogue: OrmCatalogue, blocks: Sequence[tuple[BlockMeta, st
 
 
 def _remove(bucket: Bucket, catalogue: OrmCatalogue, ulid: str, prefix: str) -> bool:
-    """Remove a row unless its block is complete after all; returns whether it was removed."""
+    """Remove a row unless its block turns out to be complete. Return whether the row was removed."""
     key = f"{prefix}/{ulid}/{META_FILE}"
     if isinstance(_read(bucket, key), BlockMeta):
         return False
@@ -143,7 +141,7 @@ def _remove(bucket: Bucket, catalogue: OrmCatalogue, ulid: str, prefix: str) -> 
 
 
 def _read(bucket: Bucket, key: str) -> BlockMeta | str | None:
-    """Return the meta under the key, why it is none, or None when it is not there. Raises BucketError."""
+    """Return the meta at `key`, an error message if it is invalid, or None if it is missing. Raises BucketError."""
     try:
         content = bucket.get(key)
     except ObjectNotFoundError:

@@ -1,4 +1,4 @@
-"""Keeps the list of damaged blocks current: finds missing files, and notices repairs."""
+"""Maintains the list of damaged blocks by detecting missing files and repairs."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ class DamageMonitor:
         self._bucket = bucket
         self._client = client
         self._clock_seconds = clock_seconds
-        self._due_seconds: dict[str, float] = {}  #: by ULID: when a block that is still damaged is read again
+        self._due_seconds: dict[str, float] = {}  #: time of the next check, by ULID
         self._checked_jobs: set[int] = set()
 
     def recheck(self) -> bool:
-        """Verify the listed blocks and those that compaction has quarantined; return whether any were listed.
+        """Verify the blocks that are listed as damaged or that compaction has quarantined.
 
-        For one thread.
+        Returns whether any block was listed as damaged. Not thread-safe.
         """
         damaged = unreadable(self._client)
         due_seconds = {one.ulid: self._due_seconds.get(one.ulid, 0.0) for one in damaged}
@@ -52,9 +52,9 @@ class DamageMonitor:
                 due_seconds[block.ulid] = self._clock_seconds() + len(damaged) * read_bytes / _RECHECK_BYTES_PER_SECOND
             is_unlisted = block.name != block.ulid
             if is_unlisted and not self._bucket.exists(f"{block.folder}/{META_FILE}"):
-                reason = ""  # it was set aside
+                reason = ""  # the block was quarantined
             if reason:
-                note_unreadable(self._client, [f"{block.name} {reason}"])  # before the note expires
+                note_unreadable(self._client, [f"{block.name} {reason}"])  # refresh the entry's TTL
             else:
                 if is_unlisted:
                     add_unlisted(self._bucket, OrmCatalogue())
@@ -68,9 +68,10 @@ class DamageMonitor:
         return bool(damaged)
 
     def scan(self) -> None:
-        """List the blocks that lack files, or whose damaged ``meta.json`` keeps them out of the catalogue.
+        """Report blocks that have missing files, or that are not in the catalogue because their ``meta.json`` is
+        damaged.
 
-        Costs one listing of the bucket; only suspects are read.
+        Lists the bucket once, and downloads only suspect blocks.
         """
         names: dict[str, set[str]] = defaultdict(set)
         for key in self._bucket.list(""):

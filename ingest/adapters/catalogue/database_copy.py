@@ -1,4 +1,4 @@
-"""Copies the database while other processes use it, and replaces it by a copy."""
+"""Takes online snapshots of the database and restores them."""
 
 from __future__ import annotations
 

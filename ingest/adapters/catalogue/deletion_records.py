@@ -1,4 +1,4 @@
-"""Deletions of profiles in the relational database. Rows are only added: what was deleted does not come back."""
+"""Stores profile deletions in the database. The table is append-only: a deletion cannot be undone."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ from ingest.time_units import NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
-#: Most of one tenant: every query is told of those in its range.
+#: Per tenant. Bounded because every query carries the deletions in its time range.
 MAX_DELETIONS = 1000
 MAX_SELECTOR_CHARS = 4096
-#: Longer than it takes from reading the clock to the end of the transaction that adds a row.
+#: Upper bound on the time between reading the clock and committing a deletion.
 COMMIT_MS = 60_000
 _DELETIONS = (
     f"SELECT selector, start_ns, end_ns FROM {ProfileDeletion._meta.db_table}"
@@ -48,17 +48,17 @@ _DELETIONS = (
 
 
 def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns: int) -> ProfileDeletion:
-    """Return a deletion of the tenant's profiles of matching series with ``start_ns <= time < end_ns``, not saved yet.
+    """Return an unsaved deletion of the tenant's matching profiles with ``start_ns <= time < end_ns``.
 
-    Raises ValidationError for what may not be deleted, and django.db.DatabaseError.
+    Raises ValidationError if the deletion is not allowed, and django.db.DatabaseError.
     """
     now_ns = database_now_ns()
-    if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # clocks differ
+    if not start_ns < end_ns <= now_ns + COMMIT_MS * NS_PER_MS:  # allow for clock skew
         raise ValidationError("The range must end after its start, and not in the future.")
     if ProfileDeletion.objects.filter(tenant=tenant).count() >= MAX_DELETIONS:
         raise ValidationError(f"The tenant has reached the limit of {MAX_DELETIONS} deletions.")
     selector = selector_text(matchers)
-    read_back = parse_selector(selector)  # with a profile type it may have one condition too many
+    read_back = parse_selector(selector)  # adding the profile type may exceed the matcher limit
     if isinstance(read_back, Rejection) or len(selector) > MAX_SELECTOR_CHARS:
         raise ValidationError(f"The selector is too long: at most {MAX_SELECTOR_CHARS} characters are allowed.")
     row = ProfileDeletion(tenant=tenant, selector=selector, start_ns=start_ns, end_ns=end_ns)
@@ -67,7 +67,10 @@ def new_deletion(tenant: str, matchers: Sequence[Matcher], start_ns: int, end_ns
 
 
 def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
-    """Delete the profiles, also those that come later. Raises django.db.DatabaseError: then nothing is deleted."""
+    """Save a deletion. It also applies to matching profiles that arrive later.
+
+    Raises django.db.DatabaseError, in which case nothing is deleted.
+    """
     detail = f"profiles from {shown_ns(row.start_ns)} to {shown_ns(row.end_ns)} UTC of {row.selector}"
     with transaction.atomic():
         row.created_ms, row.created_by = database_now_ns() // NS_PER_MS, actor.name[:150]
@@ -78,21 +81,21 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
 
 
 def _copy_to_bucket() -> None:
-    """Make new deletions survive the database. They apply even if this fails: a worker then copies them later."""
+    """Back up new deletions to the bucket. If this fails, they still apply, and a worker copies them later."""
     bucket = blocks_bucket()
     try:
         pairing = read_pairing(bucket)
         if pairing.bucket is None or not pairing.is_own_bucket:
             return
         if pairing.is_consistent:
-            advance_sequence(bucket)  # so that a copy of the database without the deletion is recovered at its start
+            advance_sequence(bucket)  # so that restoring an older database triggers recovery at startup
         write_deletions(bucket)
     except (StorageError, DatabaseError) as error:
         log.warning("deletion_not_in_bucket", error=str(error))
 
 
 def list_deletions(tenant: str | None) -> Sequence[ProfileDeletion]:
-    """Return the deletions of a tenant, or of all, newest first. Raises django.db.DatabaseError."""
+    """Return a tenant's deletions (all tenants' if None), newest first. Raises django.db.DatabaseError."""
     return list(ProfileDeletion.objects.all() if tenant is None else ProfileDeletion.objects.filter(tenant=tenant))
 
 
@@ -109,21 +112,20 @@ def metric_deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deleti
 
 
 def is_of_metrics(row: ProfileDeletion) -> bool:
-    """Return whether metrics are deleted too."""
+    """Return whether the deletion also applies to metrics."""
     return names_metrics(matchers_from_json(_matchers(row.selector)))
 
 
 def dated_deletions(tenant: str, start_ns: int, end_ns: int) -> list[tuple[int, Deletion]]:
-    """Return the same deletions, each with the time in Unix milliseconds from which on merges apply it."""
+    """Return the deletions in a range, each with the time (Unix milliseconds) from which compaction applies it."""
     rows = _in_range(tenant, start_ns, end_ns).values_list("created_ms", "selector", "start_ns", "end_ns")
     return [(created_ms + COMMIT_MS, Deletion(_matchers(selector), *times)) for created_ms, selector, *times in rows]
 
 
 def look_again(ranges: Sequence[tuple[str, int, int]]) -> None:
-    """Mark deletions in these ranges as unfinished, because the bucket may have their profiles again. Each range is a
-    tenant, start and end.
+    """Mark the deletions in the given ``(tenant, start_ns, end_ns)`` ranges as unfinished.
 
-    Raises django.db.DatabaseError.
+    Call it when new blocks may contain deleted profiles. Raises django.db.DatabaseError.
     """
     removed = ProfileDeletion.objects.filter(tenant__in={tenant for tenant, _, _ in ranges}).exclude(removed_ms=0)
     concerned = set(removed.values_list("tenant", flat=True))
@@ -133,8 +135,9 @@ def look_again(ranges: Sequence[tuple[str, int, int]]) -> None:
 
 
 def look_again_for_all() -> None:
-    """Mark all deletions as unfinished, because the bucket may have their profiles again. Raises
-    django.db.DatabaseError.
+    """Mark all deletions as unfinished, because new blocks may contain deleted profiles.
+
+    Raises django.db.DatabaseError.
     """
     ProfileDeletion.objects.exclude(removed_ms=0).update(removed_ms=0)
 
@@ -144,7 +147,7 @@ def _in_range(tenant: str, start_ns: int, end_ns: int) -> QuerySet[ProfileDeleti
 
 
 def deletion_document(row: ProfileDeletion) -> dict[str, Any]:
-    """Return a deletion for the API and the command; times as Unix milliseconds, the last one inclusive."""
+    """Serialize a deletion for the API and the CLI. Times are Unix milliseconds, and ``until`` is inclusive."""
     return {
         "id": row.id,
         "tenant": row.tenant,

@@ -26,13 +26,13 @@ from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
 _ROW_ID: Final = 1
-_DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import: preparing a type is not thread-safe
+_DECODER: Final = msgspec.json.Decoder(BucketIdentity)  # at import time: building a decoder is not thread-safe
 #: How many of the newest blocks of each kind are looked up in a bucket that has no identity.
 _SAMPLED_BLOCKS: Final = 10
 
 
 def read_pairing(bucket: Bucket) -> Pairing:
-    """Return both identities."""
+    """Return the identities of the database and the bucket."""
     try:
         stored = _decode(bucket.get(IDENTITY_KEY))
     except ValueError:
@@ -97,10 +97,11 @@ def write_bucket_identity(bucket: Bucket, identity: BucketIdentity) -> None:
 
 
 def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
-    """Make every existing copy of the database recognizable as an older one. Pairs the two if they are not paired yet.
+    """Increment the sequence number, so that existing copies of the database can be recognized as outdated.
 
-    The bucket then belongs to this database, so the caller must have checked the pairing. ``bucket_id`` gives the
-    bucket another id. Its first id is that of its first database, so that concurrent processes agree on it.
+    Also pairs the bucket with this database, so the caller must have checked the pairing. Pass ``bucket_id`` to give
+    the bucket a new id. A bucket's initial id is the id of its first database, so that concurrent processes agree on
+    it.
     """
     update_database_identity(sequence=F("sequence") + 1)
     own = database_identity()
@@ -111,7 +112,7 @@ def advance_sequence(bucket: Bucket, bucket_id: str = "") -> None:
 
 
 def worker_variables() -> Sequence[str]:
-    """Return the names of the variables that the last worker was started with."""
+    """Return the names of the environment variables that the last worker was started with."""
     names = InstallationRecord.objects.values_list("worker_variables", flat=True).first() if is_migrated() else None
     return names or ()
 

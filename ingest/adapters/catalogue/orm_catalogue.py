@@ -1,4 +1,4 @@
-"""The catalogue of blocks in the relational database."""
+"""The block catalogue in the database."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.deletions import Deletion
 
 _IN_RANGE = f"FROM {BlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s"
-_IS_KEPT = f"state = '{BlockState.KEPT}'"
-_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level {_IN_RANGE} AND {_IS_KEPT} ORDER BY ulid"
-_SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_KEPT}) AND is_superseded AND level = 1"
+_IS_VISIBLE = f"state = '{BlockState.KEPT}'"
+_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level {_IN_RANGE} AND {_IS_VISIBLE} ORDER BY ulid"
+_SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_VISIBLE}) AND is_superseded AND level = 1"
 
 
 class CatalogueUnavailableError(StorageError):
-    """The catalogue could not be written now."""
+    """The catalogue is temporarily not writable."""
 
 
 class OrmCatalogue:
@@ -42,8 +42,9 @@ class OrmCatalogue:
         self.add_all([(meta, prefix)])
 
     def add_all(self, metas: Sequence[tuple[Mapping[str, Any], str]]) -> None:
-        """Make blocks visible to queriers, each with its prefix, in one transaction. Adding one that is there already
-        changes nothing: not even one that is on its way out of the bucket, which is not to come back.
+        """Make blocks visible to queriers in one transaction. Takes ``(meta, prefix)`` pairs.
+
+        Blocks that already have a row are skipped, so a block that is being deleted does not reappear.
         """
         every = [(BlockMeta.from_json(json.dumps(meta).encode(), str(meta["ulid"])), prefix) for meta, prefix in metas]
         blocks = [one for one in every if not one[0].is_of_samples]
@@ -55,7 +56,7 @@ class OrmCatalogue:
             known_ulids = set(known.values_list("ulid", flat=True))
             new = [(block, prefix) for block, prefix in blocks if block.ulid not in known_ulids]
             rows = [BlockRecord(ulid=block.ulid, **block_columns(block, prefix)) for block, prefix in new]
-            BlockRecord.objects.bulk_create(rows, ignore_conflicts=True)  # a rebuild may add them at the same time
+            BlockRecord.objects.bulk_create(rows, ignore_conflicts=True)  # a rebuild may insert them concurrently
             look_again([(block.tenant, block.min_time_ns, block.max_time_ns + 1) for block, _ in (*new, *metrics)])
         except DatabaseError as error:
             raise CatalogueUnavailableError(f"the catalogue cannot be written: {error}") from error
@@ -63,9 +64,9 @@ class OrmCatalogue:
             give_back()
 
     def put_all(self, blocks: Sequence[tuple[BlockMeta, str]], is_superseded: bool = False) -> None:
-        """Write exactly what the metas of blocks say, each with its prefix.
+        """Insert or update rows from ``(meta, prefix)`` pairs.
 
-        Those without a row become visible, or are superseded from now on; all others stay in the state they are in.
+        New rows are visible, or superseded if `is_superseded` is set. The state of existing rows does not change.
         """
         state: dict[str, Any] = {}
         if is_superseded:
@@ -77,22 +78,22 @@ class OrmCatalogue:
             BlockRecord.objects.bulk_create(rows, update_conflicts=True, unique_fields=["ulid"], update_fields=columns)
 
     def visible_sources(self) -> set[str]:
-        """Return the ULIDs of ingesters' blocks that queries see."""
+        """Return the ULIDs of the level-1 blocks that are visible to queries."""
         return set(BlockRecord.objects.filter(level=1, state=BlockState.KEPT).values_list("ulid", flat=True))
 
     def remove(self, ulid: str) -> None:
-        """Make a block invisible."""
+        """Delete a block's row, which hides the block from queries."""
         BlockRecord.objects.filter(ulid=ulid).delete()
 
     def everything(self) -> Sequence[tuple[str, str]]:
-        """Return (ulid, prefix) of every block that the bucket should have and go on having."""
+        """Return ``(ulid, prefix)`` for every block that must exist in the bucket."""
         rows = BlockRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED])
         return list(rows.order_by("ulid").values_list("ulid", "prefix"))
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``.
 
-        Raises UnavailableError when the catalogue cannot be read: an answer without it could miss blocks in silence.
+        Raises UnavailableError if the catalogue cannot be read, because the query result could be incomplete.
         """
         with _reading():
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
@@ -102,10 +103,11 @@ class OrmCatalogue:
         ]
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return the ULIDs of ingesters' blocks that overlap the range and whose profiles compacted blocks hold.
+        """Return the ULIDs of the level-1 blocks in the range that compaction has replaced.
 
-        They are told for as long as an ingester may still have them. Ask before :meth:`blocks`: a replacement between
-        the two calls is then read twice, the other way around not at all. Raises UnavailableError like :meth:`blocks`.
+        A block is listed for as long as an ingester may still have it. Call this before :meth:`blocks`: a block
+        replaced between the two calls is then read twice, whereas the opposite order would miss it. Raises
+        UnavailableError like :meth:`blocks`.
         """
         with _reading():
             return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}
@@ -140,7 +142,7 @@ class OrmCatalogue:
 
 @contextmanager
 def _reading() -> Iterator[None]:
-    """Turn database errors into Unavailable, with the data that a query lacks."""
+    """Convert database errors to UnavailableError."""
     try:
         yield
     except DatabaseError as error:

@@ -1,4 +1,4 @@
-"""Compaction jobs and the blocks they are made of, in the relational database."""
+"""Stores compaction jobs and the state of their blocks in the database."""
 
 from __future__ import annotations
 
@@ -26,44 +26,46 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-#: How long a worker has a job after its last sign of life. With a tick on top, another one has it within a minute.
+#: How long a job's lease lasts after the worker's last heartbeat. Including one tick, another worker takes over within
+#: a minute.
 LEASE_SECONDS = 30
-#: How long a message may wait for a worker before another one is sent. Whoever finds it late has taken a message
-#: from behind it in the same queue.
+#: How long a job's message may stay queued before it is considered lost and sent again. The worker that detects this
+#: has already consumed a later message from the same queue.
 _MESSAGE_MS = 30_000
-#: Pause after a failure, times the failures so far. The first worker that ends is not held against its job.
+#: Retry delay, multiplied by the number of failures. If the first failure is a worker's death, there is no delay.
 _PAUSE_MS = 300_000
 MAX_FAILURES = 3
-#: After so long, what was set aside is tried again.
-_ASIDE_MS = 86_400_000
-#: Blocks of a tenant that one plan looks at, the newest first.
+#: Quarantined jobs are retried after this long.
+_QUARANTINE_MS = 86_400_000
+#: Maximum number of blocks per tenant that the planner considers, newest first.
 _MAX_BLOCKS = 5_000
 _LAST_LEVEL = 3
 _CANDIDATE = ("ulid", "level", "min_time_ns", "max_time_ns", "size_bytes")
 
 
 class OrmCompaction:
-    """Reads and writes :class:`ingest.models.CompactionJob`, and moves blocks. Safe to use from any thread.
+    """Reads and writes :class:`ingest.models.CompactionJob` and changes block states. Thread-safe.
 
-    Jobs wait for their turn together, whatever their blocks are of.
+    Jobs for profile blocks and for metric blocks share one queue.
     """
 
     _records: type[BlockRecord] | type[MetricBlockRecord] = BlockRecord
     _of_metrics = False
 
     def now_ns(self) -> int:
-        """Return the time of the database's clock."""
+        """Return the database's current time."""
         with database(CompactionDatabaseError):
             return database_now_ns()
 
     def recover(self) -> int:
-        """Give back jobs whose worker or message is lost, and return how many. What was set aside for long enough is
-        planned again.
+        """Requeue jobs whose worker or message was lost, and return their number.
+
+        Also removes expired quarantined jobs, so that their blocks are planned again.
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             late = CompactionJob.objects.filter(until_ms__lte=now_ms)
-            if not late.exclude(state=JobState.WAITING).exists():  # nearly always, and needs no lock
+            if not late.exclude(state=JobState.WAITING).exists():  # the common case needs no lock
                 return 0
             lost = int(late.filter(state=JobState.SENT).update(state=JobState.WAITING))
             for row in late.filter(state=JobState.RUNNING):
@@ -74,27 +76,28 @@ class OrmCompaction:
         return lost
 
     def tenants(self) -> Sequence[str]:
-        """Return the tenants with blocks below the last level, by name."""
+        """Return the sorted names of the tenants that have blocks below the last compaction level."""
         with database(CompactionDatabaseError):
-            rows = self._kept().filter(level__lt=_LAST_LEVEL).order_by("tenant")
+            rows = self._visible().filter(level__lt=_LAST_LEVEL).order_by("tenant")
             return list(rows.values_list("tenant", flat=True).distinct())
 
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
-        """Return the blocks that queries see, without those of jobs set aside, and which of them are in a job."""
+        """Return the visible blocks, except those of quarantined jobs, and the ULIDs of blocks that are in a job."""
         with database(CompactionDatabaseError):
-            aside, busy = _in_jobs(tenant)
-            rows = self._kept().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
+            quarantined, busy = _in_jobs(tenant)
+            rows = self._visible().filter(tenant=tenant).order_by("-max_time_ns").values_list(*_CANDIDATE)
             found = [CompactionCandidate(*row) for row in rows.filter(level__lt=_LAST_LEVEL)[:_MAX_BLOCKS]]
             if found:
                 since_ns = min(block.min_time_ns for block in found) // NS_PER_DAY * NS_PER_DAY
                 days = rows.filter(level=_LAST_LEVEL, max_time_ns__gte=since_ns)[:_MAX_BLOCKS]
                 found += [CompactionCandidate(*row) for row in days]
-        return [block for block in found if block.ulid not in aside], busy
+        return [block for block in found if block.ulid not in quarantined], busy
 
     def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
-        """Return blocks by tenant that may hold deleted profiles, are in no job, and will not be merged by themselves.
+        """Return, by tenant, the blocks to rewrite because they may contain deleted profiles.
 
-        Notes which deletions no block is left for.
+        Skips blocks that are in a job or that regular compaction will process anyway. Marks a deletion as finished once
+        no affected block remains.
         """
         now_ms = self.now_ns() // NS_PER_MS
         found: dict[str, dict[str, CompactionCandidate]] = {}
@@ -114,8 +117,9 @@ class OrmCompaction:
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return by tenant the blocks with stale gauge roll-ups, without those of jobs set aside, and the blocks that
-        are in a job.
+        """Return, by tenant, the blocks with stale gauge roll-ups and the ULIDs of blocks that are in a job.
+
+        Blocks of quarantined jobs are excluded.
         """
         if self._of_metrics:
             return {}
@@ -124,20 +128,20 @@ class OrmCompaction:
             for tenant in stale_rollups().order_by("tenant").values_list("tenant", flat=True).distinct():
                 stale = stale_rollups().filter(tenant=tenant).order_by("min_time_ns")[:_MAX_BLOCKS]
                 rollups = {row.ulid: row for row in stale}
-                aside, busy = _in_jobs(tenant)
-                blocks = self._kept().filter(ulid__in=rollups.keys() - aside).values_list(*_CANDIDATE)
+                quarantined, busy = _in_jobs(tenant)
+                blocks = self._visible().filter(ulid__in=rollups.keys() - quarantined).values_list(*_CANDIDATE)
                 found[tenant] = [_rolled_up(CompactionCandidate(*row), rollups[row[0]]) for row in blocks], busy
         return found
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Return the claim without these sources, of which nothing is deleted, and note that of them."""
+        """Return the claim without the `untouched` sources, and record that they contain no deleted profiles."""
         with database(CompactionDatabaseError):
             for records in (self._records, RollupRecord):
                 records.objects.filter(ulid__in=untouched).update(deletions_ms=claim.deletions_ms)
         return replace(claim, sources=tuple(ulid for ulid in claim.sources if ulid not in untouched))
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
-        """Store new jobs. One whose window has a job already is left out."""
+        """Store new jobs, skipping any whose time window already has a job."""
         if not planned:
             return
         now_ns = self.now_ns()
@@ -148,32 +152,32 @@ class OrmCompaction:
                 window_start_ns=job.window_start_ns,
                 sources=list(job.sources),
                 size_bytes=job.size_bytes,
-                turn_ms=turn_ns(now_ns, place, job.size_bytes) // NS_PER_MS,
+                turn_ms=turn_ns(now_ns, position, job.size_bytes) // NS_PER_MS,
                 is_rewrite=job.is_rewrite,
                 of_metrics=self._of_metrics,
             )
-            for place, job in enumerate(planned)
+            for position, job in enumerate(planned)
         ]
         with database(CompactionDatabaseError):
             CompactionJob.objects.bulk_create(rows, ignore_conflicts=True)
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Return the jobs whose turn it is, now SENT, so that with those at work there are ``most_at_once``."""
+        """Mark the next waiting jobs as SENT and return their ids, so that at most `most_at_once` jobs are active."""
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
-            at_work = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
+            active = CompactionJob.objects.filter(state__in=[JobState.SENT, JobState.RUNNING]).count()
             waiting = CompactionJob.objects.filter(state=JobState.WAITING, until_ms__lte=now_ms)
-            chosen = list(waiting.values_list("id", flat=True)[: max(0, most_at_once - at_work)])
+            chosen = list(waiting.values_list("id", flat=True)[: max(0, most_at_once - active)])
             until_ms = now_ms + _MESSAGE_MS
             return [job for job in chosen if waiting.filter(id=job).update(state=JobState.SENT, until_ms=until_ms)]
 
     def running(self) -> Collection[tuple[int, int]]:
-        """Return job and token of each job that a worker has."""
+        """Return the id and fencing token of each running job."""
         with database(CompactionDatabaseError):
             return set(CompactionJob.objects.filter(state=JobState.RUNNING).values_list("id", "token"))
 
     def take(self, job: int) -> Claim | None:
-        """Claim a job; None if it is not to be had."""
+        """Claim a job. Return None if it is no longer available."""
         now_ms = self.now_ns() // NS_PER_MS
         until_ms = now_ms + LEASE_SECONDS * 1000
         with database(CompactionDatabaseError), transaction.atomic():
@@ -200,7 +204,7 @@ class OrmCompaction:
             )
 
     def renew(self, claim: Claim) -> None:
-        """Renew the claim of a running job. Called on a thread that has a connection for this alone."""
+        """Renew the lease of a running job. Runs on the heartbeat thread, and closes that thread's connection."""
         until_ms = self._lease_ms()
         with database(CompactionDatabaseError):
             _held(claim).update(until_ms=until_ms)
@@ -208,7 +212,7 @@ class OrmCompaction:
                 connection.close()
 
     def prefix(self, claim: Claim) -> str:
-        """Return the folder of its tenant in the bucket. Raises StaleJobError unless queries see every source."""
+        """Return the tenant's folder in the bucket. Raises StaleJobError unless all sources are still visible."""
         with database(CompactionDatabaseError):
             prefixes = list(self._sources(claim).values_list("prefix", flat=True))
         if len(prefixes) != len(claim.sources) or len(set(prefixes)) != 1:
@@ -229,7 +233,7 @@ class OrmCompaction:
             )
 
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
-        """Let queries see the outputs in place of the sources, and end the job: all of it or, raising, nothing."""
+        """Atomically replace the sources with the outputs and finish the job. If this raises, nothing has changed."""
         since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
             if not _held(claim).delete()[0]:
@@ -246,7 +250,7 @@ class OrmCompaction:
                 swap_rollups(claim.tenant, [block.ulid for block in outputs], since_ms)
 
     def discard(self, outputs: Sequence[BlockMeta]) -> None:
-        """Have the objects of those deleted that are still PENDING."""
+        """Schedule the outputs that are still PENDING for deletion."""
         if outputs:
             since_ms = self.now_ns() // NS_PER_MS
             with database(CompactionDatabaseError):
@@ -255,12 +259,14 @@ class OrmCompaction:
                 )
 
     def drop(self, claim: Claim) -> None:
-        """Forget a job that is void."""
+        """Delete a stale job."""
         with database(CompactionDatabaseError):
             _held(claim).delete()
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
-        """Count a failure and return what becomes of the job. ``damaged``: the source that alone is to blame."""
+        """Record a failure and return the job's new state. `damaged` is the ULID of the source that caused
+        it, if any.
+        """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
             row = _held(claim).first()
@@ -269,12 +275,12 @@ class OrmCompaction:
             if damaged is None:
                 return _count_failure(_held(claim), row, now_ms, reason)
             _held(claim).update(
-                state=JobState.ASIDE, sources=[damaged], until_ms=now_ms + _ASIDE_MS, reason=reason, failures=1
+                state=JobState.ASIDE, sources=[damaged], until_ms=now_ms + _QUARANTINE_MS, reason=reason, failures=1
             )
             return JobState.ASIDE
 
     def jobs(self) -> Sequence[StoredJob]:
-        """Return all jobs, in the order of their turns."""
+        """Return all jobs in scheduling order."""
         with database(CompactionDatabaseError):
             return [
                 StoredJob(
@@ -292,10 +298,10 @@ class OrmCompaction:
             ]
 
     def retry(self, job: int | None) -> int:
-        """Let a job that was set aside, or all of them, be planned again; returns how many."""
+        """Release a quarantined job (all of them if `job` is None) for planning. Return the number released."""
         with database(CompactionDatabaseError):
-            aside = CompactionJob.objects.filter(state=JobState.ASIDE)
-            return int((aside if job is None else aside.filter(id=job)).delete()[0])
+            quarantined = CompactionJob.objects.filter(state=JobState.ASIDE)
+            return int((quarantined if job is None else quarantined.filter(id=job)).delete()[0])
 
     def _lease_ms(self) -> int:
         return self.now_ns() // NS_PER_MS + LEASE_SECONDS * 1000
@@ -304,8 +310,9 @@ class OrmCompaction:
         return deletions_in(tenant, start_ns, end_ns)
 
     def _neighbours(self, job: CompactionJob) -> tuple[str, ...]:
-        """Return the compacted blocks outside a job that overlap its level-1 sources. Those that retention has marked
-        are included, because their roll-ups stay.
+        """Return the compacted blocks outside a job that overlap its level-1 sources.
+
+        Includes blocks marked for deletion by retention, because their roll-ups remain.
         """
         uploads = BlockRecord.objects.filter(ulid__in=job.sources, level=1)
         times = uploads.aggregate(first=Min("min_time_ns"), last=Max("max_time_ns"))
@@ -323,18 +330,18 @@ class OrmCompaction:
     def _columns(self, block: BlockMeta, prefix: str) -> dict[str, Any]:
         return block_columns(block, prefix)
 
-    def _kept(self) -> QuerySet:
+    def _visible(self) -> QuerySet:
         return self._records.objects.filter(state=BlockState.KEPT)
 
     def _sources(self, claim: Claim) -> QuerySet:
-        return self._kept().filter(tenant=claim.tenant, ulid__in=claim.sources)
+        return self._visible().filter(tenant=claim.tenant, ulid__in=claim.sources)
 
     def _pending(self, outputs: Sequence[BlockMeta]) -> QuerySet:
         return self._records.objects.filter(ulid__in=[block.ulid for block in outputs], state=BlockState.PENDING)
 
 
 class OrmMetricCompaction(OrmCompaction):
-    """The same for blocks of metrics, which have no roll-ups."""
+    """Compaction of metric blocks, which have no roll-ups."""
 
     _records = MetricBlockRecord
     _of_metrics = True
@@ -350,12 +357,12 @@ class OrmMetricCompaction(OrmCompaction):
 
 
 def _in_jobs(tenant: str) -> tuple[set[str], set[str]]:
-    """Return the sources of the tenant's jobs that were set aside, and those of its other jobs."""
-    aside: set[str] = set()
+    """Return the source ULIDs of the tenant's quarantined jobs and of its other jobs, as two sets."""
+    quarantined: set[str] = set()
     busy: set[str] = set()
     for state, sources in CompactionJob.objects.filter(tenant=tenant).values_list("state", "sources"):
-        (aside if state == JobState.ASIDE else busy).update(sources)
-    return aside, busy
+        (quarantined if state == JobState.ASIDE else busy).update(sources)
+    return quarantined, busy
 
 
 def _rolled_up(block: CompactionCandidate, rollup: RollupRecord) -> RolledUpBlock:
@@ -363,13 +370,13 @@ def _rolled_up(block: CompactionCandidate, rollup: RollupRecord) -> RolledUpBloc
 
 
 def _is_left(deletion: ProfileDeletion) -> bool:
-    """Return whether any block in the bucket may hold what was deleted."""
+    """Return whether any block in the bucket may still contain the deleted data."""
     every = (BlockRecord, MetricBlockRecord) if is_of_metrics(deletion) else (BlockRecord,)
     return any(_may_hold(records, deletion).exists() for records in every)
 
 
 def _may_hold(records: type[BlockRecord] | type[MetricBlockRecord], deletion: ProfileDeletion) -> QuerySet:
-    """Return the blocks in the bucket that were not written without what was deleted."""
+    """Return the blocks in the deletion's range to which it has not been applied yet."""
     return records.objects.filter(
         tenant=deletion.tenant,
         max_time_ns__gte=deletion.start_ns,
@@ -389,9 +396,11 @@ def _held(claim: Claim) -> QuerySet[CompactionJob]:
 def _count_failure(
     held: QuerySet[CompactionJob], row: CompactionJob, now_ms: int, reason: str, pauses: bool = True
 ) -> JobState:
-    """Let a job wait for another attempt, or set it aside. ``held`` finds the row if it is still as it was read."""
+    """Schedule a retry, or quarantine the job after too many failures. `held` matches the row only if it is
+    unchanged.
+    """
     failures = row.failures + 1
     state = JobState.ASIDE if failures >= MAX_FAILURES else JobState.WAITING
-    pause_ms = _ASIDE_MS if state is JobState.ASIDE else failures * _PAUSE_MS if pauses else 0
+    pause_ms = _QUARANTINE_MS if state is JobState.ASIDE else failures * _PAUSE_MS if pauses else 0
     held.update(state=state, failures=failures, until_ms=now_ms + pause_ms, reason=reason)
     return state

@@ -1,4 +1,4 @@
-"""The catalogue of blocks of metrics in the relational database."""
+"""The catalogue of metric blocks in the database."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _STORED = (
 
 
 class OrmMetrics:
-    """Reads :class:`ingest.models.MetricBlockRecord`; a :class:`~ingest.querier.ports.Catalogue`."""
+    """Implements :class:`~ingest.querier.ports.Catalogue` on :class:`ingest.models.MetricBlockRecord`."""
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
@@ -43,7 +43,7 @@ class OrmMetrics:
         return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
 
     def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return nothing: samples that ingesters still have of merged blocks count once by themselves."""
+        """Return an empty collection: samples that are both in an ingester and in a block are deduplicated anyway."""
         return ()
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
@@ -52,13 +52,13 @@ class OrmMetrics:
             return metric_deletions_in(tenant, start_ns, end_ns)
 
     def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
-        """Return the tenant's blocks and deletions that have a part in a range, both ends inclusive."""
+        """Return the tenant's blocks and deletions that overlap a time range. Both ends are inclusive."""
         with database(UnavailableError):
             rows = rows_of(_STORED, *(tenant, start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS) * 2)
         return frozenset([(name, first_ns // NS_PER_MS, last_ns // NS_PER_MS) for name, first_ns, last_ns in rows])
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
-        """Return nothing: what a query of metrics would read is not told beforehand."""
+        """Return empty totals: the cost of a metrics query is not estimated in advance."""
         return BlockTotals()
 
 
@@ -76,7 +76,7 @@ def metric_columns(block: BlockMeta, prefix: str) -> dict[str, Any]:
 
 
 def add_metric_blocks(blocks: Sequence[tuple[BlockMeta, str]]) -> None:
-    """Make blocks visible to queries, each with its prefix; one that has a row already stays as it is.
+    """Make blocks visible to queries. Takes ``(meta, prefix)`` pairs, and skips blocks that already have a row.
 
     Raises django.db.DatabaseError.
     """
@@ -86,9 +86,9 @@ def add_metric_blocks(blocks: Sequence[tuple[BlockMeta, str]]) -> None:
 
 
 def remove_lost_metrics(found: Collection[str], is_there: Callable[[str], bool]) -> None:
-    """Remove the rows of blocks neither among the ULIDs ``found`` nor there, which is asked for a meta by its key.
+    """Remove the rows of blocks that are not in ``found`` and whose ``meta.json`` no longer exists.
 
-    Raises django.db.DatabaseError, and what ``is_there`` raises.
+    ``is_there`` checks whether a key exists; its errors propagate. Raises django.db.DatabaseError.
     """
     for row in MetricBlockRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED]):
         if row.ulid not in found and not is_there(block_key(row.prefix, row.ulid, META_FILE)):
@@ -96,7 +96,7 @@ def remove_lost_metrics(found: Collection[str], is_there: Callable[[str], bool])
 
 
 class OrmMetricRetention(OrmRetention):
-    """Blocks of metrics as retention sees them: by the tenant's period, and the rules that are about metrics."""
+    """Retention of metric blocks, using the tenant's period and the rules that apply to metrics."""
 
     _records = MetricBlockRecord
     _noun = "block of metrics"

@@ -1,4 +1,4 @@
-"""The catalogue as retention sees it: which blocks are too old, and how far each is on its way out."""
+"""Catalogue access for retention: finds expired blocks and tracks the stages of their deletion."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from ingest.retention.service import RetentionDatabaseError
 from ingest.text.units import counted, shown_ns
 from ingest.time_units import NS_PER_MS
 
-#: Who the audit log says it was.
+#: The actor recorded in the audit log.
 RETENTION = Actor("retention", "worker")
-#: Column of each setting that says when blocks may go, by its field of Limits.
+#: Maps each retention-related field of Limits to its column.
 _COLUMNS = {
     info.name: info.column
     for info in LIMIT_TABLE
@@ -34,13 +34,13 @@ _COLUMNS = {
 
 
 class OrmRetention:
-    """Reads and moves :class:`ingest.models.BlockRecord`. Safe to use from long-lived threads."""
+    """Reads :class:`ingest.models.BlockRecord` and changes block states. Safe to use from long-lived threads."""
 
     _records: type[BlockRecord] | type[RollupRecord] | type[MetricBlockRecord] = BlockRecord
     _noun = "block"
 
     def now_ns(self) -> int:
-        """Return the time of the database's clock."""
+        """Return the database's current time."""
         with database(RetentionDatabaseError):
             return database_now_ns()
 
@@ -50,8 +50,9 @@ class OrmRetention:
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return the tenants with candidates, by name, and those whose setting cannot be followed: some queries for
-        each setting that there is, however many tenants have it.
+        """Return the sorted names of the tenants that have candidate blocks or invalid retention settings.
+
+        The number of queries depends on the number of distinct settings, not on the number of tenants.
         """
         found: set[str] = set()
         with database(RetentionDatabaseError):
@@ -63,30 +64,30 @@ class OrmRetention:
         return sorted(found)
 
     def limits(self, tenant: str) -> Limits:
-        """Return the limits of a tenant, its own before the defaults."""
+        """Return a tenant's limits: the defaults with its overrides applied."""
         with database(RetentionDatabaseError):
             return self._for_these(limits_in_force(tenant))
 
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
     ) -> Sequence[CatalogueBlock]:
-        """Return the blocks for which a step may be due: so many of each kind at most, those due longest first."""
+        """Return the blocks that may be due for a state change: at most `most` of each kind, longest overdue first."""
         kinds = _kinds(self._records.objects.filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
             return [_held(row) for kind in kinds for row in kind[:most]]
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
-        """Write the state of those blocks that are still as they were read; return how many that were."""
+        """Set the state of the blocks that are unchanged since they were read, and return their number."""
         with database(RetentionDatabaseError), transaction.atomic():
             return sum(self._as_read(block).update(state=to, state_since_ms=since_ns // NS_PER_MS) for block in blocks)
 
     def forget(self, block: CatalogueBlock) -> bool:
-        """Remove the row of a block that is still as it was read; return whether it was."""
+        """Delete a block's row if it is unchanged since it was read. Return whether it was deleted."""
         with database(RetentionDatabaseError):
             return self._as_read(block).delete()[0] == 1
 
     def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
-        """Write into the audit log what was deleted."""
+        """Record the deleted blocks in the audit log."""
         size_bytes = sum(block.size_bytes for block in deleted)
         first = shown_ns(min(block.min_time_ns for block in deleted))
         last = shown_ns(max(block.max_time_ns for block in deleted))
@@ -96,11 +97,11 @@ class OrmRetention:
             record_access(RETENTION, AccessAction.DELETE_BLOCKS, tenant, detail)
 
     def _for_these(self, limits: Limits) -> Limits:
-        """Return the limits of a tenant as they hold for these records."""
+        """Adapt a tenant's limits to this type of record. Subclasses override it."""
         return limits
 
     def _by_setting(self) -> Iterator[tuple[Limits, QuerySet]]:
-        """Yield each setting of retention that is in force, with the records of those who have it."""
+        """Yield each distinct retention setting in use, with the records of the tenants that use it."""
         defaults = dict.fromkeys(_COLUMNS.values())
         others = Tenant.objects.exclude(**defaults)
         yield self._for_these(settings.LIMITS), self._records.objects.exclude(tenant__in=others.values("name"))
@@ -125,7 +126,7 @@ class OrmRetention:
 def _kinds(
     rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
 ) -> tuple[QuerySet, ...]:
-    """Return the records for which a step may be due, by kind, those that are due longest first."""
+    """Return querysets of the records that may be due for a state change, one per kind, longest overdue first."""
     is_old = too_old(periods, now_ns)
     is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
     for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):

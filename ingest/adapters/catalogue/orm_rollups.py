@@ -1,4 +1,4 @@
-"""The catalogue of roll-ups in the relational database."""
+"""The catalogue of roll-ups in the database."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
 from ingest.time_units import NS_PER_DAY, NS_PER_MS
 
-#: Roll-ups in a range with the state of their block, which is NULL once that is deleted.
+#: Selects the roll-ups in a range and the state of each one's block (NULL if the block was deleted).
 _FLAMEGRAPHS = f"""
     SELECT r.ulid, r.prefix, r.flamegraphs_bytes, r.deletions_ms, r.min_time_ns, r.max_time_ns, b.state
     FROM {RollupRecord._meta.db_table} r LEFT JOIN {BlockRecord._meta.db_table} b ON b.ulid = r.ulid
@@ -37,10 +37,10 @@ _FLAMEGRAPHS = f"""
 
 
 class OrmRollups:
-    """Reads and writes :class:`ingest.models.RollupRecord`. Safe to use from any thread."""
+    """Reads and writes :class:`ingest.models.RollupRecord`. Thread-safe."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
-        """Add the roll-up of a block as PENDING, with the bytes of each file."""
+        """Add a block's roll-up as PENDING. `sizes` maps file names to bytes."""
         with database(CompactionDatabaseError):
             applied = BlockRecord.objects.filter(ulid=block.ulid).values_list("deletions_ms", flat=True)
             RollupRecord.objects.create(
@@ -59,7 +59,7 @@ class OrmRollups:
             )
 
     def rollups(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredRollup]:
-        """Return the roll-ups with profiles of ``start_ns <= time < end_ns``."""
+        """Return the roll-ups that overlap ``start_ns <= time < end_ns``."""
         rows = _in_range(RollupRecord.objects, tenant, start_ns, end_ns).order_by("min_time_ns", "ulid")
         with database(UnavailableError):
             found = list(rows)
@@ -76,7 +76,9 @@ class OrmRollups:
         ]
 
     def flamegraphs(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[StoredFlameGraphs]:
-        """Return the flame graphs of blocks with profiles of ``start_ns <= time < end_ns``, also of deleted blocks."""
+        """Return the flame graph roll-ups that overlap ``start_ns <= time < end_ns``, even if their blocks
+        are deleted.
+        """
         with database(UnavailableError):
             found = rows_of(_FLAMEGRAPHS, tenant, start_ns, end_ns)
             has_all = all(state == BlockState.KEPT for *_, state in found)
@@ -95,7 +97,7 @@ class OrmRollups:
         ]
 
     def first_ns(self, tenant: str) -> int | None:
-        """Return the time of the oldest profile that a roll-up of the tenant has; None without any."""
+        """Return the time of the oldest profile in the tenant's roll-ups, or None if it has no roll-ups."""
         rows = RollupRecord.objects.filter(tenant=tenant, state=BlockState.KEPT)
         with database(UnavailableError):
             first: int | None = rows.aggregate(first=Min("min_time_ns"))["first"]
@@ -121,8 +123,10 @@ def _in_range(rows: Manager, tenant: str, start_ns: int, end_ns: int) -> QuerySe
 
 
 def stale_rollups() -> QuerySet:
-    """Return the visible roll-ups with gauges that were weighted by an earlier version, or without knowing the profiles
-    of another roll-up of the same time. The outputs of one job became visible together and do not count as others.
+    """Return the visible roll-ups whose gauges must be recomputed.
+
+    Their gauges were weighted by an earlier version, or without the profiles of another roll-up that overlaps in time.
+    Outputs of the same job, which became visible together, do not make each other stale.
     """
     with_gauges = RollupRecord.objects.filter(
         state=BlockState.KEPT,
@@ -139,14 +143,15 @@ def stale_rollups() -> QuerySet:
 
 
 def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
-    """Let queries see the roll-ups of the blocks ``outputs``, and none any more of blocks that were replaced.
+    """Make the roll-ups of the ``outputs`` blocks visible, and supersede the roll-ups of replaced blocks.
 
-    To be called in the transaction that replaces the blocks, after that. It fails when a block was PENDING for too
-    long, and a roll-up is registered after its block, so those of ``outputs`` are there. All replaced blocks of the
-    tenant count, not the sources alone: workers of earlier versions replace blocks and leave their roll-ups.
+    Call this in the transaction that replaces the blocks, after the replacement. The replacement fails if a block was
+    PENDING for too long, and a roll-up is registered after its block, so the roll-ups of ``outputs`` still exist. All
+    replaced blocks of the tenant are considered, not only this job's sources, because workers of earlier versions
+    replace blocks without superseding their roll-ups.
     """
     replaced = BlockRecord.objects.filter(tenant=tenant, is_superseded=True).exclude(state=BlockState.KEPT)
-    # One that is MARKED counts too: a longer period would bring it back.
+    # Include MARKED roll-ups, because a longer retention period would restore them.
     seen = RollupRecord.objects.filter(state__in=[BlockState.KEPT, BlockState.MARKED], ulid__in=replaced.values("ulid"))
     seen.update(state=BlockState.SUPERSEDED, state_since_ms=since_ms, is_superseded=True)
     pending = RollupRecord.objects.filter(state=BlockState.PENDING, ulid__in=outputs)
@@ -154,13 +159,13 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
 
 
 class OrmRollupRetention(OrmRetention):
-    """Roll-ups as retention sees them: they go the way of blocks, later."""
+    """Retention of roll-ups. They go through the same states as blocks, but have their own period."""
 
     _records = RollupRecord
     _noun = "roll-up"
 
     def _for_these(self, limits: Limits) -> Limits:
-        """Return the limits with the period of roll-ups, which never go before blocks do."""
+        """Return the limits with the roll-up retention period, which is never shorter than that of blocks."""
         own_ns = round(settings.INGEST.rollup_retention_seconds * 1e9)
         blocks_ns = periods_of(limits).longest_ns
         period_ns = max(own_ns, blocks_ns) if blocks_ns else 0

@@ -1,4 +1,4 @@
-"""The catalogue as verification sees it."""
+"""Catalogue access for block verification."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.retention.service import RetentionDatabaseError
 from ingest.storage.block.meta import BlockMeta
 from ingest.verification.service import CatalogueRow
 
-#: Columns that rows have from the metas of their blocks. Others, such as the level, earlier versions did not write.
+#: Columns that are compared with a block's meta.json. Earlier versions did not write the others, such as the level.
 _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]] = {
     BlockRecord: ("tenant", "min_time_ns", "max_time_ns", "series", "profiles", "rows", "samples", "size_bytes"),
     MetricBlockRecord: ("tenant", "min_time_ns", "max_time_ns", "size_bytes"),
@@ -21,10 +21,10 @@ _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]
 
 
 class OrmVerification:
-    """Reads the rows of blocks of profiles and of metrics."""
+    """Reads the catalogue rows of profile blocks and metric blocks."""
 
     def now_ns(self) -> int:
-        """Return the time of the database's clock."""
+        """Return the database's current time."""
         with database(RetentionDatabaseError):
             return database_now_ns()
 
@@ -34,7 +34,7 @@ class OrmVerification:
             return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return the next ULIDs of blocks that queries may read, or may read again."""
+        """Return up to `most` ULIDs greater than `after`, of blocks that are visible or may become visible again."""
         found: list[str] = []
         with database(RetentionDatabaseError):
             for records in _DESCRIBED:
@@ -44,7 +44,7 @@ class OrmVerification:
 
 
 def described(meta: BlockMeta) -> Mapping[str, object]:
-    """Return the catalogue's row for a block as it should be."""
+    """Return the column values that the catalogue should have for a block."""
     columns = block_columns(meta, meta.folder)
     return {name: columns[name] for name in _DESCRIBED[MetricBlockRecord if meta.is_of_samples else BlockRecord]}
 

@@ -26,7 +26,9 @@ _FIRST_OBJECT: Final = b"-- Name: "
 
 
 def dump(target: Path) -> None:
-    """Write a snapshot of the database. The client of the server's version is preferred: any later one can read it."""
+    """Dump the database. Prefers the client that matches the server's version, so that any later client can
+    restore it.
+    """
     folder = _client_folders("pg_dump")[0]
     _run(folder / "pg_dump", _dbname(), "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
     check_dump(target)
@@ -97,7 +99,7 @@ def _client_folders(program: str) -> list[Path]:
 
 
 def _dbname() -> str:
-    """Return the option that names the database. It has no password, which the process list would show."""
+    """Return the ``--dbname`` option. It omits the password, which would be visible in the process list."""
     config = connection.settings_dict
     address = {"host": config["HOST"], "port": config["PORT"], "user": config["USER"], **config["OPTIONS"]}
     return f"--dbname={make_conninfo(dbname=config['NAME'], **{key: value for key, value in address.items() if value})}"

@@ -1,7 +1,7 @@
-"""Reads the blocks, settings and clock for a preview of a retention period.
+"""Previews which blocks a retention period would delete.
 
-Nothing here comes from a memory. A process that follows tenants' settings has the defaults until it could read them
-once, and a tenant whose own period is longer must not lose blocks by the default.
+Everything is read from the database, never from a cache. The cache of tenant settings returns the defaults until its
+first load, which could delete the blocks of a tenant with a longer period.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ingest.time_units import NS_PER_MS
 
 
 def previews(tenant: str, limits: Limits) -> Sequence[Preview]:
-    """Return the fate of the tenant's blocks of profiles and of metrics under these limits.
+    """Return what retention would do to the tenant's profile blocks and metric blocks under `limits`.
 
     Raises django.db.DatabaseError.
     """
@@ -34,7 +34,7 @@ def previews(tenant: str, limits: Limits) -> Sequence[Preview]:
 
 
 def limits_of_metrics(limits: Limits) -> Limits:
-    """Return limits without the retention rules that are about profiles alone."""
+    """Return `limits` without the retention rules that apply only to profiles."""
     return replace(limits, compactor_retention_rules=rules_of_metrics(limits.compactor_retention_rules))
 
 
@@ -42,22 +42,22 @@ def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
     now_ns = database_now_ns()
     delay_ns = round(settings.INGEST.retention_delay_seconds * 1e9)
     is_old = too_old(periods, now_ns)
-    kept, marked = blocks.filter(state=BlockState.KEPT), blocks.filter(state=BlockState.MARKED)
+    visible, marked = blocks.filter(state=BlockState.KEPT), blocks.filter(state=BlockState.MARKED)
     first_ms = marked.filter(is_old).aggregate(first=Min("state_since_ms"))["first"]
     return Preview(
         content=content,
         now_ns=now_ns,
-        to_mark=_total(kept.filter(is_old)),
+        to_mark=_total(visible.filter(is_old)),
         files_go_ns=now_ns + delay_ns,
         marked=_total(marked.filter(is_old)),
         marked_go_ns=max(now_ns, (first_ms or 0) * NS_PER_MS + delay_ns),
         to_unmark=_total(marked.exclude(is_old)),
-        kept=_total(kept.exclude(is_old)),
+        kept=_total(visible.exclude(is_old)),
     )
 
 
 def too_old(periods: Periods, now_ns: int) -> Q:
-    """Return the condition for a block to be older than its period, as :func:`ingest.retention.plan.cutoff_ns` says."""
+    """Return a filter for blocks that are older than their period. See :func:`ingest.retention.plan.cutoff_ns`."""
     if not periods.rules:
         return _before(periods.otherwise_ns, now_ns)
     compacted, selectors = Q(level__gt=1), [rule.selector for rule in periods.rules]
@@ -74,7 +74,7 @@ def _before(period_ns: int, now_ns: int) -> Q:
 
 
 def tenants_with_blocks(*, also_of_metrics: bool = False) -> Sequence[str]:
-    """Return the tenants with blocks, by name. Raises django.db.DatabaseError."""
+    """Return the sorted names of the tenants that have blocks. Raises django.db.DatabaseError."""
     records = (BlockRecord, MetricBlockRecord) if also_of_metrics else (BlockRecord,)
     return sorted(
         {name for one in records for name in one.objects.order_by().values_list("tenant", flat=True).distinct()}
@@ -82,14 +82,14 @@ def tenants_with_blocks(*, also_of_metrics: bool = False) -> Sequence[str]:
 
 
 def limits_in_force(tenant: str) -> Limits:
-    """Return the limits of a tenant as they are in the database now. Raises django.db.DatabaseError."""
+    """Read a tenant's current limits from the database. Raises django.db.DatabaseError."""
     row = Tenant.objects.filter(name=tenant).first()
     own: dict[str, Any] = row.own_limits() if row is not None else {}
     return replace(settings.LIMITS, **own)
 
 
 def database_now_ns() -> int:
-    """Return the time of the database's clock. Raises django.db.DatabaseError."""
+    """Return the database's current time. Raises django.db.DatabaseError."""
     return tenant_records.revision().now_ms * NS_PER_MS
 
 

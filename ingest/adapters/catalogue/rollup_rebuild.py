@@ -1,4 +1,4 @@
-"""Making the catalogue of roll-ups again from the bucket, after the database was lost or the bucket was restored."""
+"""Rebuilds the catalogue of roll-ups from the bucket, after the database was lost or the bucket was restored."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 
 
 def rebuild_rollups(bucket: Bucket) -> tuple[str, ...]:
-    """Add a row for each roll-up without one, and remove those without a roll-up; return what cannot be read.
+    """Add missing roll-up rows and remove rows whose roll-up is gone. Return a message per unreadable roll-up.
 
-    To be called once the catalogue of blocks is right: a roll-up whose block is superseded is so as well. One without a
-    block has outlasted it, and is visible. Workers at work are not disturbed: they add a row before they upload, and
-    make it visible afterwards. Raises BucketError and django.db.DatabaseError.
+    Rebuild the block catalogue first: a roll-up is superseded if its block is. A roll-up without a block has outlived
+    it and is visible. It is safe to run alongside workers, which add a row before uploading and make it visible
+    afterwards. Raises BucketError and django.db.DatabaseError.
     """
     everything = {key for key in bucket.list("") if key.endswith((f"/{FUNCTIONS_1H}", f"/{FLAMEGRAPHS_1H}"))}
     keys = sorted(key for key in everything if key.endswith(f"/{FUNCTIONS_1H}"))

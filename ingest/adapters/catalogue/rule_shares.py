@@ -1,6 +1,4 @@
-"""Measures the share of a tenant's data that a retention rule applies to, from the series of its blocks in
-the bucket.
-"""
+"""Measures how much of a tenant's data each retention rule matches, by reading the series of its blocks."""
 
 from __future__ import annotations
 
@@ -24,14 +22,14 @@ SeriesOf = Callable[[Bucket, str, str], Iterator[ListedSeries]]
 
 
 def rule_shares(tenant: str, limits: Limits, bucket: Bucket) -> Iterator[str]:
-    """Yield a sentence for each rule, and another one for each that is about metrics too.
+    """Yield one summary line per rule, and a second one for each rule that also applies to metrics.
 
     Raises StorageError and django.db.DatabaseError.
     """
     profiles, metrics = (model.objects.filter(tenant=tenant) for model in (BlockRecord, MetricBlockRecord))
     yield from _shares("profiles", profiles, periods_of(limits), bucket, listed_series)
     of_metrics = periods_of(limits_of_metrics(limits))
-    if of_metrics.rules:  # blocks of metrics are read whole
+    if of_metrics.rules:  # avoid downloading whole metric blocks
         yield from _shares("samples of metrics", metrics, of_metrics, bucket, listed_metrics)
 
 
@@ -43,7 +41,7 @@ def _shares(content: str, blocks: QuerySet, periods: Periods, bucket: Bucket, se
     for ulid, prefix in blocks.filter(state=BlockState.KEPT).order_by("ulid").values_list("ulid", "prefix"):
         try:
             listed = list(series_of(bucket, prefix, ulid))
-        except ObjectNotFoundError:  # it went away meanwhile
+        except ObjectNotFoundError:  # deleted in the meantime
             continue
         for series in listed:
             all_rows += series.rows

@@ -1,5 +1,5 @@
-"""S3 as django-storages speaks it: bounds on how long it waits, boto3's own search for credentials, and no checksums
-that only Amazon understands.
+"""The S3 backend of django-storages, with short timeouts, boto3's default credential chain, and support for servers
+that lack Amazon's checksums.
 """
 
 from __future__ import annotations
@@ -17,24 +17,23 @@ from botocore.exceptions import ClientError
 from storages.backends.s3 import S3Storage
 from storages.utils import clean_name
 
-#: Seconds until a server counts as away. Botocore's own 60 s and five attempts would hold an ingester's uploads and a
-#: query's blocks for five minutes by one server that hangs.
+#: With botocore's defaults (60 s, five attempts), a hung server would block uploads and queries for five minutes.
 CONNECT_TIMEOUT_SECONDS = 5
 READ_TIMEOUT_SECONDS = 20
-#: Attempts at one request. Who needs more patience has a retry of its own: uploads are tried again for ever.
+#: Attempts per request. Callers that need more have their own retries: uploads are retried indefinitely.
 ATTEMPTS = 2
 
-#: What the names of Amazon's S3 end with. One that is missing here loses a checksum beside that of TLS, nothing else.
+#: Host suffixes of Amazon S3. A suffix missing here only disables a checksum; TLS still protects the transfer.
 _AMAZON = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
-#: Botocore's two settings of checksums, which it reads from the environment and the shared configuration.
+#: Botocore's checksum options, which it also reads from the environment and the shared configuration file.
 _CHECKSUMS = ("request_checksum_calculation", "response_checksum_validation")
 
-#: No object is called that; asking for it costs what asking for any costs.
+#: A key that does not exist, used to check access.
 _PROBE_OBJECT = "status-probe"
 
 
 class S3Blocks(S3Storage):
-    """The storage of blocks when ``PHLARE_S3_BUCKET`` is set."""
+    """The block storage backend when ``PHLARE_S3_BUCKET`` is set."""
 
     client_config: Config
 
@@ -52,8 +51,8 @@ class S3Blocks(S3Storage):
     def connection(self) -> Any:
         """Return this thread's connection.
 
-        Where it leads may be said by boto3's own configuration, so the first one is asked, and made again for a server
-        that is not Amazon's.
+        The endpoint may come from boto3's own configuration, so it is known only once a connection exists. If it is not
+        Amazon's, the connection is recreated with optional checksums disabled.
         """
         connection = super().connection
         client = connection.meta.client
@@ -64,29 +63,31 @@ class S3Blocks(S3Storage):
         return connection
 
     def read_part(self, name: str, start: int, size: int) -> bytes:
-        """Return ``size`` bytes of an object from ``start`` on. Raises FileNotFoundError."""
+        """Return ``size`` bytes of an object, starting at offset ``start``. Raises FileNotFoundError."""
         key = self._normalize_name(clean_name(name))
         try:
-            answer = self.connection.meta.client.get_object(
+            response = self.connection.meta.client.get_object(
                 Bucket=self.bucket_name, Key=key, Range=f"bytes={start}-{start + size - 1}"
             )
-            return bytes(answer["Body"].read())
+            return bytes(response["Body"].read())
         except ClientError as error:
             if error.response["ResponseMetadata"]["HTTPStatusCode"] == HTTPStatus.NOT_FOUND:
                 raise FileNotFoundError(name) from error
             raise
 
     def check_access(self) -> None:
-        """Raise unless the bucket can be read; a refusal names the permission that is missing."""
+        """Raise unless the bucket is readable. If access is denied, the PermissionError names the missing
+        permission.
+        """
         try:
             self.exists(_PROBE_OBJECT)
         except ClientError as error:
             if error.response["ResponseMetadata"]["HTTPStatusCode"] != HTTPStatus.FORBIDDEN:
                 raise
-            raise PermissionError(self._why_refused()) from error
+            raise PermissionError(self._explain_forbidden()) from error
 
-    def _why_refused(self) -> str:
-        """Return why a missing object was answered with 403. That answer has no body; the one to a listing has."""
+    def _explain_forbidden(self) -> str:
+        """Explain a 403 for a missing object. That response has no body, so list the bucket to get an error code."""
         try:
             self.connection.meta.client.list_objects_v2(Bucket=self.bucket_name, Prefix=self.location, MaxKeys=1)
         except ClientError as error:
@@ -99,7 +100,7 @@ class S3Blocks(S3Storage):
         return f"The credentials lack s3:GetObject on bucket {self.bucket_name}: its blocks cannot be read."
 
     def _checksums_unset(self) -> list[str]:
-        """Return the checksum settings that neither we nor the operator have chosen."""
+        """Return the checksum options that are set neither in the client configuration nor by the operator."""
         unset = [name for name in _CHECKSUMS if getattr(self.client_config, name) is None]
         if not unset:
             return []
@@ -107,9 +108,9 @@ class S3Blocks(S3Storage):
         return [name for name in unset if f"AWS_{name.upper()}" not in os.environ and name not in shared]
 
     def _create_session(self) -> boto3.Session:
-        """Return a session with the keys of the settings; without them boto3 looks in all of its places.
+        """Return a session with the configured keys, or with boto3's default credential chain if there are none.
 
-        The region is also that of the service that gives an assumed role its keys.
+        The region also selects the STS endpoint for assumed roles.
         """
         if self.session_profile:
             return boto3.Session(profile_name=self.session_profile, region_name=self.region_name)
@@ -129,7 +130,7 @@ def is_amazon(endpoint_url: str) -> bool:
 
 
 def token_of(access_key: str | None, environment: Mapping[str, str]) -> str | None:
-    """Return the session token in the environment, unless it belongs to another key there."""
+    """Return the session token from the environment, unless it belongs to a different access key."""
     if environment.get("AWS_ACCESS_KEY_ID", access_key) != access_key:
         return None
     return environment.get("AWS_SESSION_TOKEN") or environment.get("AWS_SECURITY_TOKEN")

@@ -1,4 +1,4 @@
-"""Django storage backends as buckets, so that any backend of django-storages can hold blocks."""
+"""Adapts Django storage backends to the Bucket interface, so that any django-storages backend can store blocks."""
 
 from __future__ import annotations
 
@@ -25,23 +25,23 @@ T = TypeVar("T")
 BLOCKS_ALIAS = "blocks"
 _COPY_BYTES = 1 << 20
 
-#: How backends say that there is no such object; a folder, or a path through an object, is none either.
+#: Errors with which backends report a missing object. A key that names a folder or leads through a file is missing too.
 _MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
-#: Refusals by status that another attempt may not meet: a timeout, and being asked to slow down.
+#: Retryable 4xx statuses: request timeout and rate limiting.
 _TRANSIENT_STATUSES = frozenset({408, 429})
 
 
 class StorageBucket:
-    """An object store behind a Django storage, which must replace what it has under a name instead of choosing another.
+    """A bucket backed by a Django storage. The storage must overwrite existing names instead of choosing new ones.
 
-    Puts of object stores are atomic: an object appears whole or not at all.
+    Writes to an object store are atomic, so readers never see a partial object.
     """
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
 
     def put(self, key: str, source: bytes | Path) -> int:
-        """Store bytes or a local file; returns its size."""
+        """Store bytes or a local file, and return the size in bytes."""
         check_key(key)
         if isinstance(source, bytes):
             stored, size_bytes = self._save(key, ContentFile(source)), len(source)
@@ -66,7 +66,7 @@ class StorageBucket:
     def read(self, key: str, start: int, size: int) -> bytes:
         """Return part of the object."""
         read_part = getattr(self._storage, "read_part", None)
-        if read_part is not None:  # S3, whose files fetch all of an object
+        if read_part is not None:  # reading an S3 file would download the whole object
             check_key(key)
             return self._call(key, lambda: bytes(read_part(key, start, size)))
 
@@ -81,7 +81,7 @@ class StorageBucket:
 
         def copy(opened: File) -> None:
             chunks = opened.chunks(_COPY_BYTES)
-            first = next(chunks, b"")  # before the target exists: an object that cannot be read leaves none
+            first = next(chunks, b"")  # read first, so that a failure creates no target file
             with target.open("wb") as sink:
                 sink.write(first)
                 for chunk in chunks:
@@ -97,7 +97,7 @@ class StorageBucket:
             return False
 
     def size(self, key: str) -> int:
-        """Return the bytes of the object."""
+        """Return the object's size in bytes."""
         return self._read(key, lambda opened: int(opened.size))
 
     def list(self, prefix: str) -> Iterator[str]:
@@ -129,7 +129,7 @@ class StorageBucket:
         return str(self._call(key, lambda: self._storage.save(key, content), missing_is_not_found=False))
 
     def _read(self, key: str, read: Callable[[File], T]) -> T:
-        """Open the object, which object stores do by asking for its metadata, and apply ``read`` to it."""
+        """Open the object and apply ``read`` to it. On object stores, opening only fetches the metadata."""
         check_key(key)
 
         def opened_and_read() -> T:
@@ -143,7 +143,7 @@ class StorageBucket:
             return call()
         except BucketError:
             raise
-        except Exception as error:  # backends raise errors of their own libraries
+        except Exception as error:  # each backend has its own exception types
             if isinstance(error, _MISSING) and missing_is_not_found:
                 raise ObjectNotFoundError(key) from error
             if _status(error) == HTTPStatus.FORBIDDEN:
@@ -152,7 +152,7 @@ class StorageBucket:
 
 
 def _status(error: Exception) -> int:
-    """Return the status of the answer, which errors of botocore carry; 500 for others."""
+    """Return the HTTP status of a botocore error, or 500 for any other error."""
     response: Any = getattr(error, "response", None)
     metadata = response.get("ResponseMetadata", {}) if isinstance(response, dict) else {}
     return int(metadata.get("HTTPStatusCode", HTTPStatus.INTERNAL_SERVER_ERROR))
@@ -179,7 +179,7 @@ def blocks_bucket() -> Bucket:
 
 
 def look_at_blocks() -> str:
-    """Return in words what holds the blocks; raises with the reason when it cannot be used as it should."""
+    """Check the block storage and return a short description of it. Raises if it is not usable."""
     storage = storages[BLOCKS_ALIAS]
     if isinstance(storage, FileSystemStorage):
         location = storage.location
@@ -191,12 +191,12 @@ def look_at_blocks() -> str:
 
 
 def warn_of_blocks() -> None:
-    """Log once what is amiss with the bucket, from a thread of its own: a start does not wait for a bucket."""
+    """Check the bucket once and log any problem. Runs in a background thread, so that it does not delay startup."""
 
     def look() -> None:
         try:
             look_at_blocks()
-        except Exception as error:  # whatever it is, it is why the bucket cannot be used
+        except Exception as error:  # any error means that the bucket is unusable
             log.warning("bucket_unusable", problem=str(error))
 
     threading.Thread(target=look, name="bucket", daemon=True).start()

@@ -1,7 +1,8 @@
-"""The list of damaged blocks in Redis, and setting such a block aside.
+"""Tracks damaged blocks in Redis, and quarantines them.
 
-Queries, ``verify``, ``backup`` and workers add notes; health reports them; a worker removes those of repaired blocks. A
-note is ``name reason``. The name is the block's ULID, or its folder if the catalogue has no row for it.
+Queries, ``verify``, ``backup`` and workers add notes, the health check reports them, and a worker removes the notes of
+repaired blocks. A note has the form ``name reason``. The name is the block's ULID, or its folder if the block is not in
+the catalogue.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def clear_unreadable(client: redis.Redis, ulid: str) -> None:
 
 
 def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> list[DamagedBlock]:
-    """Return the noted blocks that queries need. Raises redis.RedisError and django.db.DatabaseError."""
+    """Return the damaged blocks that queries need. Raises redis.RedisError and django.db.DatabaseError."""
     noted: Any = client.zrangebyscore(UNREADABLE_KEY, now() - KEPT_SECONDS, "+inf")
     reasons = {name: reason for name, _, reason in (note.decode().partition(" ") for note in noted)}
     found = [DamagedBlock(name, name, reason) for name, reason in reasons.items() if "/" in name]
@@ -55,7 +56,7 @@ def unreadable(client: redis.Redis, now: Callable[[], float] = time.time) -> lis
 
 
 def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecord]:
-    """Return the rows of those blocks that queries read. Raises django.db.DatabaseError."""
+    """Return the rows of the given blocks that are visible to queries. Raises django.db.DatabaseError."""
     if not ulids:
         return []
     every = (BlockRecord, MetricBlockRecord)
@@ -63,9 +64,10 @@ def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecor
 
 
 def quarantine(bucket: Bucket, ulid: str) -> bool:
-    """Leave a block out of all queries, and return whether it exists. Its files stay in the bucket.
+    """Exclude a block from all queries, and return whether it exists. Its files stay in the bucket.
 
-    No reader of any version takes a folder without ``meta.json`` for a block. Raises BucketError and DatabaseError.
+    This renames ``meta.json``, without which no version treats a folder as a block. Raises BucketError and
+    DatabaseError.
     """
     for records in (BlockRecord, MetricBlockRecord):
         row = records.objects.filter(ulid=ulid).first()
@@ -80,7 +82,7 @@ def quarantine(bucket: Bucket, ulid: str) -> bool:
 
 
 def put_back(bucket: Bucket, ulid: str) -> bool:
-    """Undo :func:`quarantine`; return whether the block was set aside."""
+    """Undo :func:`quarantine`. Return False if the block was not quarantined."""
     ending = f"/{ulid}/{QUARANTINE_FILE}"
     key = next((key for key in bucket.list("") if key.endswith(ending)), None)
     if key is None:
@@ -91,7 +93,7 @@ def put_back(bucket: Bucket, ulid: str) -> bool:
 
 
 def _rename(bucket: Bucket, folder: str, old: str, new: str) -> None:
-    """Rename a file of a block; one that is not there is left."""
+    """Rename a file of a block. Does nothing if the file is missing."""
     try:
         bucket.put(f"{folder}/{new}", bucket.get(f"{folder}/{old}"))
     except ObjectNotFoundError:

@@ -1,4 +1,4 @@
-"""Parts of a web process's watch over health: what finds the facts, and what chooses the process that logs them."""
+"""Health monitoring in a web process: the probe that collects facts, and the election of the process that logs them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ring.client import RingClient
 
 
 class HealthProbe:
-    """Finds the facts about the ring and the services. For one thread."""
+    """Collects health facts about the ring and the services. Not thread-safe."""
 
     def __init__(
         self,
@@ -25,42 +25,42 @@ class HealthProbe:
         periodic: PeriodicWork,
         max_queue_messages: int,
     ) -> None:
-        """An ingester is behind once more than ``max_queue_messages`` pushes wait for it."""
+        """An ingester counts as lagging when its queue is longer than ``max_queue_messages``."""
         self._ring = ring
         self._client = client
         self._services = services
         self._periodic = periodic
         self._max_queue_messages = max_queue_messages
-        self._unheard_since_ms: int | None = None
+        self._redis_down_since_ms: int | None = None
 
     def facts(self, now_ms: int) -> HealthFacts:
-        """Return the facts; nothing about tenants and about this process itself."""
+        """Return the current health facts, excluding those about tenants and about this process."""
         ring = self._ring
-        away: dict[Service, int | None] = {**self._services.away()}
-        heard = None
-        if ring.stale_since is None:  # else asking would take as long as the timeout of the connection
+        outages: dict[Service, int | None] = {**self._services.away()}
+        statuses = None
+        if ring.stale_since is None:  # otherwise the read would block until it times out
             with suppress(redis.RedisError):
-                heard = listen(self._client, ring.snapshot.instances, self._max_queue_messages)
-        if heard is None:
-            self._unheard_since_ms = self._unheard_since_ms or now_ms - round(1000 * ring.stale_seconds)
-            away[Service.REDIS] = self._unheard_since_ms
+                statuses = listen(self._client, ring.snapshot.instances, self._max_queue_messages)
+        if statuses is None:
+            self._redis_down_since_ms = self._redis_down_since_ms or now_ms - round(1000 * ring.stale_seconds)
+            outages[Service.REDIS] = self._redis_down_since_ms
         else:
-            self._unheard_since_ms = None
-            away |= self._periodic.away(heard, now_ms)
+            self._redis_down_since_ms = None
+            outages |= self._periodic.away(statuses, now_ms)
         return HealthFacts(
-            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if heard is None else heard.words, away
+            ring.snapshot, ring.now_ms(), ring.config.silence_ms, {} if statuses is None else statuses.words, outages
         )
 
 
 class HealthLogLeader:
-    """Chooses the web process of a host that logs the verdict: one of those that keep metrics together."""
+    """Elects one web process to log the health status, among the processes that share a metrics folder."""
 
     def __init__(self, metrics_folder: str) -> None:
         self._lock = DirectoryLock(Path(metrics_folder, "health"))
         self._is_ours = not metrics_folder
 
     def __call__(self) -> bool:
-        """Try to be the one; the kernel lets go of that when the process ends."""
+        """Try to become the leader, and return whether this process is. The kernel releases the lock on exit."""
         if not self._is_ours:
             with suppress(DirectoryInUseError):
                 self._lock.acquire()

@@ -1,7 +1,7 @@
-"""The life of an ingester's process: start, serve, follow an operator's orders, leave.
+"""The lifecycle of an ingester process: start, serve, execute operator commands, leave.
 
-``start`` and ``stop`` belong to the worker's main thread. Orders come from the tasks of the read queue: those that take
-long run one after the other on a thread of their own, the others are answered by the task.
+``start`` and ``stop`` run on the worker's main thread. Commands arrive as tasks on the read queue. Slow commands run
+one at a time on a dedicated thread; the others run in the task.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from ring.lifecycler import Lifecycler
 
 log = structlog.get_logger(__name__)
 
-#: How long the ring's store may take to hear something; it takes milliseconds unless Redis is away.
+#: Timeout for an update of the ring store. An update takes milliseconds unless Redis is unavailable.
 STORE_SECONDS = 10.0
-#: How long an ingester that is told to shut down goes on taking pushes after it said that it leaves: distributors learn
-#: of it at once by a message, and within two seconds if that gets lost.
+#: How long an ingester still accepts pushes after announcing its shutdown. Distributors are notified immediately, and
+#: notice within two seconds if the notification is lost.
 NOTICE_SECONDS = 2.5
 
 
 class IngesterProcess:
-    """Owns the ingester, its membership and its word about itself for the life of the worker."""
+    """Owns the ingester, its ring membership and its status publisher for the lifetime of the worker."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class IngesterProcess:
         configured: ShutdownPlan,
         end_process: Callable[[], None],
     ) -> None:
-        """``end_process`` begins a warm shutdown and returns at once."""
+        """``end_process`` starts a warm shutdown and returns immediately."""
         self._ingester = ingester
         self._lifecycler = lifecycler
         self._status = status
@@ -47,8 +47,8 @@ class IngesterProcess:
         self._configured = configured
         self._end_process = end_process
         self._unregister: bool | None = None
-        self._leave_asked = False
-        self._orders = ThreadPoolExecutor(1, thread_name_prefix="orders")
+        self._leave_announced = False
+        self._commands = ThreadPoolExecutor(1, thread_name_prefix="orders")
         self._ending = threading.Event()
         ingester.membership_problem = lambda: lifecycler.why_not_ready() or ""
         ingester.is_shutdown_prepared = lambda: marker.is_set
@@ -56,9 +56,9 @@ class IngesterProcess:
     # ---------------------------------------------------------------------------------------------- start and stop
 
     def start(self, prepare: Callable[[], object], settle: Callable[[], object]) -> None:
-        """Take the data directory, ``prepare``, replay, ``settle``, join.
+        """Lock the data directory, call ``prepare``, replay the WAL, call ``settle``, and join the ring.
 
-        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` when another process has the directory.
+        Raises :class:`ingest.ingester.directory_lock.DirectoryInUseError` if another process has locked the directory.
         """
         self._ingester.lock()
         prepare()
@@ -71,15 +71,15 @@ class IngesterProcess:
             log.warning("shutdown_prepared", ingester=self._ingester.instance, next_stop="drain and hand over")
 
     def announce_leaving(self) -> None:
-        """Announce that the ingester leaves, so that distributors send their pushes elsewhere."""
-        if not self._leave_asked:
-            self._leave_asked = True
+        """Announce that the ingester is leaving, so that distributors send their pushes elsewhere."""
+        if not self._leave_announced:
+            self._leave_announced = True
             self._lifecycler.leave(STORE_SECONDS)
 
     def stop(self) -> None:
-        """Leave: finish what was taken, then do what the settings, the operator and the marker say."""
+        """Finish pending work, then shut down according to the settings, operator overrides and the shutdown marker."""
         self._ending.set()
-        self._orders.shutdown(wait=True)
+        self._commands.shutdown(wait=True)
         plan = self._plan()
         if self._ingester.phase is Phase.LEFT:
             shipped = True
@@ -95,43 +95,44 @@ class IngesterProcess:
         return shutdown_plan(self._configured, self._marker.is_set, self._unregister)
 
     def _finish(self, plan: ShutdownPlan, shipped: bool) -> bool:
-        """Leave the ring, or stay in it; returns whether the store heard it.
+        """Unregister from the ring or stay in it, as planned. Return whether the ring store was updated.
 
-        An entry that stays tells readers that somebody with data is away: only who shipped everything may vanish.
+        An ingester unregisters only if it has uploaded everything. Otherwise its entry must remain, so that queriers
+        know that some data is unavailable.
         """
         unregister = plan.unregister and shipped
-        told = self._lifecycler.finish(STORE_SECONDS, unregister, plan.clear_tokens)
-        if told and unregister and self._marker.unset():
+        is_updated = self._lifecycler.finish(STORE_SECONDS, unregister, plan.clear_tokens)
+        if is_updated and unregister and self._marker.unset():
             log.info("shutdown_prepared_done", ingester=self._ingester.instance)
-        return told
+        return is_updated
 
     # ------------------------------------------------------------------------------------------------------ orders
 
-    def follow(self, order: IngesterCommand, reply: Callable[[ActionResult], None]) -> None:
-        """Follow an order; ``reply`` gets what came of it, from this thread or another."""
-        log.info("ingester_ordered", ingester=self._ingester.instance, order=order.value)
-        if order not in SLOW_ORDERS:
-            result = self._guarded(order)
+    def follow(self, command: IngesterCommand, reply: Callable[[ActionResult], None]) -> None:
+        """Execute a command and pass the result to ``reply``, possibly from another thread."""
+        log.info("ingester_ordered", ingester=self._ingester.instance, order=command.value)
+        if command not in SLOW_ORDERS:
+            result = self._guarded(command)
             reply(result)
-            if order is IngesterCommand.RESTART and result.outcome is ActionOutcome.ACCEPTED:
+            if command is IngesterCommand.RESTART and result.outcome is ActionOutcome.ACCEPTED:
                 self._end_process()
         elif self._ending.is_set():
             reply(ActionResult(ActionOutcome.FAILED, f"{self._ingester.instance} is stopping."))
         else:
-            self._orders.submit(lambda: reply(self._guarded(order)))
+            self._commands.submit(lambda: reply(self._guarded(command)))
 
-    def _guarded(self, order: IngesterCommand) -> ActionResult:
+    def _guarded(self, command: IngesterCommand) -> ActionResult:
         try:
-            return self._followed(order)
-        except Exception as error:  # the one who gave the order has to hear of it, whatever it is
-            log.exception("order_failed", order=order.value)
+            return self._followed(command)
+        except Exception as error:  # the caller must get a result for any error
+            log.exception("order_failed", order=command.value)
             return ActionResult(
                 ActionOutcome.FAILED, f"{self._ingester.instance} failed: {type(error).__name__}: {error}"
             )
 
-    def _followed(self, order: IngesterCommand) -> ActionResult:
+    def _followed(self, command: IngesterCommand) -> ActionResult:
         name = self._ingester.instance
-        match order:
+        match command:
             case IngesterCommand.FLUSH:
                 self._ingester.maintenance.wake(flush=True)
                 return ActionResult(ActionOutcome.ACCEPTED, f"{name} is flushing and uploading its data.")
@@ -156,7 +157,7 @@ class IngesterProcess:
             case (
                 IngesterCommand.UNREGISTER | IngesterCommand.KEEP_REGISTERED | IngesterCommand.UNREGISTER_AS_CONFIGURED
             ):
-                return self._switch_unregister(order)
+                return self._switch_unregister(command)
 
     def _flushed(self) -> ActionResult:
         name = self._ingester.instance
@@ -171,8 +172,8 @@ class IngesterProcess:
         text = "uploads everything, unregisters and discards its tokens" if is_set else "follows its settings"
         return ActionResult(outcome, f"The next shutdown of {name} {text}.", {"state": "set" if is_set else "unset"})
 
-    def _switch_unregister(self, order: IngesterCommand) -> ActionResult:
-        wanted = {IngesterCommand.UNREGISTER: True, IngesterCommand.KEEP_REGISTERED: False}.get(order)
+    def _switch_unregister(self, command: IngesterCommand) -> ActionResult:
+        wanted = {IngesterCommand.UNREGISTER: True, IngesterCommand.KEEP_REGISTERED: False}.get(command)
         outcome = ActionOutcome.UNCHANGED if wanted == self._unregister else ActionOutcome.DONE
         self._unregister = wanted
         return self._unregisters(outcome)
@@ -183,7 +184,7 @@ class IngesterProcess:
         return ActionResult(outcome, f"{self._ingester.instance} {word}.", {"unregister": unregister})
 
     def _shut_down(self) -> ActionResult:
-        """Hand everything over and stay as a process that takes nothing. Can be repeated until it went through."""
+        """Upload everything and leave the ring, but do not exit. Safe to retry after a failure."""
         name = self._ingester.instance
         if self._ingester.phase is Phase.LEFT:
             return ActionResult(ActionOutcome.UNCHANGED, f"{name} has left already and can be stopped.")
@@ -194,10 +195,10 @@ class IngesterProcess:
             return ActionResult(
                 ActionOutcome.FAILED, f"{name} could not upload everything and stays in the ring: {why}"
             )
-        told = self._finish(HAND_OVER, shipped=True)
+        is_updated = self._finish(HAND_OVER, shipped=True)
         self._ingester.left()
-        log.info("ingester_left", ingester=name, told=told)
-        if not told:
+        log.info("ingester_left", ingester=name, told=is_updated)
+        if not is_updated:
             return ActionResult(
                 ActionOutcome.FAILED,
                 f"{name} has uploaded everything, but its ring entry could not be removed: forget the instance.",

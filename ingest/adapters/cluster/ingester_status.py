@@ -1,4 +1,4 @@
-"""Reads the reports of ingesters and workers from Redis in one round trip, for the verdict of health."""
+"""Reads the status of ingesters and workers from Redis in one round trip, for the health check."""
 
 from __future__ import annotations
 
@@ -17,78 +17,79 @@ from ring.core.desc import Instance
 
 @dataclass(frozen=True, slots=True)
 class StatusSnapshot:
-    """The reports at one moment."""
+    """The status of the ingesters and the periodic tasks at one point in time."""
 
-    words: Mapping[str, IngesterReport]  #: by the ids of ingesters
-    tick_left_ms: int | None  #: what is left of the life of the last word of a periodic round; None: there is none
-    waiting_rounds: int  #: messages that wait for a general worker
+    words: Mapping[str, IngesterReport]  #: by ingester id
+    tick_left_ms: int | None  #: remaining TTL of the last periodic run's heartbeat; None if there is none
+    waiting_rounds: int  #: length of the general workers' queue
 
 
 def listen(client: redis.Redis, members: Collection[Instance], max_queue_messages: int) -> StatusSnapshot:
-    """Ask about these members of the ring. Raises redis.RedisError."""
+    """Read the status of the given ring members. Raises redis.RedisError."""
     pipeline = client.pipeline(transaction=False)
     pipeline.pttl(TICK_KEY)
     pipeline.llen(GENERAL_QUEUE)
     for one in members:
         pipeline.get(ingester_status_key(one.id))
         pipeline.llen(one.addr)
-    left_ms, waiting, *answers = pipeline.execute()
-    words = {
-        one.id: word_of(parsed(said), depth > max_queue_messages)
-        for one, said, depth in zip(members, answers[0::2], answers[1::2], strict=True)
+    left_ms, waiting, *replies = pipeline.execute()
+    reports = {
+        one.id: word_of(parsed(status), depth > max_queue_messages)
+        for one, status, depth in zip(members, replies[0::2], replies[1::2], strict=True)
     }
-    return StatusSnapshot(words, left_ms if left_ms >= 0 else None, waiting)
+    return StatusSnapshot(reports, left_ms if left_ms >= 0 else None, waiting)
 
 
-def word_of(said: Mapping[str, Any], is_behind: bool = False) -> IngesterReport:
-    """Return the part of an ingester's status that matters; nothing of one that has been silent."""
+def word_of(status: Mapping[str, Any], is_behind: bool = False) -> IngesterReport:
+    """Extract the health-related fields of an ingester's status. An empty status gives an empty report."""
     return IngesterReport(
-        is_starting=said.get("phase") == "starting",
-        refusal=str(said.get("read_only_reason", "")),
-        refuses_since_ms=said.get("read_only_since_ms"),
+        is_starting=status.get("phase") == "starting",
+        refusal=str(status.get("read_only_reason", "")),
+        refuses_since_ms=status.get("read_only_since_ms"),
         is_behind=is_behind,
-        queue_problem=str(said.get("queue_problem", "")),
-        upload_problem=str(said.get("last_error") or "") if said.get("is_upload_failing") else "",
+        queue_problem=str(status.get("queue_problem", "")),
+        upload_problem=str(status.get("last_error") or "") if status.get("is_upload_failing") else "",
     )
 
 
-def why_not_ready(said: Mapping[str, Any]) -> str:
-    """Return the reason why an ingester is not ready; empty when it is."""
-    if not said:
+def why_not_ready(status: Mapping[str, Any]) -> str:
+    """Return why an ingester is not ready, or "" if it is."""
+    if not status:
         return "The ingester has not reported its status for a minute."
-    refusal = word_of(said).refusal
-    return str(said.get("why_not_ready", "")) or (f"{refusal} {DISK_ADVICE}" if refusal else "")
+    rejection = word_of(status).refusal
+    return str(status.get("why_not_ready", "")) or (f"{rejection} {DISK_ADVICE}" if rejection else "")
 
 
-def parsed(said: bytes | None) -> Mapping[str, Any]:
-    """Return the status that an ingester has published; empty for one that was silent for a minute."""
-    found = json.loads(said) if said else {}
+def parsed(status: bytes | None) -> Mapping[str, Any]:
+    """Decode an ingester's published status. The result is empty if it has not published one for a minute."""
+    found = json.loads(status) if status else {}
     return found if isinstance(found, dict) else {}
 
 
 class PeriodicWork:
-    """Finds out since when there was no periodic round. For one thread."""
+    """Detects that periodic tasks have stopped running. Not thread-safe."""
 
     def __init__(self, ttl_seconds: float, patience_seconds: float, listens_anew: bool = True) -> None:
-        """The word of a round lives for ``ttl_seconds``; one is late after ``patience_seconds``.
+        """The heartbeat of a run expires after ``ttl_seconds``. A run is overdue after ``patience_seconds``.
 
-        ``listens_anew``: patience begins when rounds are first listened for, for they may have begun as late.
+        With ``listens_anew``, the timeout starts at the first check, because the scheduler may have only just started
+        too.
         """
-        self._keep_ms = round(1000 * ttl_seconds)
+        self._ttl_ms = round(1000 * ttl_seconds)
         self._patience_ms = round(1000 * patience_seconds)
-        self._from_ms = None if listens_anew else 0  #: since when nothing was missed of what was to be heard
+        self._from_ms = None if listens_anew else 0  #: start of uninterrupted monitoring
         self._latest_ms = 0
 
-    def away(self, heard: StatusSnapshot, now_ms: int) -> dict[Service, int]:
-        """Return the services that do not work, and since when."""
-        if self._from_ms is None or 0 < self._latest_ms < now_ms - self._patience_ms // 2:  # Redis was away
+    def away(self, snapshot: StatusSnapshot, now_ms: int) -> dict[Service, int]:
+        """Return the services that are down, each with the start of its outage."""
+        if self._from_ms is None or 0 < self._latest_ms < now_ms - self._patience_ms // 2:  # Redis was down
             self._from_ms = now_ms
         self._latest_ms = now_ms
-        if heard.tick_left_ms is None:
+        if snapshot.tick_left_ms is None:
             last_ms = self._from_ms or now_ms
         else:
-            last_ms = now_ms - (self._keep_ms - heard.tick_left_ms)
+            last_ms = now_ms - (self._ttl_ms - snapshot.tick_left_ms)
         if now_ms - max(last_ms, self._from_ms) <= self._patience_ms:
             return {}
-        # Whoever triggers rounds leaves messages, which workers take.
-        return {Service.WORKER if heard.waiting_rounds else Service.BEAT: last_ms}
+        # Queued messages mean that the scheduler is running but no worker consumes them.
+        return {Service.WORKER if snapshot.waiting_rounds else Service.BEAT: last_ms}

@@ -1,7 +1,7 @@
-"""Since when each ingester holds data that is not in the bucket yet: one sorted set in Redis.
+"""Tracks the age of each ingester's oldest data that is not uploaded yet, in a Redis sorted set.
 
-A reader's look-back has to reach that far, also when the bucket has been away for longer than anybody planned. The
-entry of an ingester that died stays, because its data does.
+The look-back of queries must cover that data, even after an unexpectedly long bucket outage. The entry of a dead
+ingester is not removed, because its data is still pending.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ import redis
 from ingest.adapters.redis.keys import UNUPLOADED_KEY
 from ingest.querier.types import UnavailableError
 
-#: How long an answer is good for. What matters is held for longer than the look-back, which is hours.
+#: How long a result is cached. Only data older than the default look-back, which is hours, affects queries.
 TTL_SECONDS = 1.0
 
 
 def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) -> None:
-    """Publish the time (Unix milliseconds) of the oldest data that only this ingester has; None without any."""
+    """Publish the time (Unix milliseconds) of the ingester's oldest pending data. None removes its entry."""
     if oldest_ms is None:
         client.zrem(UNUPLOADED_KEY, instance)
     else:
@@ -28,21 +28,24 @@ def publish_oldest(client: redis.Redis, instance: str, oldest_ms: int | None) ->
 
 
 class PendingUploads:
-    """Asks for the oldest of all, at most once in :data:`TTL_SECONDS`."""
+    """Reads the pending-upload times of all ingesters, and caches them for :data:`TTL_SECONDS`."""
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float] = time.monotonic) -> None:
         self._client = client
         self._clock_seconds = clock_seconds
-        self._known: tuple[float, dict[str, int]] | None = None  #: when it was asked, and since when by ingester
+        self._known: tuple[float, dict[str, int]] | None = None  #: (fetch time, oldest data by ingester)
 
     def oldest_ms(self, instances: Collection[str]) -> int | None:
-        """Return since when any of these ingesters holds such data. Raises UnavailableError when Redis is away."""
+        """Return the time of the oldest pending data on any of `instances`, or None if there is none.
+
+        Raises UnavailableError if Redis is unavailable.
+        """
         known, now_seconds = self._known, self._clock_seconds()
         if known is None or now_seconds - known[0] >= TTL_SECONDS:
-            known = self._known = now_seconds, self._ask()
+            known = self._known = now_seconds, self._fetch()
         return min((since_ms for name, since_ms in known[1].items() if name in instances), default=None)
 
-    def _ask(self) -> dict[str, int]:
+    def _fetch(self) -> dict[str, int]:
         try:
             found: Any = self._client.zrange(UNUPLOADED_KEY, 0, -1, withscores=True)
         except redis.RedisError as error:

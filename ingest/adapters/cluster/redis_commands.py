@@ -1,9 +1,10 @@
-"""Orders of an operator to an ingester over Redis: the order under a key that expires, a message that names it.
+"""Sends operator commands to ingesters through Redis.
 
-The key is the claim. Who takes it carries the order out, and an order whose asker has given up is not there any more:
-an ingester that comes back after an hour must not shut down because somebody once asked it to.
+A command is stored under an expiring key, and a queue message refers to it. The worker that deletes the key executes
+the command. The key disappears when the caller times out, so an ingester that returns an hour later does not execute a
+stale shutdown.
 
-On the wire the order is its word and the answer a MessagePack array of outcome, sentence and details.
+A command is encoded as its name, and the result as a MessagePack array of outcome, message and details.
 """
 
 from __future__ import annotations
@@ -36,12 +37,12 @@ from ingest.administration.types import (
 log = structlog.get_logger(__name__)
 
 CONTROL_TASK = "ingest.control"
-#: Longest single wait for an answer, below the socket timeout of the client.
+#: Maximum duration of one blocking read. Must be below the client's socket timeout.
 _SLICE_SECONDS = 2.0
 
 
 class WireResult(msgspec.Struct, array_like=True):
-    """Result of an order."""
+    """The wire format of a command's result."""
 
     outcome: str
     message: str
@@ -52,7 +53,7 @@ _decoder = msgspec.msgpack.Decoder(WireResult)
 
 
 class RedisIngesters:
-    """Gives orders to ingesters through their read queues."""
+    """Sends commands to ingesters through their read queues."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -65,19 +66,18 @@ class RedisIngesters:
             raise ServiceUnreachableError(f"Redis cannot be reached: {error}") from error
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
-        """Give an order and wait for the answer; NO_ANSWER after the timeout, for a slow order also when the ingester
-        has fallen silent. Raises ServiceUnreachableError.
+        """Send a command and wait for its result. Raises ServiceUnreachableError.
+
+        The outcome is NO_ANSWER after the timeout or, for a slow command, once the ingester stops reporting its status.
         """
         name = new_name()
         queue = read_queue(instance)
         began = time.monotonic()
-        is_there = self._still_heard(instance) if order in SLOW_ORDERS else lambda: True
+        is_there = self._liveness_check(instance) if order in SLOW_ORDERS else lambda: True
         try:
-            answer = give_order(
-                self._client, name, queue, CONTROL_TASK, order.value.encode(), timeout_seconds, is_there
-            )
-            if answer is not None:
-                wire = _decoder.decode(answer)
+            reply = give_order(self._client, name, queue, CONTROL_TASK, order.value.encode(), timeout_seconds, is_there)
+            if reply is not None:
+                wire = _decoder.decode(reply)
                 return ActionResult(ActionOutcome(wire.outcome), wire.message, wire.details)
             was_taken = not self._client.unlink(payload_key(name)) and not self._client.llen(queue)
         except redis.RedisError as error:
@@ -89,15 +89,15 @@ class RedisIngesters:
             )
         return ActionResult(ActionOutcome.NO_ANSWER, f"{waited}; the request was withdrawn.")
 
-    def _still_heard(self, instance: str) -> Callable[[], bool]:
-        """Return a question that is answered with no once an ingester that was heard has fallen silent."""
-        was_heard = False
+    def _liveness_check(self, instance: str) -> Callable[[], bool]:
+        """Return a check that becomes False when an ingester that was reporting its status stops doing so."""
+        was_alive = False
 
         def ask() -> bool:
-            nonlocal was_heard
+            nonlocal was_alive
             is_heard = self.is_heard(instance)
-            was_heard |= is_heard
-            return is_heard or not was_heard
+            was_alive |= is_heard
+            return is_heard or not was_alive
 
         return ask
 
@@ -111,8 +111,10 @@ def give_order(
     timeout_seconds: float,
     is_there: Callable[[], bool] = lambda: True,
 ) -> bytes | None:
-    """Put a new order into a queue and return the answer of whoever takes it; None after the timeout, or once
-    ``is_there``, asked now and then, says no. Raises redis.RedisError.
+    """Enqueue a command and return the worker's reply.
+
+    Returns None after the timeout, or as soon as the periodic ``is_there`` check returns False. Raises
+    redis.RedisError.
     """
     pipeline = client.pipeline(transaction=True)
     pipeline.set(payload_key(name), order, px=max(1, round(timeout_seconds * 1000)))
@@ -122,13 +124,13 @@ def give_order(
     while (left := until - time.monotonic()) > 0 and is_there():
         found: Any = client.blpop([reply_key(name)], timeout=min(left, _SLICE_SECONDS))
         if found is not None:
-            answer: bytes = found[1]
-            return answer
+            reply: bytes = found[1]
+            return reply
     return None
 
 
 def take_order(client: redis.Redis, name: str) -> IngesterCommand | None:
-    """Take an order; None when its asker has given up, or for a word that this version does not know."""
+    """Claim a command. Return None if its caller has timed out or this version does not know the command."""
     raw: Any = client.getdel(payload_key(name))
     if raw is None:
         return None
@@ -140,15 +142,15 @@ def take_order(client: redis.Redis, name: str) -> IngesterCommand | None:
 
 
 def send_result(client: redis.Redis, reply_to: str, result: ActionResult) -> None:
-    """Answer an order; what the asker does not read any more expires."""
+    """Send the result of a command. It expires if the caller does not read it."""
     wire = WireResult(result.outcome.value, result.message, dict(result.details))
     send_reply(client, reply_to, msgspec.msgpack.encode(wire))
 
 
-def send_reply(client: redis.Redis, reply_to: str, answer: bytes) -> None:
-    """Answer an order in any form."""
+def send_reply(client: redis.Redis, reply_to: str, reply: bytes) -> None:
+    """Send an already encoded reply to a command."""
     pipeline = client.pipeline(transaction=False)
-    pipeline.rpush(reply_to, answer)
+    pipeline.rpush(reply_to, reply)
     pipeline.expire(reply_to, REPLY_TTL_SECONDS)
     try:
         pipeline.execute()

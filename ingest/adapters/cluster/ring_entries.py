@@ -1,4 +1,4 @@
-"""The ring's store and the queues as the administration needs them."""
+"""Access to the ring store and the ingester queues for administrative actions."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from ring.redis_store import RedisRingStore
 
 
 class StoredEntries:
-    """Reads and changes entries in the store itself: a cached view could be two seconds old."""
+    """Reads and changes ring entries directly in the store, because a cached view can be two seconds old."""
 
     def __init__(self, store: RedisRingStore, silence_ms: int) -> None:
-        """``silence_ms`` is the age of a heartbeat from which pages and commands show an instance as unhealthy."""
+        """An instance is shown as unhealthy once its heartbeat is older than ``silence_ms``."""
         self._store = store
         self._silence_ms = silence_ms
 
     def find(self, instance: str) -> RingEntry | None:
-        """Return the entry of an instance; None if it has none that can be read. Raises ServiceUnreachableError."""
+        """Return an instance's entry, or None if it is missing or unreadable. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             found, now_ms = self._store.entry(instance)
         if found is None:
@@ -31,38 +31,34 @@ class StoredEntries:
         return RingEntry(found.is_fresh(now_ms, self._silence_ms), found.read_only, found.read_only_updated_ms)
 
     def is_registered(self, instance: str) -> bool:
-        """Return whether the ring has an entry of the instance, also one that cannot be read. Raises
-        ServiceUnreachableError.
-        """
+        """Return whether the ring has an entry for the instance, readable or not. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.has(instance)
 
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
-        """Set the flag; False if the instance is gone. Raises ServiceUnreachableError."""
+        """Set the read-only flag. Return False if the instance is not in the ring. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.set_read_only(instance, read_only, reason)
 
     def remove(self, instance: str, reason: str) -> bool:
-        """Delete the entry, readable or not; False if there was none. Raises ServiceUnreachableError."""
+        """Delete the entry, readable or not. Return False if there was none. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.remove(instance, reason)
 
 
 class SettledQueues:
-    """Reroutes or purges the queue of an instance that was forgotten."""
+    """Reroutes or purges the queue of an instance that was removed from the ring."""
 
     def __init__(self, reroute: Callable[[str], QueueOutcome], purge: Callable[[str], QueueOutcome]) -> None:
-        self._ways = {QueueAction.REROUTE: reroute, QueueAction.PURGE: purge}
+        self._handlers = {QueueAction.REROUTE: reroute, QueueAction.PURGE: purge}
 
     def settle(self, instance: str, fate: QueueAction) -> str:
-        """Do with the queue what ``fate`` says and return in a sentence what was done. Raises
-        ServiceUnreachableError.
-        """
-        way = self._ways.get(fate)
-        if way is None:
+        """Apply the action ``fate`` to the instance's queue and return a summary. Raises ServiceUnreachableError."""
+        handler = self._handlers.get(fate)
+        if handler is None:
             return "Messages in its queue stay there until they expire."
         with _redis_is_needed():
-            outcome = way(instance)
+            outcome = handler(instance)
         done = f"{outcome.messages} messages taken out of its queue, {outcome.records} profiles stored elsewhere."
         return f"{done} {outcome.left} are left: {outcome.why_left}" if outcome.left else done
 

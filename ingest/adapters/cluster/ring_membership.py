@@ -1,4 +1,4 @@
-"""The ring as the distributor and the querier see it."""
+"""Adapts the ring to the ports of the distributor and the querier."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from ring.core.states import READ, WRITE, InstanceState
 from ring.core.tenant_shards import read_shard, write_shard
 from ring.core.tokens import token_for
 
-#: Series whose replica set is remembered, some 200 bytes each; beyond it all are looked up once more.
+#: Number of cached replica sets, about 200 bytes each. The cache is cleared when it is full.
 MAX_PLACED = 16_384
-#: What the clocks of an ingester and of the ring's store may differ by.
+#: Tolerated clock skew between an ingester and the ring store.
 _CLOCKS_DIFFER_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)
 class PlacedKey:
-    """Position of a series on the ring, and its ingesters."""
+    """A series' token on the ring, and the ingesters that own it."""
 
     token: int  #: 0 .. 2**32 - 1
     target: ReplicaSet | NoReplicaSet
@@ -41,15 +41,15 @@ _SETTINGS_UNKNOWN = NoReplicaSet("Tenant settings have not been loaded yet: the 
 
 @dataclass(frozen=True, slots=True)
 class _PlacementCache:
-    """Positions of series, valid as long as the ring and the health of all ingesters stay the same."""
+    """Caches the replica sets of series. Valid until the ring or the health of an ingester changes."""
 
     snapshot: Snapshot
     from_ms: int
-    until_ms: int  #: last moment that counts
+    until_ms: int  #: inclusive
     sets: dict[tuple[str, int, str], ReplicaSet | NoReplicaSet] = field(default_factory=dict)
 
     def holds(self, snapshot: Snapshot, now_ms: int) -> bool:
-        """Return whether that is still so."""
+        """Return whether the cache is still valid."""
         return self.snapshot is snapshot and self.from_ms <= now_ms <= self.until_ms
 
 
@@ -57,7 +57,7 @@ class RingPlacement:
     """Places series on the ring."""
 
     def __init__(self, ring: RingClient, shard_size: Callable[[str], int | None]) -> None:
-        """``shard_size`` of a tenant for writes; None while it is not known."""
+        """``shard_size`` returns a tenant's shard size for writes, or None if it is not known yet."""
         self._ring = ring
         self._shard_size = shard_size
         self._placed: _PlacementCache | None = None
@@ -70,7 +70,7 @@ class RingPlacement:
         snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
         if len(placements) != 1:
             return _replica_sets(snapshot, now_ms, tenant, size, placements)
-        # Most profiles are one series, which comes again and again.
+        # Most pushes contain a single, recurring series, so this case is cached.
         placed = self._placed
         if placed is None or not placed.holds(snapshot, now_ms) or len(placed.sets) >= MAX_PLACED:
             placed = self._placed = _PlacementCache(snapshot, now_ms, snapshot.steady_until(now_ms))
@@ -82,7 +82,7 @@ class RingPlacement:
         return [found]
 
     def divide(self, tenant: str, tokens: I64) -> tuple[list[ReplicaSet | NoReplicaSet], I64]:
-        """Return the sets of the keys at ``tokens``, and for each key which of them is its own."""
+        """Return the distinct replica sets for ``tokens``, and for each token the index of its set."""
         size = self._shard_size(tenant)
         if size is None:
             return [_SETTINGS_UNKNOWN], np.zeros(len(tokens), np.int64)
@@ -91,11 +91,11 @@ class RingPlacement:
         return [_as_port(one) for one in found], which
 
     def owner(self, tenant: str, placement: str) -> PlacedKey:
-        """Return the position of one series on the ring, and the ingesters that would get a push of it now."""
+        """Return a series' token and the ingesters that currently receive its pushes."""
         return PlacedKey(token_for(tenant, placement), self.replica_sets(tenant, [placement])[0])
 
     def shard(self, tenant: str) -> ShardReport | NoReplicaSet:
-        """Return the ingesters of a tenant's shard, and why these."""
+        """Return the ingesters in a tenant's shard, and how they were chosen."""
         size = self._shard_size(tenant)
         return _SETTINGS_UNKNOWN if size is None else shard_report(self._ring.snapshot, tenant, size)
 
@@ -105,7 +105,7 @@ def _replica_sets(
 ) -> list[ReplicaSet | NoReplicaSet]:
     tokens = [token_for(tenant, placement) for placement in placements]
     found = write_shard(snapshot, tenant, size).replica_sets(tokens, WRITE, now_ms)
-    # Keys with one set have one and the same object, here as there.
+    # Keys with the same replica set share one object. The conversion preserves that.
     made = {id(one): one for one in found}
     sets = {key: _as_port(one) for key, one in made.items()}
     return [sets[id(one)] for one in found]
@@ -123,16 +123,16 @@ class RingReaders:
     def __init__(
         self, ring: RingClient, sizes: TenantSettings, unuploaded: PendingUploads, lookback_seconds: float
     ) -> None:
-        """``lookback_seconds`` covers the time in which only ingesters have what was written."""
+        """``lookback_seconds`` must cover the time for which written data exists only in ingesters."""
         self._ring = ring
         self._sizes = sizes
         self._unuploaded = unuploaded
         self._lookback_ms = round(lookback_seconds * 1000)
 
     def read_set(self, tenant: str) -> ReadSet:
-        """Return every instance that may hold data of the tenant: readable ones to ask, the others as missing.
+        """Return the instances that may have data of the tenant, split into readable and missing ones.
 
-        An instance that is joining owns nothing yet and is left out. Raises UnavailableError when the ring is empty.
+        Joining instances own nothing yet and are excluded. Raises UnavailableError if the ring is empty.
         """
         snapshot, now_ms = self._ring.snapshot, self._ring.now_ms()
         shard = self._shard(snapshot, now_ms, tenant)
@@ -152,7 +152,7 @@ class RingReaders:
         return ReadSet(tuple(readable), tuple(missing), zones, rules.replication_factor)
 
     def _shard(self, snapshot: Snapshot, now_ms: int, tenant: str) -> Snapshot:
-        """Return the part of the ring that may hold what the bucket does not have yet."""
+        """Return the subring that may have data of the tenant that is not in the bucket yet."""
         oldest_ms = self._unuploaded.oldest_ms(snapshot.ring.instances.keys())
         waiting_ms = 0 if oldest_ms is None else now_ms - oldest_ms + _CLOCKS_DIFFER_MS
         lookback_ms = max(self._lookback_ms, waiting_ms)

@@ -1,4 +1,4 @@
-"""Data of the ring page: the members, and the last report of each ingester."""
+"""Data for the ring page: the members and each ingester's latest status."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 from ring.status import InstanceStatus, RingStatus, ring_status
 
-#: Seconds an ingester's word about itself is kept: a page that shows older figures would mislead.
+#: A published status expires after this long, because older figures would be misleading.
 STATUS_TTL_SECONDS = 60
 
 
@@ -28,14 +28,14 @@ class InstanceCard:
     """One ingester on the page."""
 
     member: InstanceStatus
-    queue_depth: int | None  #: messages of pushes waiting; None when Redis is away
+    queue_depth: int | None  #: queued push messages; None if Redis is unavailable
     read_queue_depth: int | None
-    oldest_message_seconds: float | None  #: age of the push that is due next; None when there is none, or not known
-    status: dict[str, Any]  #: fields of :class:`ingest.ingester.service.IngesterStatus`; empty when it is silent
+    oldest_message_seconds: float | None  #: age of the oldest queued push; None if there is none or it is unknown
+    status: dict[str, Any]  #: fields of :class:`ingest.ingester.service.IngesterStatus`; empty if expired
 
 
 class _Backlog(NamedTuple):
-    """The pushes that wait for one ingester; see :class:`InstanceCard`."""
+    """The length and age of one ingester's push queue. See :class:`InstanceCard`."""
 
     depth: int | None
     age_seconds: float | None
@@ -45,19 +45,19 @@ _NOT_KNOWN = _Backlog(None, None)
 
 
 class RingView:
-    """Puts the ring and the live figures together."""
+    """Combines ring membership with the ingesters' live status."""
 
     def __init__(
         self, ring: RingClient, client: redis.Redis, payload_keep_seconds: int, several: RedisShardMonitor | None = None
     ) -> None:
-        """``payload_keep_seconds`` is the life of a payload, from which the age of a message is known."""
+        """``payload_keep_seconds`` is the TTL of a payload, from which the age of a message is derived."""
         self._ring = ring
         self._several = several
         self._client = client
-        self._payload_keep_seconds = payload_keep_seconds
+        self._payload_ttl_seconds = payload_keep_seconds
 
     def status(self, refusing: Collection[str] = ()) -> RingStatus:
-        """Return the membership. Those in ``refusing`` say that they store nothing."""
+        """Return the ring's membership. ``refusing`` names the ingesters that report that they reject writes."""
         ring = self._ring
         return ring_status(
             ring.snapshot,
@@ -70,7 +70,7 @@ class RingView:
         )
 
     def stale_seconds(self) -> float:
-        """For how long the ring could not be read; 0 while it can."""
+        """Return how long the ring has been unreadable, or 0 if it is readable."""
         return self._ring.stale_seconds
 
     def tokens(self) -> dict[str, tuple[int, ...]]:
@@ -78,40 +78,42 @@ class RingView:
         return {member.id: member.tokens for member in self._ring.snapshot.instances}
 
     def instances(self) -> list[InstanceCard]:
-        """Return a card for each member, in the order of their ids."""
+        """Return a card for each member, sorted by id."""
         members = self.status().instances
-        if self._ring.stale_since is not None:  # asking would take as long as the timeout of the connection
-            return [_silent(member) for member in members]
+        if self._ring.stale_since is not None:  # a read would block until it times out
+            return [_card_without_status(member) for member in members]
         pipeline = self._client.pipeline(transaction=False)
         for member in members:
             pipeline.llen(read_queue(member.id))
             pipeline.get(ingester_status_key(member.id))
         try:
-            answers = pipeline.execute()
+            replies = pipeline.execute()
             waiting = self._waiting(self._client, [member.id for member in members])
         except redis.RedisError:
-            return [_silent(member) for member in members]
+            return [_card_without_status(member) for member in members]
         for instance, more in self._waiting_elsewhere(members).items():
             waiting[instance] = _together(waiting[instance], more)
         return [
             InstanceCard(member, waiting[member.id].depth, reads, waiting[member.id].age_seconds, dict(parsed(status)))
-            for member, reads, status in zip(members, answers[0::2], answers[1::2], strict=True)
+            for member, reads, status in zip(members, replies[0::2], replies[1::2], strict=True)
         ]
 
     def shut_down(self) -> list[str]:
-        """Return the ingesters that have left the ring while their processes stay; none while Redis is away."""
+        """Return the ingesters that have left the ring but are still running. Empty if Redis is unavailable."""
         if self._ring.stale_since is not None:
             return []
         try:
             found: Any = self._client.smembers(shut_down_key())
             names = sorted({name.decode() for name in found} - {one.id for one in self._ring.snapshot.instances})
-            said: Any = self._client.mget(map(ingester_status_key, names)) if names else []
+            statuses: Any = self._client.mget(map(ingester_status_key, names)) if names else []
         except redis.RedisError:
             return []
-        return [name for name, status in zip(names, said, strict=True) if parsed(status).get("phase") == Phase.LEFT]
+        return [name for name, status in zip(names, statuses, strict=True) if parsed(status).get("phase") == Phase.LEFT]
 
     def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Backlog]:
-        """Return the queues of the members that have a Redis of their own; not known where that cannot be asked."""
+        """Return the backlogs of members whose queue is on a separate Redis. A backlog is unknown if its
+        Redis is down.
+        """
         several, found = self._several, {}
         for name in {member.queue_redis for member in members} - {MAIN_REDIS}:
             instances = [member.id for member in members if member.queue_redis == name]
@@ -122,16 +124,16 @@ class RingView:
         return found
 
     def _waiting(self, client: redis.Redis, instances: Sequence[str]) -> dict[str, _Backlog]:
-        """Return the queues of pushes on one Redis. Raises redis.RedisError."""
+        """Return the backlogs of `instances` on one Redis server. Raises redis.RedisError."""
         pipeline = client.pipeline(transaction=False)
         for instance in instances:
             pipeline.llen(write_queue(instance))
             pipeline.lindex(write_queue(instance), -1)
-        answers = pipeline.execute()
-        return dict(zip(instances, map(_Backlog, answers[0::2], self._ages(client, answers[1::2])), strict=True))
+        replies = pipeline.execute()
+        return dict(zip(instances, map(_Backlog, replies[0::2], self._ages(client, replies[1::2])), strict=True))
 
     def _ages(self, client: redis.Redis, messages: Sequence[bytes | None]) -> list[float | None]:
-        """Return the waiting time of each of these messages, by the remaining life of its first payload."""
+        """Return the age of each message, derived from the remaining TTL of its first payload."""
         firsts = [(payload_names(raw) or ("",))[0] if raw else "" for raw in messages]
         pipeline = client.pipeline(transaction=False)
         for name in firsts:
@@ -141,7 +143,7 @@ class RingView:
         ages: list[float | None] = []
         for name in firsts:
             left = next(left_ms) if name else -1
-            ages.append(None if left < 0 else max(0.0, self._payload_keep_seconds - left / 1000))
+            ages.append(None if left < 0 else max(0.0, self._payload_ttl_seconds - left / 1000))
         return ages
 
 
@@ -152,14 +154,14 @@ def _together(one: _Backlog, other: _Backlog) -> _Backlog:
     return _Backlog(one.depth + other.depth, max(ages, default=None))
 
 
-def _silent(member: InstanceStatus) -> InstanceCard:
+def _card_without_status(member: InstanceStatus) -> InstanceCard:
     return InstanceCard(member, None, None, None, {})
 
 
 def publish_status(client: redis.Redis, instance: str, status: dict[str, Any]) -> None:
     """Store the status of an ingester."""
     client.set(ingester_status_key(instance), json.dumps(status), ex=STATUS_TTL_SECONDS)
-    if status.get("phase") == Phase.LEFT:  # the ring does not lead to it any more
+    if status.get("phase") == Phase.LEFT:  # it can no longer be found through the ring
         pipeline = client.pipeline()
         pipeline.sadd(shut_down_key(), instance)
         pipeline.expire(shut_down_key(), STATUS_TTL_SECONDS)

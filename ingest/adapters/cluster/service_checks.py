@@ -1,4 +1,6 @@
-"""Questions to the services: each returns a detail for people, or raises with the reason why the service is down."""
+"""Health checks of the services. Each returns a detail for the status page, or raises an error that says
+what is wrong.
+"""
 
 from __future__ import annotations
 
@@ -26,16 +28,16 @@ from ingest.querier.ports import BUCKET
 from ingest.reading.messages import ReadOp, ReadRequest
 from ingest.text.units import counted, format_bytes
 
-#: A read of a tenant that has nothing: whoever is asked has nothing to look up.
+#: A query for a tenant without data, so it costs the source nothing.
 _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
-#: So many reads may wait for a source; behind more none is put: watching must not fill the queue of one that is away.
+#: No probe is sent to a source with this many queued reads, so that probes do not fill the queue of one that is down.
 _MAX_WAITING_READS: Final = 20
-#: Characters of the detail of one part.
+#: Maximum length of a detail, in characters.
 _MOST_DETAIL: Final = 500
 
 
 def look_at_redis(client: redis.Redis) -> str:
-    """Return version and use of memory."""
+    """Return the Redis version and memory usage."""
     info: Any = client.info()
     used = f"{int(info['used_memory']) / (1 << 20):.1f} MiB"
     bound = int(info.get("maxmemory", 0))
@@ -44,12 +46,12 @@ def look_at_redis(client: redis.Redis) -> str:
 
 
 def look_at_database() -> str:
-    """Return the name of the database."""
+    """Query the database and return its product name."""
     try:
         tenant_records.revision()
         return str(connection.display_name)
     finally:
-        connection.close()  # it is this thread's own
+        connection.close()  # the connection belongs to this thread
 
 
 def look_at_storage(client: redis.Redis) -> StorageFacts:
@@ -71,7 +73,7 @@ def look_for_unreadable_blocks(client: redis.Redis) -> str:
     try:
         damaged = unreadable(client)
     finally:
-        connection.close()  # it is this thread's own
+        connection.close()  # the connection belongs to this thread
     if damaged:
         cause = damaged_blocks_cause(damaged)
         reasons = "; ".join(block.reason for block in damaged)
@@ -80,31 +82,33 @@ def look_for_unreadable_blocks(client: redis.Redis) -> str:
 
 
 def look_at_compaction() -> str:
-    """Return the number of jobs and the reasons why some were set aside, which harms no query."""
+    """Return the number of pending jobs and the reasons for quarantined ones. Quarantined jobs do not
+    affect queries.
+    """
     try:
         jobs = OrmCompaction().jobs()
     finally:
-        connection.close()  # it is this thread's own
-    aside = [str(job) for job in jobs if job.state is JobState.ASIDE]
-    return "; ".join([f"{counted(len(jobs) - len(aside), 'job')} to do", *aside])[:_MOST_DETAIL]
+        connection.close()  # the connection belongs to this thread
+    quarantined = [str(job) for job in jobs if job.state is JobState.ASIDE]
+    return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} to do", *quarantined])[:_MOST_DETAIL]
 
 
 def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
-    """Ask a source as queries do; ``address`` gives the queue of an ingester. There is nothing of note to return."""
+    """Send a probe query to a source and return an empty detail. ``address`` maps an ingester to its queue."""
     waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
     if waiting >= _MAX_WAITING_READS:
         raise TimeoutError(f"{waiting} reads wait in its queue")
-    asked = RedisSources(client, address).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
-    answer = asked[source]
-    if isinstance(answer, str):
-        raise TimeoutError(answer)
+    results = RedisSources(client, address).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
+    result = results[source]
+    if isinstance(result, str):
+        raise TimeoutError(result)
     return ""
 
 
 def look_at_rounds(client: redis.Redis, ttl_seconds: float, patience_seconds: float) -> str:
-    """Tell by the clock of Redis how long ago the last periodic round was, and name the clocks that differ from it.
+    """Report the age of the last periodic run by the Redis clock, and any clocks that are skewed from it.
 
-    The word of a round lives for ``ttl_seconds``; one is late after ``patience_seconds``.
+    The heartbeat of a run expires after ``ttl_seconds``. Raises if the last run is older than ``patience_seconds``.
     """
     pipeline = client.pipeline(transaction=True)
     pipeline.get(TICK_KEY)
@@ -118,7 +122,7 @@ def look_at_rounds(client: redis.Redis, ttl_seconds: float, patience_seconds: fl
         shown_difference("the worker's clock", int(found) / 1000 - (now - age_seconds)),
         shown_difference("the clock of this web process", time.time() - now),
     )
-    sentence = ", ".join(filter(None, (f"last periodic run {age_seconds:.0f} s ago", *differences)))
+    detail = ", ".join(filter(None, (f"last periodic run {age_seconds:.0f} s ago", *differences)))
     if age_seconds > patience_seconds:
-        raise TimeoutError(sentence)
-    return sentence
+        raise TimeoutError(detail)
+    return detail

@@ -18,7 +18,7 @@ PERIOD_SECONDS = 2.0
 
 
 class StatusPublisher:
-    """A thread that stores an ingester's word about itself in Redis until it is closed."""
+    """Publishes an ingester's status to Redis from a background thread until it is closed."""
 
     def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
         self._ingester = ingester
@@ -27,11 +27,10 @@ class StatusPublisher:
         self._thread = threading.Thread(target=self._run, name="status", daemon=True)
 
     def start(self) -> None:
-        """Start telling."""
         self._thread.start()
 
     def close(self) -> None:
-        """Publish a last time and stop."""
+        """Publish the status one last time and stop."""
         self._closing.set()
         if self._thread.is_alive():
             self._thread.join()
@@ -43,7 +42,7 @@ class StatusPublisher:
             show_status(status)
             try:
                 publish_status(self._client, self._ingester.instance, status.as_dict())
-                if status.phase != "starting":  # until the log is replayed nobody knows what it holds
+                if status.phase != "starting":  # unknown until the WAL is replayed
                     publish_oldest(self._client, self._ingester.instance, status.oldest_unuploaded_ms)
             except redis.RedisError as error:
                 log.debug("status_not_published", error=str(error))

@@ -1,1 +1,1 @@
-"""Shared use of the SQL database: connections of long-lived threads, polled caches of tables, and the audit log."""
+"""Shared database helpers: connections of long-lived threads, polled table caches, and the audit log."""

@@ -1,4 +1,4 @@
-"""The relational database behind adapters: connections of long-lived threads, and what trouble with it becomes."""
+"""Database helpers for adapters: connection handling in long-lived threads, and error translation."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections
 
 
 def renew() -> None:
-    """Drop this thread's connection if it broke or is old, unless a transaction is open on it.
+    """Close this thread's connection if it is broken or too old, unless it is in a transaction.
 
-    Django does so around requests; this is for threads that serve none, before they use the database.
+    Django does this around each request. Background threads must call it before they use the database.
     """
     for connection in connections.all(initialized_only=True):
         if not connection.in_atomic_block:
@@ -20,17 +20,18 @@ def renew() -> None:
 
 
 def give_back() -> None:
-    """Let the other threads of the process have this one's connection, before a wait that may be long.
+    """Return this thread's connection to the pool, before a potentially long wait.
 
-    Where none are shared (SQLite) each thread keeps its own.
+    Does nothing if there is no pool (SQLite).
     """
     if connections[DEFAULT_DB_ALIAS].settings_dict.get("MAX_CONNECTIONS"):
         renew()
 
 
 def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
-    """Return the rows of a query that is written out, for those that every question asks: Django takes a millisecond to
-    write one, many times as long as the answer. Raises django.db.DatabaseError.
+    """Run raw SQL and return the rows. Raises django.db.DatabaseError.
+
+    Meant for hot paths: the ORM takes a millisecond to build a query, many times longer than it takes to run.
     """
     with connections[DEFAULT_DB_ALIAS].cursor() as cursor:
         cursor.execute(sql, values)
@@ -39,7 +40,7 @@ def rows_of(sql: str, *values: str | int) -> list[tuple[Any, ...]]:
 
 @contextmanager
 def database(trouble: Callable[[str], Exception]) -> Iterator[None]:
-    """Use the database; raises ``trouble(sentence)`` when it is away or refuses. A connection that broke is renewed."""
+    """Renew a broken connection, run the block, and convert any DatabaseError to ``trouble(message)``."""
     try:
         renew()
         yield

@@ -1,4 +1,4 @@
-"""The audit log in the relational database, bounded by a number of lines."""
+"""Stores the audit log in the database, with a bounded number of entries."""
 
 from __future__ import annotations
 
@@ -13,40 +13,41 @@ from ingest.text.token_text import without_tokens
 
 log = structlog.get_logger(__name__)
 
-#: Lines kept; the oldest are deleted beyond it. Enough for years of a busy cluster, a few megabytes.
+#: Older entries are deleted beyond this count. It is enough for years of a busy cluster, and takes a few megabytes.
 MAX_ENTRIES = 10_000
-#: Lines kept of what strangers make happen. Counted apart: no flood of them displaces what operators did.
+#: Limit for entries caused by unauthenticated clients. Counted separately, so a flood cannot displace operator actions.
 MAX_ENTRIES_BY_STRANGERS = 1_000
-#: Lines kept of what the system does by itself.
+#: Limit for entries about automatic actions.
 MAX_ENTRIES_BY_ITSELF = 2_000
-#: The kind of what operators do: everything else.
+#: Stands for operator actions, which are all actions in neither of the other two categories.
 _NO_KIND: frozenset[AccessAction] = frozenset()
-#: Longest detail that is kept, in characters.
+#: Details are truncated to this many characters.
 MAX_DETAIL = 1000
-#: What a line says of an action that has not ended, or whose process died before it did.
+#: The outcome of an action that is still running, or whose process died.
 BEGUN = "begun"
-#: What a line says of something that is done by the time it is written.
+#: The outcome of an action that is already complete when it is logged.
 DONE = "done"
 REFUSED = "refused"
 
 
 class OrmAuditLog:
-    """Writes :class:`ingest.models.AuditEntry`. Every line goes to the log of the process as well."""
+    """Writes :class:`ingest.models.AuditEntry`. Each entry also goes to the process log."""
 
     def __init__(self, max_entries: int = MAX_ENTRIES) -> None:
         self._max_entries = max_entries
 
     def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
-        """Write a line for an action that begins; returns its number. Raises ServiceUnreachableError: then the action
-        must not be done.
+        """Record the start of an action and return the entry's id.
+
+        Raises ServiceUnreachableError, in which case the action must not be performed.
         """
         try:
             renew()
             entry = AuditEntry.objects.create(
-                actor=_kept(actor.name, 150),
+                actor=_sanitized(actor.name, 150),
                 source=actor.source[:64],
                 action=action.value,
-                instance=_kept(instance, 255),
+                instance=_sanitized(instance, 255),
                 outcome=BEGUN,
             )
             _delete_beyond(self._max_entries, _NO_KIND)
@@ -58,27 +59,25 @@ class OrmAuditLog:
         return number
 
     def end(self, number: int, outcome: ActionOutcome, detail: str) -> None:
-        """Write the result of an action; a failure is only logged, because the action is done by then."""
+        """Record the result of an action. A database error is only logged, because the action has already happened."""
         log.info("admin_action_ended", audit=number, outcome=outcome.value, detail=detail)
         try:
             renew()  # an upload may have taken a minute
-            AuditEntry.objects.filter(id=number).update(outcome=outcome.value, detail=_kept(detail, MAX_DETAIL))
+            AuditEntry.objects.filter(id=number).update(outcome=outcome.value, detail=_sanitized(detail, MAX_DETAIL))
         except DatabaseError as error:
             log.error("audit_not_written", audit=number, outcome=outcome.value, detail=detail, error=str(error))
 
 
 def record_access(actor: Actor, action: AccessAction, tenant: str, detail: str) -> None:
-    """Write a line for an action that was done or refused, in the caller's transaction. Raises
-    django.db.DatabaseError.
-    """
+    """Record a completed or rejected action in the caller's transaction. Raises django.db.DatabaseError."""
     most, kind = _bound_of(action)
     AuditEntry.objects.create(
-        actor=_kept(actor.name, 150),
+        actor=_sanitized(actor.name, 150),
         source=actor.source[:64],
         action=action.value,
-        tenant=_kept(tenant, 150),
+        tenant=_sanitized(tenant, 150),
         outcome=REFUSED if action in BY_STRANGERS else DONE,
-        detail=_kept(detail, MAX_DETAIL),
+        detail=_sanitized(detail, MAX_DETAIL),
     )
     _delete_beyond(most, kind)
     log.info(
@@ -86,13 +85,13 @@ def record_access(actor: Actor, action: AccessAction, tenant: str, detail: str) 
     )
 
 
-def _kept(text: str, most: int) -> str:
-    """Return the part of a text to keep, which callers may have written."""
+def _sanitized(text: str, most: int) -> str:
+    """Redact API tokens from user-supplied text, and truncate it to `most` characters."""
     return without_tokens(text)[:most]
 
 
 def _bound_of(action: AccessAction) -> tuple[int, frozenset[AccessAction]]:
-    """Return the kind of an action, and how many lines of this kind are kept."""
+    """Return the entry limit and the category for an action."""
     if action in BY_STRANGERS:
         return MAX_ENTRIES_BY_STRANGERS, BY_STRANGERS
     if action in BY_ITSELF:
@@ -101,7 +100,7 @@ def _bound_of(action: AccessAction) -> tuple[int, frozenset[AccessAction]]:
 
 
 def _delete_beyond(most: int, kind: frozenset[AccessAction]) -> None:
-    """Delete the oldest lines of one kind."""
+    """Delete all but the newest `most` entries of a category."""
     lines = AuditEntry.objects.filter(action__in=[action.value for action in kind])
     if not kind:
         lines = AuditEntry.objects.exclude(action__in=[action.value for action in BY_STRANGERS | BY_ITSELF])

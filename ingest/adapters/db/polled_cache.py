@@ -1,4 +1,4 @@
-"""Records of the relational database that a process has in memory, where a thread follows them."""
+"""An in-memory cache of database records, refreshed by a polling thread."""
 
 from __future__ import annotations
 
@@ -21,20 +21,21 @@ T = TypeVar("T")
 
 
 class PolledCache(ABC, Generic[T]):
-    """Keeps records current. ``start`` it once.
+    """Base class for caches that poll the database. Call ``start`` once.
 
-    While the database is away the last known ones stay, or later ones that another process has left in Redis.
+    While the database is unavailable, the cache serves the last known records, or newer ones that another process has
+    copied to Redis.
     """
 
-    _known: object | None = None  #: result of the last read; replaced whole, so that readers need no lock
+    _known: object | None = None  #: last result; replaced atomically, so readers need no lock
 
     def __init__(self, name: str, period_seconds: float, failures: Counter, copy: RedisCopy[T] | None) -> None:
-        """``name`` is what the log calls the records. Without a ``copy`` only the database is asked."""
+        """``name`` is the prefix of log events. If ``copy`` is None, there is no fallback to Redis."""
         self._copy = copy
         self._name = name
         self._period_seconds = period_seconds
         self._failures = failures
-        self._is_away = False
+        self._is_failing = False
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     @abstractmethod
@@ -43,11 +44,11 @@ class PolledCache(ABC, Generic[T]):
 
     @abstractmethod
     def _dated(self) -> RecordsSnapshot[T] | None:
-        """Return the records in use; None until there are any."""
+        """Return the cached records, or None before the first load."""
 
     @abstractmethod
     def _take(self, copy: RecordsSnapshot[T]) -> None:
-        """Use these records until the database answers."""
+        """Use the records from Redis until the database is available again."""
 
     @property
     def is_known(self) -> bool:
@@ -55,30 +56,30 @@ class PolledCache(ABC, Generic[T]):
         return self._known is not None
 
     def start(self) -> None:
-        """Look once, so that nobody has to wait, and go on in a thread."""
+        """Load the records synchronously, so that the first reader need not wait, then start the polling thread."""
         self.refresh()
         self._thread.start()
 
     def refresh(self) -> bool:
-        """Look at the database now, in the calling thread; returns whether that was possible."""
+        """Poll the database in the calling thread. Return whether that succeeded."""
         try:
             self._look()
         except DatabaseError as error:
             self._failures.inc()
             self._exchange(is_fresh=False)
-            if not self._is_away:
-                self._is_away = True
+            if not self._is_failing:
+                self._is_failing = True
                 log.warning(f"{self._name}_kept", error=str(error), known=self.is_known)
-            connection.close()  # the next attempt gets a new one
+            connection.close()  # reconnect on the next attempt
             return False
         self._exchange(is_fresh=True)
-        if self._is_away:
-            self._is_away = False
+        if self._is_failing:
+            self._is_failing = False
             log.info(f"{self._name}_read_again")
         return True
 
     def _exchange(self, is_fresh: bool) -> None:
-        """Leave the later of the own records and their copy in both places."""
+        """Synchronize the cache and its Redis copy to whichever is newer."""
         if self._copy is None:
             return
         own = self._dated()
@@ -87,7 +88,7 @@ class PolledCache(ABC, Generic[T]):
                 self._take(later)
             elif own is not None:
                 self._copy.offer(own, is_fresh)
-        except redis.RedisError as error:  # the verdict of health says that Redis is away
+        except redis.RedisError as error:  # the health check already reports Redis outages
             log.debug(f"{self._name}_not_copied", error=str(error))
 
     def _run(self) -> None:
@@ -96,5 +97,5 @@ class PolledCache(ABC, Generic[T]):
             try:
                 self.refresh()
                 give_back()
-            except Exception:  # a defect must not end the thread: nothing would ever change again
+            except Exception:  # a bug must not kill the thread, or the cache would never update again
                 log.exception(f"{self._name}_failed")

@@ -1,4 +1,4 @@
-"""Debug information of distributions' packages, from a debuginfod server that the operator named."""
+"""Downloads debug information for distribution packages from the configured debuginfod server."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _CONNECT_SECONDS: Final = 10.0
 #: A server may fetch and unpack a package before the first byte.
 _READ_SECONDS: Final = 90.0
 _CHUNK_BYTES: Final = 1 << 20
-#: Servers redirect to mirrors and object storage. urllib3 does not send credentials on to another host.
+#: Servers redirect to mirrors and object storage. urllib3 does not forward credentials to another host.
 _REDIRECTS: Final = urllib3.Retry(
     total=None,
     connect=False,
@@ -28,9 +28,9 @@ _NOT_THERE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
 
 def download(url: str, build_id: str, sink: IO[bytes], max_bytes: int) -> Rejection | None:
-    """Write the debug information of a binary to ``sink``, or return why not.
+    """Download a binary's debug information to ``sink``. Return None on success, otherwise a Rejection.
 
-    The reason is NOT_FOUND only if the server says that it has none, and NO_ANSWER if a later attempt may succeed.
+    The reason is NOT_FOUND only if the server reports that it has no such file, and NO_ANSWER if a retry may succeed.
     """
     timeout = urllib3.Timeout(connect=_CONNECT_SECONDS, read=_READ_SECONDS)
     server = parse_address(url)
@@ -38,15 +38,15 @@ def download(url: str, build_id: str, sink: IO[bytes], max_bytes: int) -> Reject
     copied = 0
     try:
         with urllib3.PoolManager(timeout=timeout) as pool:
-            answer = pool.request("GET", address, headers=server.headers, retries=_REDIRECTS, preload_content=False)
-            if answer.status in _NOT_THERE:
+            response = pool.request("GET", address, headers=server.headers, retries=_REDIRECTS, preload_content=False)
+            if response.status in _NOT_THERE:
                 return Rejection(
                     Reason.NOT_FOUND,
-                    f"The debuginfod server has no debug information for this build ID (status {answer.status}).",
+                    f"The debuginfod server has no debug information for this build ID (status {response.status}).",
                 )
-            if answer.status != HTTPStatus.OK:
-                return Rejection(Reason.NO_ANSWER, f"The debuginfod server responded with status {answer.status}.")
-            for part in answer.stream(_CHUNK_BYTES):
+            if response.status != HTTPStatus.OK:
+                return Rejection(Reason.NO_ANSWER, f"The debuginfod server responded with status {response.status}.")
+            for part in response.stream(_CHUNK_BYTES):
                 copied += len(part)
                 if copied > max_bytes:
                     return Rejection(Reason.BODY_TOO_LARGE, f"The debug information is larger than {max_bytes} bytes.")

@@ -1,4 +1,4 @@
-"""The process in which large files are read, see :mod:`ingest.adapters.files.reader_loop`."""
+"""Entry point of the subprocess that parses large files. See :mod:`ingest.adapters.files.reader_loop`."""
 
 from __future__ import annotations
 

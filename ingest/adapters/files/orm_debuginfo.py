@@ -1,4 +1,4 @@
-"""The list of debug files in the relational database."""
+"""Stores the list of debug files in the database."""
 
 from __future__ import annotations
 
@@ -14,12 +14,13 @@ from ingest.querier.types import UnavailableError
 
 _COLUMNS: Final = ("name", "state", "has_names", "problem", "size_bytes", "changed_at_ms")
 _MAX_NAME_CHARS: Final = 255
-#: Binaries of a tenant that wait for debug information: a host has thousands of libraries, and a list is to be read.
+#: Maximum number of binaries per tenant that wait for debug information. A host has thousands of libraries, and the
+#: list must stay readable.
 MAX_WANTED: Final = 500
 
 
 class OrmDebugFiles:
-    """Reads and writes :class:`ingest.models.DebugFileRecord`, as :class:`ingest.debuginfo.types.DebugFiles`."""
+    """Implements :class:`ingest.debuginfo.types.DebugFiles` on :class:`ingest.models.DebugFileRecord`."""
 
     def get(self, tenant: str, build_id: str) -> DebugFile | None:
         with database(UnavailableError):

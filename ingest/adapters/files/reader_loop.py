@@ -1,4 +1,4 @@
-"""The loop of processes that read files: calls come in on standard input, answers go out on standard output.
+"""The main loop of a file reader subprocess: reads calls from stdin and writes results to stdout.
 
 Started by :mod:`ingest.adapters.files.reader_processes` as ``python -m <module> <seconds> <bytes>``.
 """
@@ -15,22 +15,22 @@ from typing import Any
 from ingest.adapters.files.reader_messages import decode_arguments, encode, receive, send
 from ingest.profiles.reasons import Rejection
 
-#: Behind pushes, which wait for an answer of milliseconds.
+#: Run at a lower priority than pushes, which expect a response within milliseconds.
 _NICENESS = 10
 
 
 def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_bytes: int) -> None:
-    """Answer calls of ``functions``, the first parameter of each of which is the file, until the input ends.
+    """Serve calls to ``functions`` until stdin is closed. Each function takes the file as its first argument.
 
-    One that takes more seconds of CPU, or more memory, is the end of the process. Time that others have is not counted:
-    on a busy machine a file would be refused that is read on an idle one.
+    A call that exceeds ``seconds`` of CPU time or ``most_bytes`` of memory kills the process. The limit is on CPU time,
+    not wall time, so that a busy machine does not reject a file that an idle one accepts.
     """
     by_name = {function.__name__: function for function in functions}
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C ends the web server, and with it the input
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C stops the web server, which closes stdin
     os.nice(_NICENESS)
     resource.setrlimit(resource.RLIMIT_DATA, (most_bytes, most_bytes))
-    # Nothing that a library prints may get between the answers.
-    calls, answers = sys.stdin.buffer, os.fdopen(os.dup(1), "wb")
+    # Redirect stdout to stderr, so that output from libraries cannot corrupt the results.
+    calls, results = sys.stdin.buffer, os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     while True:
         try:
@@ -40,10 +40,10 @@ def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_byte
         signal.setitimer(signal.ITIMER_PROF, seconds)
         try:
             arguments = decode_arguments(function, receive(calls))
-            answer = function(receive(calls), *arguments)
-            refusal = answer if isinstance(answer, Rejection) else None
-            send(answers, encode(refusal), encode(None if refusal else answer))
+            result = function(receive(calls), *arguments)
+            rejection = result if isinstance(result, Rejection) else None
+            send(results, encode(rejection), encode(None if rejection else result))
         except MemoryError:
-            os.kill(os.getpid(), signal.SIGKILL)  # what is left is no state to go on from
+            os.kill(os.getpid(), signal.SIGKILL)  # the process state can no longer be trusted
         signal.setitimer(signal.ITIMER_PROF, 0)
-        del answer
+        del result

@@ -1,7 +1,7 @@
-"""Messages between a web process and the processes that read files for it: MessagePack, typed by the called function.
+"""The protocol between a web process and its file readers: MessagePack, typed by the called function's annotations.
 
-A call is three parts: the name of a function, what it takes beside the file, and the file. An answer is two: what was
-returned, and the :class:`Rejection` returned in its place. Each part follows its length in 8 bytes.
+A call has three parts: the function name, the arguments other than the file, and the file. A response has two: a
+:class:`Rejection` and a result, one of which is None. Each part is prefixed with its length in 8 bytes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def send(stream: IO[bytes], *parts: bytes) -> None:
 
 
 def receive(stream: IO[bytes]) -> bytes:
-    """Return the next part; raises EOFError when the other end is gone."""
+    """Return the next part. Raises EOFError if the peer has closed the stream."""
     header = stream.read(_LENGTH_BYTES)
     length = int.from_bytes(header, "little")
     part = stream.read(length) if len(header) == _LENGTH_BYTES else b""
@@ -37,29 +37,29 @@ def receive(stream: IO[bytes]) -> bytes:
 
 
 def encode(value: object) -> bytes:
-    """Return a value of the types that the functions know."""
+    """Encode a value, which may contain NumPy arrays."""
     return msgspec.msgpack.encode(value, enc_hook=_from_array)
 
 
 def decode_arguments(function: Callable[..., Any], data: bytes) -> tuple[Any, ...]:
-    """Return the arguments of a function beside the file."""
+    """Decode the arguments of `function`, other than the file."""
     arguments: tuple[Any, ...] = _types(function)[0].decode(data)
     return arguments
 
 
 def decode_response(function: Callable[..., Any], data: bytes) -> Any:
-    """Return the result of a function that did not refuse."""
+    """Decode the result of a call that was not rejected."""
     return _types(function)[1].decode(data)
 
 
 @cache
 def _types(function: Callable[..., Any]) -> tuple[msgspec.msgpack.Decoder[Any], msgspec.msgpack.Decoder[Any]]:
     hints = get_type_hints(function)
-    (answer,) = [one for one in get_args(hints.pop("return")) if one is not Rejection]
+    (result_type,) = [one for one in get_args(hints.pop("return")) if one is not Rejection]
     _, *arguments = hints.values()
-    # What only exists at run time is no type to a type checker.
-    taken: Any = tuple[tuple(arguments)]  # type: ignore[misc]
-    return tuple(msgspec.msgpack.Decoder(one, dec_hook=_to_array) for one in (taken, answer))  # type: ignore[return-value]
+    # The type checker cannot follow types that are built at run time.
+    arguments_type: Any = tuple[tuple(arguments)]  # type: ignore[misc]
+    return tuple(msgspec.msgpack.Decoder(one, dec_hook=_to_array) for one in (arguments_type, result_type))  # type: ignore[return-value]
 
 
 def _from_array(value: Any) -> Any:
@@ -70,5 +70,5 @@ def _from_array(value: Any) -> Any:
 
 def _to_array(_type: type, value: Any) -> Any:
     kind, shape, content = value
-    # A copy, because kernels are compiled for arrays that can be written.
+    # Copy, because the kernels are compiled for writable arrays.
     return np.frombuffer(content, kind).reshape(shape).copy()

@@ -1,6 +1,6 @@
-"""Files are read in processes of their own: turning one into a profile holds the interpreter's lock for seconds.
+"""A pool of subprocesses that parse files, because parsing a large file holds the GIL for seconds.
 
-A process is started when one is needed and ends when it was idle for a while, so a web server at rest has none.
+Processes start on demand and exit after an idle timeout, so an idle web server has none.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ _BUSY = Rejection(Reason.DEADLINE, "Other large files are being read. Try again 
 
 @dataclass(frozen=True, slots=True)
 class ReaderLimits:
-    """Limits on reading files."""
+    """Resource limits of the file reader pool."""
 
     processes: int = 2
-    file_seconds: int = 60  #: of CPU, for one file
-    wait_seconds: float = 300.0  #: until a process is free
-    callers: int = 16  #: that use or wait for a process; each holds a request thread, so further ones are rejected
-    idle_seconds: float = 30.0  #: until a process without work ends
-    memory_bytes: int = 1 << 30  #: of one process
-    advice: str = "upload a shorter recording"  #: to whoever brought a file that takes more
+    file_seconds: int = 60  #: CPU time per file
+    wait_seconds: float = 300.0  #: how long to wait for a free process
+    callers: int = 16  #: running and waiting calls; each blocks a request thread, so more are rejected
+    idle_seconds: float = 30.0  #: an idle process exits after this long
+    memory_bytes: int = 1 << 30  #: per process
+    advice: str = "upload a shorter recording"  #: shown when a file exceeds a limit
 
 
 class ReaderProcesses:
-    """Calls functions in other processes, a few at a time."""
+    """Calls functions in a bounded pool of subprocesses."""
 
     def __init__(self, folder: Path, limits: ReaderLimits, program: str = "ingest.adapters.files.file_reader") -> None:
-        """``folder`` is where the project's packages are, ``program`` the module that answers."""
+        """``folder`` contains the project's packages. ``program`` is the module that the subprocesses run."""
         self._folder = folder
         self._program = program
         self._limits = limits
@@ -51,9 +51,10 @@ class ReaderProcesses:
         self._idle: dict[subprocess.Popen[bytes], threading.Timer] = {}
 
     def call(self, function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
-        """Return the result of a function for a file, or that there is no time or memory for it.
+        """Call ``function(data, *arguments)`` in a subprocess and return its result.
 
-        Raises RuntimeError when it raised; the traceback is in the log then.
+        Returns a Rejection if the pool is busy or the call exceeds its CPU or memory limit. Raises RuntimeError if the
+        function raised; its traceback is in the log.
         """
         if not self._callers.acquire(blocking=False):
             return _BUSY
@@ -73,11 +74,11 @@ class ReaderProcesses:
         assert process.stdout is not None
         try:
             send(process.stdin, function.__name__.encode(), encode(arguments), data)
-            refusal, answer = receive(process.stdout), receive(process.stdout)
+            rejection, result = receive(process.stdout), receive(process.stdout)
         except (OSError, EOFError):
             return self._why_it_ended(process)
-        self._keep(process)
-        return msgspec.msgpack.decode(refusal, type=Rejection | None) or decode_response(function, answer)
+        self._release(process)
+        return msgspec.msgpack.decode(rejection, type=Rejection | None) or decode_response(function, result)
 
     def _take(self) -> subprocess.Popen[bytes]:
         with self._lock:
@@ -89,7 +90,7 @@ class ReaderProcesses:
         command = [sys.executable, "-m", self._program, *limits]
         return subprocess.Popen(command, cwd=self._folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
-    def _keep(self, process: subprocess.Popen[bytes]) -> None:
+    def _release(self, process: subprocess.Popen[bytes]) -> None:
         timer = threading.Timer(self._limits.idle_seconds, self._end_idle, (process,))
         timer.daemon = True
         with self._lock:
@@ -114,13 +115,13 @@ class ReaderProcesses:
 
 
 def _end(process: subprocess.Popen[bytes]) -> int:
-    """End a process, which needs no more than the end of its input, and return its exit status."""
+    """Stop a process by closing its pipes, and return its exit status."""
     for stream in (process.stdin, process.stdout):
         try:
             if stream is not None:
                 stream.close()
         except OSError:
-            pass  # it is gone, and what was buffered for it with it
+            pass  # already exited, so the buffer cannot be flushed
     try:
         return process.wait(5)
     except subprocess.TimeoutExpired:

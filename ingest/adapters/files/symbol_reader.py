@@ -1,6 +1,6 @@
-"""The process in which debug information is read, see :mod:`ingest.adapters.files.reader_loop`.
+"""The subprocess that parses debug information. See :mod:`ingest.adapters.files.reader_loop`.
 
-Binaries and the names in them come from strangers, and the libraries that read them are native code.
+Parsing is isolated because binaries are untrusted input and the libraries that parse them are native code.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from ingest.profiles.elf import Segment, read_elf_head
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.addresses import NativeFrame
 
-#: What the compiler of Rust appends to names that are mangled like those of C++, and what it writes in them for signs.
+#: Rust's legacy (C++-style) mangling appends a hash to each name and escapes punctuation.
 _RUST_HASH: Final = re.compile(r"::h[0-9a-f]{16}$")
 _RUST_SIGN: Final = re.compile(r"\$(SP|BP|RF|LT|GT|LP|RP|C|u[0-9a-f]{2,6})\$|\.\.")
 _RUST_SIGNS: Final = {"SP": "@", "BP": "*", "RF": "&", "LT": "<", "GT": ">", "LP": "(", "RP": ")", "C": ",", None: "::"}
-#: What compilers append to the parts and copies that they make of a function.
+#: Suffixes that compilers add to split or cloned functions.
 _PART: Final = re.compile(r"(?:\.(?:cold|part|isra|constprop|clone|lto_priv|localalias|llvm|__uniq)(?:\.[0-9]+)*)+$")
-#: Its functions have their package before a dot, so that ``main.cold`` is a whole one.
+#: Go names have the form ``package.function``, so ``main.cold`` is a complete name and has no suffix.
 _GO: Final = "go"
 _MANGLED: Final = ("_Z", "__Z", "_R")
 
 
 class BinarySymbols(msgspec.Struct, array_like=True, frozen=True):
-    """The object ``symbols`` of a binary in the bucket, as MessagePack."""
+    """The contents of a binary's ``symbols`` object in the bucket, encoded as MessagePack."""
 
-    version: int  #: 1
+    version: int  #: currently 1
     segments: list[Segment]
-    symcache: bytes  #: of the library symbolic
+    symcache: bytes  #: in the format of the symbolic library
 
 
 def make_symbols(path: bytes) -> bytes | Rejection:
@@ -61,14 +61,14 @@ def make_symbols(path: bytes) -> bytes | Rejection:
 
 
 _STRIPPED: Final = "The file is stripped. Upload the one that the linker wrote, or its .debug file."
-#: A symcache without any function is its header; a stripped library still has a table of what it exports.
+#: Size of a symcache with only a header. Needed because a stripped library still has a table of exported symbols.
 _EMPTY_SYMCACHE_BYTES: Final = 128
 
 
 def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[NativeFrame]] | Rejection:
-    """Return the functions at places, the innermost first: those inlined into one another have a frame each.
+    """Symbolize addresses. Return a list of frames for each, innermost first, with one frame per inlined function.
 
-    A place is a number and whether it is an offset in the file.
+    Each item of `places` is ``(number, is_offset)``: a file offset if `is_offset` is true, otherwise an address.
     """
     from symbolic.symcache import SymCache
 
@@ -78,16 +78,16 @@ def find_frames(symbols: bytes, places: list[tuple[int, bool]]) -> list[list[Nat
     found = []
     for number, is_offset in places:
         address = _address(binary.segments, number, base) if is_offset else number
-        # The library counts from where the file begins in memory.
+        # The symcache uses addresses relative to the load base.
         rows: list[Any] = cache.lookup(address - base) if address >= base else []
         found.append([_frame(row) for row in rows if row.symbol])
     return found
 
 
 def _address(segments: list[Segment], offset: int, base: int) -> int:
-    """Return the address for which the byte at ``offset`` was linked.
+    """Convert a file offset to a link-time address.
 
-    A file of debug information has segments without content; offsets and addresses differ in the base then.
+    The segments of a separate debug file are empty. In that case the address is the offset plus the base.
     """
     for segment in segments:
         if segment.offset <= offset < segment.offset + segment.size:
@@ -101,12 +101,12 @@ def _frame(row: Any) -> NativeFrame:
 
 
 def whole_function(symbol: str) -> str:
-    """Return the symbol of the function that the compiler made a part or a copy of."""
+    """Strip the suffixes that a compiler adds to split or cloned functions."""
     return _PART.sub("", symbol) or symbol
 
 
 def demangled(symbol: str) -> str:
-    """Return the name as it stands in the source; one that is not mangled, or not well, as it is."""
+    """Demangle a symbol. Return it unchanged if it is not mangled or is malformed."""
     if not symbol.startswith(_MANGLED):
         return symbol
     from pycxxfilt import demangle

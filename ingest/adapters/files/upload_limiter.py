@@ -1,4 +1,4 @@
-"""Room for the bodies of large uploads: beyond it they stay with their senders until it is their turn."""
+"""Limits the memory used by large uploads. Further request bodies are not read until there is capacity."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from contextlib import contextmanager
 
 
 class InflightUploadLimiter:
-    """Bytes that may be in memory at once, and how many requests may be there or wait: each holds a thread."""
+    """Bounds the upload bytes in memory, and the number of active or waiting requests, each of which blocks
+    a thread.
+    """
 
     def __init__(self, most_bytes: int, most_requests: int, wait_seconds: float) -> None:
         self._most_bytes = most_bytes
@@ -20,27 +22,27 @@ class InflightUploadLimiter:
 
     @contextmanager
     def take(self, size: int) -> Iterator[bool]:
-        """Wait for room for ``size`` bytes and give it back at the end; False when there is none in time.
+        """Reserve ``size`` bytes for the duration of the block. Yields False if they do not become available in time.
 
-        What is larger than all the room gets all of it.
+        An upload larger than the whole budget reserves all of it.
         """
         size = min(size, self._most_bytes)
         with self._changed:
             if self._requests >= self._most_requests:
-                has_room = False
+                is_admitted = False
             else:
                 self._requests += 1
-                has_room = self._changed.wait_for(
+                is_admitted = self._changed.wait_for(
                     lambda: self._bytes + size <= self._most_bytes, timeout=self._wait_seconds
                 )
-                if has_room:
+                if is_admitted:
                     self._bytes += size
                 else:
                     self._requests -= 1
         try:
-            yield has_room
+            yield is_admitted
         finally:
-            if has_room:
+            if is_admitted:
                 with self._changed:
                     self._bytes -= size
                     self._requests -= 1

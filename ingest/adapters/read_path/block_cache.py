@@ -1,7 +1,7 @@
-"""Blocks of the bucket, opened for reading one after the other and kept open as long as memory allows.
+"""Opens blocks from the bucket for reading, and caches open blocks up to a memory limit.
 
-A bucket that is a folder is read in place. Any other is copied to a local folder first, whole blocks at a time, and the
-folder is bounded: the least recently read blocks go first.
+A local bucket is read in place. Blocks of a remote bucket are first downloaded whole to a size-bounded folder with LRU
+eviction.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError, ObjectNotFoundError, StorageError
 from ingest.storage.files.fs import TMP_SUFFIX
 
-#: What open blocks keep between reads, all together.
+#: Total memory that open blocks may use between reads.
 MAX_READ_MEMORY_BYTES = 128 << 20
 
 
 def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
-    """Return the first numbered folder below ``parent`` that no living process has, and the lock that holds it.
+    """Lock the first unused numbered folder under ``parent``. Return the lock and the path for cached blocks.
 
-    So the copies of a process that was killed are replaced by those of the next one instead of lying there for ever.
+    Reusing folders ensures that the files left by a killed process are cleaned up by the next one.
     """
     for number in itertools.count():
         lock = DirectoryLock(parent / str(number))
@@ -42,10 +42,10 @@ def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
 
 
 class BlockCache:
-    """Opens blocks by reference. Thread-safe; a block that is evicted while it is read stays readable to its reader."""
+    """Opens blocks by reference. Thread-safe. A block that is evicted during a read remains valid for that reader."""
 
     def __init__(self, bucket: Bucket, local_root: Path | None, cache_dir: Path, max_cache_bytes: int) -> None:
-        """``local_root`` is the bucket's folder when it is one; otherwise blocks are copied below ``cache_dir``."""
+        """``local_root`` is the folder of a local bucket. If it is None, blocks are downloaded to ``cache_dir``."""
         self._bucket = bucket
         self._local_root = local_root
         self._cache_dir = cache_dir
@@ -54,16 +54,16 @@ class BlockCache:
         self._copies: OrderedDict[str, int] = OrderedDict()
         self._lock = threading.Lock()
         if local_root is None:
-            shutil.rmtree(cache_dir, ignore_errors=True)  # whose copies are whole is not known after a crash
+            shutil.rmtree(cache_dir, ignore_errors=True)  # a crash may have left incomplete copies
             cache_dir.mkdir(parents=True, exist_ok=True)
 
     def each(
         self, refs: Sequence[BlockRef], damaged: list[str], unreachable: set[str] | None = None
     ) -> Iterator[Block]:
-        """Open one block after the other, each when it is asked for; what it loaded counts once the next one is.
+        """Lazily open and yield the blocks. A block's memory is accounted for when the caller moves on to the next one.
 
-        Blocks that cannot be opened are added to ``damaged`` as ``ulid reason``. If the bucket failed and not the
-        block, the ULID is added to ``unreachable`` as well.
+        Blocks that cannot be opened are added to ``damaged`` as ``ulid reason``. If the bucket is at fault rather than
+        the block, the ULID is also added to ``unreachable``.
         """
         for ref in refs:
             try:
@@ -84,7 +84,7 @@ class BlockCache:
                     self._open.was_read(block)
 
     def open(self, ref: BlockRef) -> Block:
-        """Return the block, opening it when it is not open. Raises StorageError or OSError."""
+        """Return the block, opening it if necessary. Raises StorageError or OSError."""
         with self._lock:
             block = self._open.get(ref.tenant, ref.part_id)
         if block is not None:
@@ -96,7 +96,7 @@ class BlockCache:
         return block
 
     def evict(self, part_id: str) -> None:
-        """Drop what is cached of a damaged block, so that the next read sees a repair."""
+        """Evict a damaged block, so that the next read picks up a repair."""
         with self._lock:
             self._open.close(part_id)
             if self._copies.pop(part_id, None) is not None:
@@ -108,7 +108,7 @@ class BlockCache:
             if ref.part_id in self._copies:
                 self._copies.move_to_end(ref.part_id)
                 return target
-            self._make_room(ref.size_bytes)
+            self._evict_for(ref.size_bytes)
             tmp = target.with_suffix(TMP_SUFFIX)
             shutil.rmtree(tmp, ignore_errors=True)
             tmp.mkdir(parents=True)
@@ -118,7 +118,7 @@ class BlockCache:
             self._copies[ref.part_id] = ref.size_bytes
         return target
 
-    def _make_room(self, size_bytes: int) -> None:
+    def _evict_for(self, size_bytes: int) -> None:
         while self._copies and sum(self._copies.values()) + size_bytes > self._max_cache_bytes:
             part_id, _ = self._copies.popitem(last=False)
             self._open.close(part_id)

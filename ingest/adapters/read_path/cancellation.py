@@ -1,7 +1,7 @@
-"""Queries that pages gave up.
+"""Cancellation of queries by the pages that started them.
 
-The web server does not tell an application that its client is gone. So a page says it, to whichever web process takes
-the request, and the one that answers the query looks here.
+The web server does not notify the application when a client disconnects. So the page sends a cancel request, any web
+process records it in Redis, and the process that runs the query polls for it.
 """
 
 from __future__ import annotations
@@ -15,27 +15,27 @@ from ingest.adapters.redis.keys import given_up_key
 from ingest.querier.types import UnavailableError
 from ingest.storage.parts.cancellation import CancellationCheck
 
-#: How long it is known that a query was given up; whoever answers it looks several times a second.
+#: How long a cancellation is stored. The process that runs the query polls several times per second.
 TTL_SECONDS = 60
-#: Pause between two looks.
+#: Polling interval.
 LOOK_SECONDS = 0.25
 
 
 class CancelledQueries:
-    """Named by their pages."""
+    """Tracks cancelled queries by the id that the page assigned to them."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
     def add(self, query: UUID) -> None:
-        """Mark a query as abandoned. Raises UnavailableError when Redis cannot be reached."""
+        """Mark a query as cancelled. Raises UnavailableError if Redis is unavailable."""
         try:
             self._client.set(given_up_key(query), b"", ex=TTL_SECONDS)
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
 
     def watch(self, query: UUID) -> CancellationCheck:
-        """Return a watch that says whether a query is still wanted; while Redis is away it may be."""
+        """Return a cancellation check for the query. While Redis is unavailable, the query counts as not cancelled."""
 
         def is_wanted() -> bool:
             try:

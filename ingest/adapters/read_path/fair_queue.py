@@ -1,8 +1,8 @@
-"""Order in which block workers answer queries: tenants take turns, and so do the queries of one tenant.
+"""Fair scheduling of block workers: round-robin between tenants, and between the queries of each tenant.
 
-A question comes in slices. Each waits here under its tenant, and there is a Celery message for each beside. The message
-calls a worker, and the worker takes the slice whose turn it is, which may be another one. A tenant's slices are ordered
-by rounds: the first of a new question stands beside the next ones of those under way.
+A query is split into slices. Each slice is queued here under its tenant, and a Celery message is sent for it. The
+message only wakes a worker, which then takes the next slice in fair order, not necessarily the one in the message. A
+tenant's slices are sorted by round, so the first slice of a new query ranks with the next slices of running ones.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import msgspec
 from ingest.adapters.redis.keys import TURNS_KEY, turns_key
 from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 
-#: KEYS: tenants, slices of this one. ARGV: the tenant, seconds to keep, then the slices in order.
+#: KEYS: the list of tenants, this tenant's slices. ARGV: the tenant, the TTL in seconds, then the slices in order.
 _ADD = """
 local next = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')
 if not next[2] then
@@ -27,7 +27,7 @@ end
 redis.call('EXPIRE', KEYS[2], ARGV[2])
 """
 
-#: KEYS: tenants. ARGV: what the keys of their slices begin with. Returns the next slice.
+#: KEYS: the list of tenants. ARGV: the key prefix of the tenants' slices. Returns the next slice.
 _TAKE = """
 while true do
   local tenant = redis.call('RPOP', KEYS[1])
@@ -47,9 +47,9 @@ end
 
 
 class Slice(msgspec.Struct, array_like=True, frozen=True):
-    """A request to a block worker, as its message names it."""
+    """A reference to one request to a block worker."""
 
-    source: str  #: what the answer is to be called
+    source: str  #: the label that the reply must carry
     request_name: str
     reply_to: str
 
@@ -58,12 +58,12 @@ _decoder = msgspec.msgpack.Decoder(Slice)
 
 
 def adding(tenant: str, slices: Sequence[Slice], ttl_seconds: int) -> Command:
-    """Return the command that has the slices of a question wait for their turns."""
+    """Return the Redis command that enqueues the slices of one query."""
     encoded = [msgspec.msgpack.encode(one) for one in slices]
     return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, ttl_seconds, *encoded
 
 
 def take_turn(line: PinnedConnection) -> Slice | None:
-    """Return the slice whose turn it is; it is the caller's now. Raises redis.RedisError."""
+    """Dequeue the next slice in fair order, or return None if there is none. Raises redis.RedisError."""
     [found] = line.ask(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
     return None if found is None else _decoder.decode(found)

@@ -1,4 +1,6 @@
-"""Progress of queries that clients gave a name: the answering web process writes it, any other one can read it."""
+"""Progress of queries that have a client-assigned id. The process that runs a query writes it; any process
+can read it.
+"""
 
 from __future__ import annotations
 
@@ -15,35 +17,35 @@ from ingest.reading.progress import Progress
 
 log = structlog.get_logger(__name__)
 
-#: How long it is known how far a query was.
+#: How long progress is stored.
 TTL_SECONDS = 60
-#: Pause between two messages; clients look less often.
+#: Minimum interval between updates. Clients poll less often than this.
 TELL_SECONDS = 1.0
 
 _decoder = msgspec.msgpack.Decoder(tuple[int, int])
 
 
 class QueryProgress:
-    """Named by their clients."""
+    """Stores the progress of queries in Redis, by their client-assigned ids."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
     def count(self, query: UUID) -> Progress:
-        """Return the counter of a query's blocks, which is also noted here."""
+        """Return a block counter for the query that publishes its progress to Redis."""
 
         def tell(read: int, blocks: int) -> None:
             try:
                 self._client.set(progress_key(query), msgspec.msgpack.encode((read, blocks)), ex=TTL_SECONDS)
-            except redis.RedisError as error:  # the answer does not depend on it
+            except redis.RedisError as error:  # the query result does not depend on it
                 log.warning("query_progress_not_told", problem=str(error))
 
         return Progress(tell, TELL_SECONDS, time.monotonic)
 
     def of(self, query: UUID) -> tuple[int, int]:
-        """Return the number of blocks that were read and their total, zeros while that is not known.
+        """Return ``(blocks read, total blocks)``, or zeros if the progress is not known yet.
 
-        Raises UnavailableError when Redis cannot be reached.
+        Raises UnavailableError if Redis is unavailable.
         """
         try:
             found = self._client.get(progress_key(query))

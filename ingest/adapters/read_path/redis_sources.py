@@ -1,7 +1,8 @@
-"""Asks sources over Redis: the request under a key, a Celery message that names it, the answers in one list.
+"""Sends read requests to ingesters and block workers through Redis.
 
-The requests do not travel in the messages: a request that names single rows can be large, and Celery's transport wraps
-message bodies in base64 JSON.
+Each request is stored under a key, a Celery message refers to it, and all replies to a query arrive in one list.
+Requests are not embedded in the messages, because a request that lists individual rows can be large and Celery's
+transport wraps message bodies in base64 and JSON.
 """
 
 from __future__ import annotations
@@ -32,17 +33,17 @@ READ_BLOCKS_TASK = "ingest.read_blocks"
 
 
 class WireReply(msgspec.Struct, array_like=True):
-    """One source's answer on the wire: MessagePack array of source, error text or empty, and the encoded reply."""
+    """The wire format of a reply: a MessagePack array of source, error message (empty on success) and encoded body."""
 
     source: str
     error: str
     body: bytes
 
 
-#: How long an answer waits for sources it can do without: longer than a busy ingester takes, shorter than a person
-#: notices that one of three is dead.
+#: How long a query waits for optional sources. Longer than a busy ingester needs, but short enough that users do not
+#: notice one dead replica.
 GRACE_SECONDS = 1.0
-#: Pause between two looks whether the client of a query is still there.
+#: Interval between checks whether the query's client is still connected.
 LOOK_SECONDS = 0.5
 
 _decoder = msgspec.msgpack.Decoder(WireReply)
@@ -50,166 +51,167 @@ _decoder = msgspec.msgpack.Decoder(WireReply)
 
 @dataclass(slots=True)
 class _Round:
-    """One round of questions. Each request has a label, which its answer carries: the name of its source, and for the
-    slices of what the bucket is asked a number behind.
+    """The state of one fan-out of requests.
+
+    Each request has a label, which its reply repeats: the name of the source, followed by a number for bucket slices.
     """
 
     line: PinnedConnection
     query: str
     timeout_seconds: float
-    labels: list[str] = field(default_factory=list)  #: a request is named by its place
-    unanswered: dict[str, str] = field(default_factory=dict)  #: names of requests by their labels
-    unsent: list[Command] = field(default_factory=list)  #: leave with the next wait for an answer
-    blocks: dict[str, int] = field(default_factory=dict)  #: whose samples a slice reads, by its label
+    labels: list[str] = field(default_factory=list)  #: a request's name includes its index here
+    unanswered: dict[str, str] = field(default_factory=dict)  #: request names by label
+    unsent: list[Command] = field(default_factory=list)  #: sent together with the next wait for a reply
+    blocks: dict[str, int] = field(default_factory=dict)  #: number of blocks that each slice reads, by label
 
     @property
     def ttl_seconds(self) -> int:
-        """Seconds for which Redis keeps a request whose sender died before it could remove it."""
+        """The TTL of a request, which matters only if its sender dies before removing it."""
         return round(self.timeout_seconds) + 1
 
     def name(self, label: str) -> str:
-        """Give a request with this label its name."""
+        """Register a request with this label and return its name."""
         self.unanswered[label] = name = f"{self.query}.{len(self.labels)}"
         self.labels.append(label)
         return name
 
     def keep(self, name: str, request: ReadRequest) -> None:
-        """Have Redis keep a request under its name."""
+        """Queue the command that stores a request under its name."""
         self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
     def take_back(self) -> None:
-        """Remove the requests that nobody has answered; an answer that comes all the same expires."""
+        """Withdraw the requests that have no reply yet. A reply that still arrives expires."""
         if self.unanswered:
             self.line.ask(("UNLINK", reply_key(self.query), *map(payload_key, self.unanswered.values())))
 
 
 class RedisSources:
-    """Asks ingesters and block workers through their queues."""
+    """Queries ingesters and block workers through their queues."""
 
     def __init__(self, client: redis.Redis, queue_of: Callable[[str], str] = read_queue) -> None:
-        """``queue_of`` says where an ingester takes its reads."""
+        """``queue_of`` maps an ingester to its read queue."""
         self._client = client
         self._queue_of = queue_of
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
-        """Ask several sources at once; returns a reply, or the reason why there is none, for each.
+        """Query several sources in parallel. Return a reply or an error message for each.
 
-        Sources that the answer can do without get :data:`GRACE_SECONDS` after the others.
-
-        Raises UnavailableError when Redis itself cannot be reached: then nobody was asked.
+        Once only optional sources are outstanding, they get :data:`GRACE_SECONDS` more. Raises UnavailableError if
+        Redis is unavailable.
         """
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
-        with self._round(timeout_seconds) as asked:
-            self._send(asked, requests)
-            self._collect(asked, time.monotonic() + timeout_seconds, can_do_without, replies)
-        return _by_source(asked.labels, replies, time.monotonic() - started_seconds)
+        with self._round(timeout_seconds) as fanout:
+            self._send(fanout, requests)
+            self._collect(fanout, time.monotonic() + timeout_seconds, can_do_without, replies)
+        return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
 
     def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, asking: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
-        """Send those of ``requests`` that ``asking`` chooses, when it chooses them. Returns for each of them a reply,
-        or the reason why there is none.
+        """Send requests as the quorum tracker ``asking`` selects them.
 
-        Raises UnavailableError when Redis itself cannot be reached.
+        Returns a reply or an error message for each request that was sent. Raises UnavailableError if Redis is
+        unavailable.
         """
         started_seconds = time.monotonic()
         replies: dict[str, ReadReply | str] = {}
-        with self._round(timeout_seconds) as asked:
+        with self._round(timeout_seconds) as fanout:
             step = asking.started(started_seconds)
             while True:
                 now_seconds = time.monotonic()
                 left_seconds = started_seconds + timeout_seconds - now_seconds
                 if step.ask:
-                    self._send(asked, {source: requests[source] for source in step.ask})
+                    self._send(fanout, {source: requests[source] for source in step.ask})
                 if step.done or left_seconds <= 0:
                     break
                 if step.wake_at_seconds is not None:
                     left_seconds = min(left_seconds, step.wake_at_seconds - now_seconds)
-                reply = self._next_reply(asked, left_seconds)
+                reply = self._next_reply(fanout, left_seconds)
                 now_seconds = time.monotonic()
                 if reply is None:
                     step = asking.waited(now_seconds)
                     continue
-                replies[reply.source] = answer = reply.error or decode_reply(reply.body)
-                is_good = not isinstance(answer, str) and not answer.damaged
+                replies[reply.source] = result = reply.error or decode_reply(reply.body)
+                is_good = not isinstance(result, str) and not result.damaged
                 step = asking.answered(reply.source, is_good, now_seconds)
-        return _by_source(asked.labels, replies, time.monotonic() - started_seconds)
+        return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
 
     @contextmanager
     def _round(self, timeout_seconds: float) -> Iterator[_Round]:
-        """Open a round of questions. At its end the requests are taken back, so that nobody works for an asker who has
-        what it needs, or has given up.
+        """Start a fan-out. On exit, outstanding requests are withdrawn, so that sources stop work that is
+        not needed.
         """
-        asked = _Round(PinnedConnection(self._client), new_name(), timeout_seconds)
+        fanout = _Round(PinnedConnection(self._client), new_name(), timeout_seconds)
         try:
             try:
-                yield asked
+                yield fanout
             except QueryCancelledError as error:
-                asked.take_back()
+                fanout.take_back()
                 raise UnavailableError("The client has stopped waiting.") from error
-            asked.take_back()
+            fanout.take_back()
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
-            asked.line.release()
+            fanout.line.release()
 
-    def _next_reply(self, asked: _Round, wait_seconds: float) -> WireReply | None:
-        """Send the remaining requests and wait for an answer. Raises QueryCancelledError once our own
-        client is gone.
+    def _next_reply(self, fanout: _Round, wait_seconds: float) -> WireReply | None:
+        """Send the queued commands and wait for a reply. Return None on timeout.
+
+        Raises QueryCancelledError if the client has disconnected.
         """
         until_seconds = time.monotonic() + wait_seconds
         while True:
             check_wanted()
             left_seconds = until_seconds - time.monotonic()
-            # A wait of nothing is a short one, for 0 would mean for ever.
+            # Wait at least a millisecond, because BLPOP with a timeout of 0 blocks indefinitely.
             timeout = min(max(left_seconds, 0.001), LOOK_SECONDS)
-            unsent, asked.unsent = asked.unsent, []
-            found = asked.line.ask(*unsent, ("BLPOP", reply_key(asked.query), timeout))[-1]
+            unsent, fanout.unsent = fanout.unsent, []
+            found = fanout.line.ask(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
             if found is not None:
                 reply = _decoder.decode(found[1])
-                asked.unanswered.pop(reply.source, None)
+                fanout.unanswered.pop(reply.source, None)
                 return reply
             if left_seconds <= LOOK_SECONDS:
                 return None
 
-    def _send(self, asked: _Round, requests: Mapping[str, ReadRequest]) -> None:
-        give_back()  # the answers may take as long as a query may
+    def _send(self, fanout: _Round, requests: Mapping[str, ReadRequest]) -> None:
+        give_back()  # the wait may last until the query times out
         for source, request in requests.items():
             if source == BUCKET:
-                self._send_to_workers(asked, request)
+                self._send_to_workers(fanout, request)
                 continue
-            name, queue = asked.name(source), self._queue_of(source)
-            asked.keep(name, request)
-            asked.unsent.append(
-                ("LPUSH", queue, task_message(READ_TASK, [source, name, reply_key(asked.query)], queue))
+            name, queue = fanout.name(source), self._queue_of(source)
+            fanout.keep(name, request)
+            fanout.unsent.append(
+                ("LPUSH", queue, task_message(READ_TASK, [source, name, reply_key(fanout.query)], queue))
             )
 
-    def _send_to_workers(self, asked: _Round, request: ReadRequest) -> None:
+    def _send_to_workers(self, fanout: _Round, request: ReadRequest) -> None:
         slices = []
         for number, one in enumerate(sliced(request)):
             label = f"{BUCKET}/{number}"
-            slices.append(Slice(label, asked.name(label), reply_key(asked.query)))
-            asked.keep(slices[-1].request_name, one)
+            slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
+            fanout.keep(slices[-1].request_name, one)
             if one.op not in LIGHT:
-                asked.blocks[label] = len(one.blocks)
-        if asked.blocks:
-            current().begin(sum(asked.blocks.values()))
-        asked.unsent += [
-            adding(request.tenant, slices, asked.ttl_seconds),
+                fanout.blocks[label] = len(one.blocks)
+        if fanout.blocks:
+            current().begin(sum(fanout.blocks.values()))
+        fanout.unsent += [
+            adding(request.tenant, slices, fanout.ttl_seconds),
             ("LPUSH", BLOCKS_QUEUE, *map(slice_message, slices)),
         ]
 
     def _collect(
         self,
-        asked: _Round,
+        fanout: _Round,
         until_seconds: float,
         can_do_without: CanDoWithout,
         replies: dict[str, ReadReply | str],
     ) -> None:
-        waiting = set(asked.labels)
+        waiting = set(fanout.labels)
         in_grace = False
         while waiting:
             if not in_grace and replies and can_do_without({_source_of(label) for label in waiting}):
@@ -218,16 +220,16 @@ class RedisSources:
             left_seconds = until_seconds - time.monotonic()
             if left_seconds <= 0:
                 return
-            reply = self._next_reply(asked, left_seconds)
+            reply = self._next_reply(fanout, left_seconds)
             if reply is None:
                 return
             waiting.discard(reply.source)
-            current().add(asked.blocks.get(reply.source, 0))
+            current().add(fanout.blocks.get(reply.source, 0))
             replies[reply.source] = reply.error or decode_reply(reply.body)
 
 
 def slice_message(one: Slice) -> bytes:
-    """Return the message that calls a worker for a slice; workers that know no turns answer the slice it names."""
+    """Return the Celery message for a slice. Older workers without fair scheduling execute exactly this slice."""
     return task_message(READ_BLOCKS_TASK, [one.source, one.request_name, one.reply_to], BLOCKS_QUEUE)
 
 
@@ -238,21 +240,21 @@ def _source_of(label: str) -> str:
 def _by_source(
     labels: Sequence[str], replies: Mapping[str, ReadReply | str], waited_seconds: float
 ) -> dict[str, ReadReply | str]:
-    """Return the answer of each source; it has none when one to a slice is missing."""
-    answers: dict[str, list[ReadReply | str]] = {}
+    """Combine the replies by source. A source fails if any of its slices failed or has no reply."""
+    results: dict[str, list[ReadReply | str]] = {}
     for label in labels:
-        answers.setdefault(_source_of(label), []).append(
+        results.setdefault(_source_of(label), []).append(
             replies.get(label, f"no response within {waited_seconds:.1f} s")
         )
     found: dict[str, ReadReply | str] = {}
-    for source, given in answers.items():
+    for source, given in results.items():
         errors = [one for one in given if isinstance(one, str)]
         found[source] = errors[0] if errors else joined([one for one in given if not isinstance(one, str)])
     return found
 
 
 def send_reply(line: PinnedConnection, reply_to: str, source: str, reply: ReadReply | str, request_name: str) -> None:
-    """Answer a query; what the asker does not read any more expires. The request is done and goes."""
+    """Send a reply and delete its request. The reply expires if the querier does not read it."""
     wire = WireReply(source, reply, b"") if isinstance(reply, str) else WireReply(source, "", encode_reply(reply))
     line.ask(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),

@@ -1,4 +1,4 @@
-"""The queue from which an ingester takes reads, maintenance and orders: messages of Celery tasks."""
+"""Consumes an ingester's queue of reads, maintenance tasks and commands, which arrive as Celery messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 
 
 class TaskQueue(QueueReader):
-    """Runs the tasks that messages name, one after the other."""
+    """Runs the task of each message, one at a time."""
 
     def __init__(self, line: PinnedConnection, queue: str, tasks: Mapping[str, Callable[..., object]]) -> None:
         super().__init__(queue)
@@ -29,5 +29,5 @@ class TaskQueue(QueueReader):
         task, arguments = parse_task_message(found[1]) or ("", [])
         try:
             self._tasks[task](*arguments)
-        except Exception:  # one message must not keep the next from being taken
+        except Exception:  # a failing task must not stop the consumer
             log.exception("task_failed", task=task, queue=self._queue)

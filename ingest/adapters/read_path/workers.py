@@ -1,4 +1,4 @@
-"""The functions behind the Celery tasks: decode the message, run the use case, encode the answer."""
+"""The handlers behind the Celery read tasks: decode the request, run it, and encode the reply."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledE
 
 log = structlog.get_logger(__name__)
 
-#: Pause between two looks whether anybody still waits for what is being read.
+#: Interval between checks whether the querier is still waiting for a running read.
 LOOK_SECONDS = 0.25
 
 
 class IngesterWorker:
-    """Hands an ingester what is asked of it; its pushes come by :mod:`ingest.adapters.write_path.push_queue`."""
+    """Passes reads and maintenance tasks to an ingester. Pushes use :mod:`ingest.adapters.write_path.push_queue`."""
 
     def __init__(self, ingester: Ingester, client: redis.Redis) -> None:
         self._ingester = ingester
@@ -38,27 +38,27 @@ class IngesterWorker:
         self._requests, self._replies = PinnedConnection(client), PinnedConnection(client)
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
-        """Fetch the request and queue it for a reading thread."""
+        """Fetch the request and queue it for a reader thread."""
         request = _fetch_request(self._requests, request_name)
         if request is not None:
             reply = partial(_reply, self._replies, reply_to, source, request_name)
-            self._ingester.read(request, reply, _still_waited_for(self._client, request_name))
+            self._ingester.read(request, reply, _cancellation_check(self._client, request_name))
 
     def maintain(self, flush: bool) -> None:
-        """Wake the periodic work."""
+        """Wake the maintenance thread."""
         self._ingester.maintenance.wake(flush)
 
 
 class ReadOutcome(StrEnum):
-    """Result of a request to block workers."""
+    """The outcome of a request to a block worker."""
 
     ANSWERED = "answered"
     FAILED = "failed"
-    ABANDONED = "abandoned"  #: its asker left while it was worked on
+    ABANDONED = "abandoned"  #: the querier stopped waiting during the read
 
 
 class BlockWorker:
-    """Answers queries over blocks of the bucket."""
+    """Executes queries on blocks in the bucket."""
 
     def __init__(self, cache: BlockCache, client: redis.Redis, on_read: Callable[[ReadOutcome], None]) -> None:
         self._cache = cache
@@ -67,62 +67,64 @@ class BlockWorker:
         self._on_read = on_read
 
     def read(self, source: str, request_name: str, reply_to: str) -> None:
-        """Answer the request whose turn it is, on the calling thread; this one has called for a worker."""
+        """Execute the next request in fair order on the calling thread. It need not be the one named by the
+        arguments.
+        """
         called = Slice(source, request_name, reply_to)
-        if source == BUCKET:  # of a process that knows no turns
+        if source == BUCKET:  # sent by an older version without fair scheduling
             request = _fetch_request(self._line, request_name)
             if request is not None:
-                self._answer(called, request)
+                self._execute(called, request)
             return
         while (chosen := take_turn(self._line)) is not None:
             request = _fetch_request(self._line, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):
-                    # It still needs a call of its own: the next may reach a worker that knows no turns.
+                    # Resend this slice's message: the remaining ones may go to older workers without fair scheduling.
                     self._client.lpush(BLOCKS_QUEUE, slice_message(called))
-                self._answer(chosen, request)
+                self._execute(chosen, request)
                 return
 
-    def _answer(self, asked: Slice, request: ReadRequest) -> None:
+    def _execute(self, chosen: Slice, request: ReadRequest) -> None:
         outcome = ReadOutcome.ANSWERED
         unreachable: set[str] = set()
         try:
             damaged: list[str] = []
-            with reading_while(_still_waited_for(self._client, asked.request_name)):
+            with reading_while(_cancellation_check(self._client, chosen.request_name)):
                 blocks = self._cache.each(request.blocks, damaged, unreachable)
-                answered: ReadReply | str = execute_on_blocks(request, blocks, damaged)
-            if isinstance(answered, ReadReply) and answered.damaged:
+                result: ReadReply | str = execute_on_blocks(request, blocks, damaged)
+            if isinstance(result, ReadReply) and result.damaged:
                 outcome = ReadOutcome.FAILED
-                for note in answered.damaged:
+                for note in result.damaged:
                     self._cache.evict(note.partition(" ")[0])
         except QueryCancelledError:
             self._on_read(ReadOutcome.ABANDONED)
             return
-        except Exception as error:  # the asker has to hear of it, whatever it is
+        except Exception as error:  # the querier must get a reply for any error
             log.exception("read_failed", op=request.op, tenant=request.tenant)
-            answered, outcome = f"{type(error).__name__}: {error}", ReadOutcome.FAILED
-        _reply(self._line, asked.reply_to, asked.source, asked.request_name, answered)
+            result, outcome = f"{type(error).__name__}: {error}", ReadOutcome.FAILED
+        _reply(self._line, chosen.reply_to, chosen.source, chosen.request_name, result)
         self._on_read(outcome)
-        if isinstance(answered, ReadReply) and answered.damaged:
-            log.warning("blocks_unreadable", blocks=answered.damaged)
-            if notes := [note for note in answered.damaged if note.partition(" ")[0] not in unreachable]:
+        if isinstance(result, ReadReply) and result.damaged:
+            log.warning("blocks_unreadable", blocks=result.damaged)
+            if notes := [note for note in result.damaged if note.partition(" ")[0] not in unreachable]:
                 note_unreadable(self._client, notes)
 
 
-def _still_waited_for(client: redis.Redis, request_name: str) -> CancellationCheck:
-    """Return a watch that says whether somebody still waits for the answer: askers take requests back."""
+def _cancellation_check(client: redis.Redis, request_name: str) -> CancellationCheck:
+    """Return a cancellation check for a request. A querier cancels a request by deleting its key."""
 
     def is_kept() -> bool:
         try:
             return bool(client.exists(payload_key(request_name)))
         except redis.RedisError:
-            return True  # somebody may be waiting
+            return True  # assume that the querier is still waiting
 
     return CancellationCheck(is_kept, LOOK_SECONDS, time.monotonic)
 
 
 def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
-    """Return the request, or None when it expired: then its asker has given up, and nobody waits for the answer."""
+    """Return the request, or None if it is undecodable or the querier has stopped waiting for it."""
     [raw] = line.ask(("GET", payload_key(name)))
     try:
         return decode_request(raw) if raw is not None else None
@@ -131,8 +133,8 @@ def _fetch_request(line: PinnedConnection, name: str) -> ReadRequest | None:
         return None
 
 
-def _reply(line: PinnedConnection, reply_to: str, source: str, request_name: str, answered: ReadReply | str) -> None:
+def _reply(line: PinnedConnection, reply_to: str, source: str, request_name: str, result: ReadReply | str) -> None:
     try:
-        send_reply(line, reply_to, source, answered, request_name)
+        send_reply(line, reply_to, source, result, request_name)
     except redis.RedisError as error:
         log.warning("reply_not_sent", source=source, error=str(error))

@@ -1,9 +1,8 @@
-"""The times of the samples that were written lately, by which :mod:`ingest.querier.results_cache` knows what still
-holds.
+"""Tracks the timestamps of recently written samples, so that :mod:`ingest.querier.results_cache` can invalidate steps.
 
-A tenant's key exists only while somebody asks for its metrics. It is a sorted set of the earliest time of each write,
-rounded down, by the mark of the last such write. Marks only grow. The time 0 stands for what is not known any more: for
-all before the key was made, and for what was dropped to keep it small.
+A tenant's key exists only while its metrics are being queried. It is a sorted set. Each member is the earliest
+timestamp of a write, rounded down, and its score is the mark (a sequence number) of the last such write. Marks only
+increase. Timestamp 0 stands for unknown writes: those before the key was created, and those dropped to bound its size.
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from ingest.querier.types import UnavailableError
 
 log = structlog.get_logger(__name__)
 
-#: In the ring entry of an ingester that notes its writes.
+#: The feature flag in the ring entry of an ingester that records its write times.
 NOTES_WRITES = ("write_times", 1)
 _ROUNDED_MS = 5000
-#: Times of a tenant: those of twenty minutes.
+#: Timestamps per tenant, enough for twenty minutes.
 _MOST_TIMES = 256
-#: Writes do not wait for a Redis that has just failed.
+#: After a Redis error, writes skip Redis for this long.
 _PAUSE_SECONDS = 1.0
 
-# KEYS: of tenants. ARGV: the most times, then the time of each tenant.
+# KEYS: one per tenant. ARGV: the maximum size of a set, then one timestamp per tenant.
 _NOTE = """
 for i, key in ipairs(KEYS) do
   local last = redis.call('ZRANGE', key, -1, -1, 'WITHSCORES')[2]
@@ -41,8 +40,8 @@ for i, key in ipairs(KEYS) do
   end
 end
 """
-# KEYS: of a tenant. ARGV: a mark, seconds to keep the key. Returns the last mark and the earliest time since the other.
-# A new key begins at the clock's microseconds, beyond all marks of the keys before it.
+# KEYS: the tenant's key. ARGV: a mark, the TTL in seconds. Returns the latest mark and the earliest timestamp written
+# since the given mark. A new key starts at the current time in microseconds, above all marks of earlier keys.
 _SINCE = """
 local key, earliest = KEYS[1], -1
 if redis.call('EXPIRE', key, ARGV[2]) == 0 then
@@ -60,19 +59,19 @@ return {tonumber(last), earliest}
 
 
 class WriteTimes:
-    """Both sides: ingesters note, web processes ask. Thread-safe."""
+    """Ingesters record write times here, and web processes read them. Thread-safe."""
 
     def __init__(self, client: redis.Redis, clock_seconds: Callable[[], float]) -> None:
         self._client = client
         self._line = PinnedConnection(client)
-        self._idle: list[PinnedConnection] = []  # of queries
+        self._idle: list[PinnedConnection] = []  # connections for queries
         self._clock_seconds = clock_seconds
         self._noting = threading.Lock()
-        self._owed: dict[str, int] = {}  # what Redis has not taken
+        self._owed: dict[str, int] = {}  # not yet written to Redis
         self._failed_seconds = -_PAUSE_SECONDS
 
     def note(self, earliest_ms: Mapping[str, int]) -> None:
-        """Note the earliest time of each tenant's samples that were stored. What fails is noted with the next call."""
+        """Record each tenant's earliest stored timestamp. If Redis fails, a later call retries."""
         with self._noting:
             owed = self._owed
             for tenant, time_ms in earliest_ms.items():
@@ -82,18 +81,18 @@ class WriteTimes:
             times = [max(0, one) // _ROUNDED_MS * _ROUNDED_MS for one in owed.values()]
             try:
                 self._line.ask(("EVAL", _NOTE, len(owed), *map(write_times_key, owed), _MOST_TIMES, *times))
-            except redis.RedisError as error:  # the verdict of health says that Redis is away
+            except redis.RedisError as error:  # the health check already reports Redis outages
                 log.debug("write_times_not_noted", error=str(error))
                 self._failed_seconds = self._clock_seconds()
             else:
                 owed.clear()
 
     def since(self, tenant: str, mark: int, meanwhile: Callable[[], object] | None = None) -> tuple[int, int | None]:
-        """Return the mark of now, and a time that no sample written since ``mark`` lies before; None if none was.
+        """Return the current mark and a lower bound on the timestamps written since ``mark`` (None if there were none).
 
-        ``meanwhile`` is called while Redis answers. Raises UnavailableError.
+        ``meanwhile`` is called while the Redis request is in flight. Raises UnavailableError.
         """
-        # A line of its own: queries must not queue up behind one that Redis does not answer.
+        # Each query uses its own connection, so that a stalled one does not block the others.
         try:
             line = self._idle.pop()
         except IndexError:

@@ -1,1 +1,1 @@
-"""Shared use of Redis: key names, connections, pipelines, Celery's message format and the Redis clock."""
+"""Shared Redis helpers: key names, connections, pipelines, Celery's message format and the Redis clock."""

@@ -1,9 +1,9 @@
-"""Celery task messages made by hand, so that a whole batch leaves in one Redis round trip.
+"""Builds Celery task messages directly, so that a whole batch is sent in one Redis round trip.
 
-``Task.apply_async`` costs about 0.45 ms of CPU and a round trip a message. A push batch sends one message an ingester
-plus its payloads; made here and pipelined they cost a tenth of that. The form is the task message protocol, version
-2, in the envelope that kombu's Redis transport reads (a JSON object whose body is base64). A worker cannot tell the
-difference, which `tests/integration` holds against a real one.
+``Task.apply_async`` costs about 0.45 ms of CPU and one round trip per message. A push batch needs one message per
+ingester plus its payloads; built here and pipelined, they cost a tenth of that. The format is version 2 of the task
+message protocol, in the envelope of kombu's Redis transport (a JSON object with a base64 body). An integration test
+checks it against a real worker.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class _Headers(msgspec.Struct):
 
 class _Envelope(msgspec.Struct):
     headers: _Headers
-    body: bytes  #: base64 on the way
+    body: bytes  #: base64 on the wire
 
 
 _envelope_decoder = msgspec.json.Decoder(_Envelope)
@@ -34,9 +34,9 @@ _body_decoder = msgspec.json.Decoder(tuple[list[Any], Any, Any])
 
 
 def task_message(task: str, args: Sequence[Any], queue: str) -> bytes:
-    """Return the bytes that, pushed to the left of list ``queue``, make a worker run ``task(*args)``.
+    """Return a message that makes a worker run ``task(*args)`` when it is LPUSHed to ``queue``.
 
-    ``args`` must be JSON data. The task gets no result and is never retried by Celery.
+    ``args`` must be JSON-serializable. Celery stores no result for the task and never retries it.
     """
     task_id = str(uuid.uuid4())
     envelope = {
@@ -78,7 +78,7 @@ def task_message(task: str, args: Sequence[Any], queue: str) -> bytes:
 
 
 def parse_task_message(raw: bytes) -> tuple[str, list[Any]] | None:
-    """Return (task, positional arguments) of a message as it lies in a queue, or None when it is none."""
+    """Return the task name and positional arguments of a queued message, or None if it is malformed."""
     try:
         envelope = _envelope_decoder.decode(raw)
         return envelope.headers.task, _body_decoder.decode(envelope.body)[0]

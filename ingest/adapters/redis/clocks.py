@@ -1,4 +1,4 @@
-"""By how much clocks differ. Redis is the one that all processes can ask; none of them leans on its own being right."""
+"""Detects clock skew. The Redis clock is the reference, because every process can read it."""
 
 from __future__ import annotations
 
@@ -12,34 +12,34 @@ import structlog
 
 log = structlog.get_logger(__name__)
 
-#: From here on a difference is told: less is the way to Redis and back on a busy machine.
+#: Smaller differences are not reported, because a Redis round trip can take this long on a busy machine.
 TOLD_SECONDS = 2.0
 
 
 def redis_seconds(client: redis.Redis) -> float:
-    """Return the time of Redis. Raises redis.RedisError."""
+    """Return the Redis server's Unix time. Raises redis.RedisError."""
     found: Any = client.time()
     return float(found[0] + found[1] / 1e6)
 
 
 def shown_difference(whose: str, ahead_seconds: float) -> str:
-    """Return a difference in words; empty for one that is not worth telling."""
+    """Describe a clock skew, or return "" if it is negligible."""
     if abs(ahead_seconds) < TOLD_SECONDS:
         return ""
     return f"{whose} is {abs(ahead_seconds):.0f} s {'ahead of' if ahead_seconds > 0 else 'behind'} that of Redis"
 
 
 class ClockWatch:
-    """Logs once that this process's clock differs from that of Redis, and again only after it was right."""
+    """Logs a warning when this process's clock drifts from the Redis clock, once per occurrence."""
 
     def __init__(self, client: redis.Redis, wall_seconds: Callable[[], float] = time.time) -> None:
         self._client = client
         self._wall_seconds = wall_seconds
-        self._is_told = False
+        self._is_reported = False
         self._lock = threading.Lock()
 
     def look(self) -> None:
-        """Compare the clocks; a Redis that is away is no news here."""
+        """Compare the clocks. Does nothing if Redis is unavailable."""
         began = self._wall_seconds()
         try:
             there = redis_seconds(self._client)
@@ -48,6 +48,6 @@ class ClockWatch:
         ahead_seconds = (began + self._wall_seconds()) / 2 - there
         problem = shown_difference("The clock of this process", ahead_seconds)
         with self._lock:
-            is_news, self._is_told = bool(problem) and not self._is_told, bool(problem)
-        if is_news:
+            is_new, self._is_reported = bool(problem) and not self._is_reported, bool(problem)
+        if is_new:
             log.warning("clock_differs", problem=problem, hint="Synchronise the clocks of all hosts.")

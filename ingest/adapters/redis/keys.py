@@ -1,43 +1,43 @@
-"""Every Redis key and queue name of the database, in one place. The ring names its own keys (:mod:`ring.redis_store`).
+"""The names of all Redis keys and queues, except those of the ring (:mod:`ring.redis_store`).
 
-Clusters share a Redis when their rings have different names. Each name below begins with the ring's, as in
-``prod/phlare:tick``, unless the ring has the default name. Celery puts the same in front of its queues
-(``CELERY_BROKER_TRANSPORT_OPTIONS``), so workers name theirs without it. What is made for one use has the ring's name
-inside, see :func:`new_name`. A Redis of ``PHLARE_QUEUE_REDIS_URLS`` has queues of pushes, payloads and acks only.
+Clusters can share a Redis if their rings have different names. Unless the ring has the default name, each name below is
+prefixed with it, as in ``prod/phlare:tick``. Celery adds the same prefix (``CELERY_BROKER_TRANSPORT_OPTIONS``), so
+workers list their queues without it. Single-use keys contain the ring's name instead: see :func:`new_name`. A Redis in
+``PHLARE_QUEUE_REDIS_URLS`` has only push queues, payloads and acks.
 
-| name | type | holds | lives |
+| name | type | content | lifetime |
 | --- | --- | --- | --- |
-| ``ingester.<id>`` | list | Celery messages that name payloads, never their bytes | while the ingester is known |
-| ``ingester.<id>.read`` | list | Celery messages of reads, maintenance and orders | likewise |
+| ``ingester.<id>`` | list | Celery messages that refer to payloads | while the ingester is known |
+| ``ingester.<id>.read`` | list | Celery messages of reads, maintenance and commands | likewise |
 | ``phlare.general``, ``phlare.blocks`` | list | Celery messages for general workers | always |
-| ``phlare:payload:<name>`` | string | push records, a read request or an order | until answered, bounded by a time |
-| ``phlare:acks:<process>`` | list | answers of ingesters to one web process | a minute unread at most |
-| ``phlare:reply:<query>`` | list | answers to one query or order | a minute unread at most |
-| ``phlare:turns`` | list | tenants whose questions wait for block workers, the next one last | while there are any |
-| ``phlare:turns:<tenant>`` | sorted set | slices of its questions by their rounds | until taken, bounded by a time |
-| ``phlare:given-up:<query>`` | string | nothing; a page does not wait for this query any more | a minute |
-| ``phlare:ingester:<id>`` | string | what an ingester last said of itself | a minute |
-| ``phlare:rate:<tenant>`` | hash | token bucket of a tenant: bytes, and when (us) | until it is full, and a minute |
+| ``phlare:payload:<name>`` | string | push records, a read request or a command | until processed or expired |
+| ``phlare:acks:<process>`` | list | acks from ingesters to one web process | a minute if unread |
+| ``phlare:reply:<query>`` | list | replies to one query or command | a minute if unread |
+| ``phlare:turns`` | list | tenants with slices queued for block workers, next one last | while there are any |
+| ``phlare:turns:<tenant>`` | sorted set | the tenant's query slices by round | until dequeued or expired |
+| ``phlare:given-up:<query>`` | string | empty; the query was cancelled | a minute |
+| ``phlare:ingester:<id>`` | string | the ingester's latest status | a minute |
+| ``phlare:rate:<tenant>`` | hash | token bucket of a tenant: bytes and time (us) | a minute after it is full |
 | ``phlare:series:<tenant>`` | hash | numbers of active series in this window and the one before | three windows |
 | ``phlare:series:<tenant>:<window>:<set>`` | set | 64-bit numbers of series active in a window | three windows |
 | ``phlare:written:<tenant>`` | sorted set | times of its last writes of metrics | ten minutes after its last query |
 | ``phlare:upload:<tenant>:<digest>`` | string | when (ns) an upload first arrived | half an hour at most |
 | ``phlare:inbox:<tenant>`` | hash | rows of the push inbox, with their counts | a day after the last push |
-| ``phlare:inbox:<tenant>:well`` | sorted set | the order of its rows of pushes that went well | likewise |
-| ``phlare:inbox:<tenant>:trouble`` | sorted set | the order of the others | likewise |
+| ``phlare:inbox:<tenant>:well`` | sorted set | index of the rows of successful pushes | likewise |
+| ``phlare:inbox:<tenant>:trouble`` | sorted set | index of the other rows | likewise |
 | ``phlare:inboxes`` | sorted set | tenants with an inbox by the time (ms) of their last push | always |
 | ``phlare:copy:<records>`` | hash | tenants' settings or digests of tokens, signed | a day after the last process |
 | ``phlare:static:<name>`` | string | a static file of some version, signed and compressed | two days |
-| ``phlare:static-of:<digest>`` | string | nothing; the static files of this version are there | a day |
-| ``phlare:shut-down`` | set | ingesters that have said that they were shut down | a minute |
-| ``phlare:retention`` | string | whose turn it is to delete old blocks | half a minute |
+| ``phlare:static-of:<digest>`` | string | empty; the static files of this version are stored | a day |
+| ``phlare:shut-down`` | set | ingesters that reported that they were shut down | a minute |
+| ``phlare:retention`` | string | the lease for deleting old blocks | half a minute |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
-| ``phlare:told:<digest>`` | string | nothing; the webhook was told of this release | a month |
-| ``phlare:receivers`` | string | who is told of alerts and releases, as workers have it | always |
-| ``phlare:receiver:<digest>`` | hash | when a receiver last took a message, and why it takes none | a month |
-| ``phlare:receiver:<digest>:refused`` | hash | why it does not take messages about some alerts | a day |
-| ``phlare:receiver:<digest>:test`` | string | nothing; a test of the receiver is under way | half a minute |
-| ``phlare:unuploaded`` | sorted set | ingesters by the time (ms) since when they hold data not uploaded | always |
+| ``phlare:told:<digest>`` | string | empty; the webhook was notified of this release | a month |
+| ``phlare:receivers`` | string | the workers' list of alert and release receivers | always |
+| ``phlare:receiver:<digest>`` | hash | the receiver's last delivery and current problem | a month |
+| ``phlare:receiver:<digest>:refused`` | hash | why the receiver rejects individual alerts | a day |
+| ``phlare:receiver:<digest>:test`` | string | empty; a test of the receiver is running | half a minute |
+| ``phlare:unuploaded`` | sorted set | ingesters by the time (ms) of their oldest data not yet uploaded | always |
 """
 
 from __future__ import annotations
@@ -62,8 +62,7 @@ NOTIFIED_PREFIX = f"{_PREFIX}phlare:told:"
 RECEIVERS_KEY = f"{_PREFIX}phlare:receivers"
 RECEIVER_PREFIX = f"{_PREFIX}phlare:receiver:"
 
-#: Seconds an unread answer waits for its reader. Readers wait seconds, so a minute only bounds what crashes leave
-#: behind.
+#: TTL of an unread reply. Readers wait only seconds, so this just cleans up after crashes.
 REPLY_TTL_SECONDS = 60
 
 _WRITE_QUEUE = re.compile(re.escape(_PREFIX) + r"ingester\.([A-Za-z0-9_-][A-Za-z0-9._-]{0,199})")
@@ -71,97 +70,98 @@ _READ_SUFFIX = ".read"
 
 
 def write_queue(instance: str) -> str:
-    """Queue of one ingester's pushes."""
+    """Return the name of an ingester's push queue."""
     return f"{_PREFIX}ingester.{instance}"
 
 
 def read_queue(instance: str) -> str:
-    """Queue of one ingester's reads and maintenance, apart from its pushes so that neither waits for the other."""
+    """Return the name of an ingester's read queue. It is separate so that reads and pushes do not block each other."""
     return read_queue_beside(write_queue(instance))
 
 
 def read_queue_beside(queue: str) -> str:
-    """Queue of an ingester's reads, from that of its pushes."""
+    """Return the name of the read queue that belongs to a push queue."""
     return f"{queue}{_READ_SUFFIX}"
 
 
 def instance_of_queue(key: str) -> str | None:
-    """Return whose queue of either kind a key is, or None when it is no queue of an ingester."""
+    """Return the ingester that owns a push or read queue, or None if `key` is not such a queue."""
     found = _WRITE_QUEUE.fullmatch(key)
     return None if found is None else found[1].removesuffix(_READ_SUFFIX)
 
 
 def new_name() -> str:
-    """Return a name for something that is used once: a payload, a process or a query that waits for answers.
+    """Return a unique name for a payload, a process or a query.
 
-    It travels in messages, so whoever takes one finds the keys, and can tell whose it is.
+    The name is sent in messages, and the receiver derives the keys from it. Its prefix identifies the ring.
     """
     return f"{settings.RING.name}/{uuid.uuid4().hex}"
 
 
 def payload_key(name: str) -> str:
-    """Key of one payload."""
     return f"phlare:payload:{name}"
 
 
 def acks_key(process: str) -> str:
-    """Key of the answers to one web process."""
+    """Key of the list of acks for one web process."""
     return f"phlare:acks:{process}"
 
 
 def reply_key(query: str) -> str:
-    """Key of the answers to one query."""
+    """Key of the list of replies to one query."""
     return f"phlare:reply:{query}"
 
 
 def turns_key(tenant: str) -> str:
-    """Key of a tenant's questions that wait for block workers."""
+    """Key of a tenant's query slices that are waiting for block workers."""
     return f"{TURNS_KEY}:{tenant}"
 
 
 def given_up_key(query: uuid.UUID) -> str:
-    """Key that is there once a page has given up a query."""
+    """Key that marks a query as cancelled."""
     return f"{_PREFIX}phlare:given-up:{query}"
 
 
 def progress_key(query: uuid.UUID) -> str:
-    """Key of how far a query is that its client named."""
+    """Key of a query's progress."""
     return f"{_PREFIX}phlare:progress:{query}"
 
 
 def inbox_keys(tenant: str) -> tuple[str, str, str]:
-    """Keys of a tenant's push inbox: its rows, and the order of those that went well and of those that did not."""
+    """Keys of a tenant's push inbox: its rows, the index of successful pushes, and the index of pushes with
+    problems.
+    """
     rows = f"{INBOX_PREFIX}{tenant}"
     return rows, f"{rows}:well", f"{rows}:trouble"
 
 
 def inbox_hours_key(tenant: str) -> str:
-    """Key of how the profiles of a tenant fared, by the hour."""
+    """Key of a tenant's hourly push statistics."""
     return f"{INBOX_PREFIX}{tenant}:hours"
 
 
 def copy_key(records: str) -> str:
-    """Key of the copy of some records of the database."""
+    """Key of the Redis copy of one kind of database records."""
     return f"{_PREFIX}phlare:copy:{records}"
 
 
 def static_file_key(name: str) -> str:
-    """Key of a static file, by the name that holds a digest of its content."""
+    """Key of a static file. `name` includes a hash of the content."""
     return f"{_PREFIX}phlare:static:{name}"
 
 
 def static_version_key(version: str) -> str:
-    """Key that is there while all static files of a version are."""
+    """Key that marks all static files of a version as stored."""
     return f"{_PREFIX}phlare:static-of:{version}"
 
 
 def shut_down_key() -> str:
-    """Key of the ingesters that have lately said that they were shut down."""
+    """Key of the set of ingesters that recently reported that they were shut down."""
     return f"{_PREFIX}phlare:shut-down"
 
 
 def ingester_status_key(instance: str) -> str:
-    """Key of what an ingester last said of itself."""
+    """Key of an ingester's latest status."""
     return f"{_PREFIX}phlare:ingester:{instance}"
 
 
@@ -171,17 +171,17 @@ def rate_key(tenant: str) -> str:
 
 
 def series_key(tenant: str) -> str:
-    """Key of the count of a tenant's series; its sets begin with it."""
+    """Key of a tenant's series count, and prefix of its sets of series."""
     return f"{_PREFIX}phlare:series:{tenant}"
 
 
 def write_times_key(tenant: str) -> str:
-    """Key of the times of the samples that a tenant wrote lately."""
+    """Key of the timestamps of a tenant's recent writes."""
     return f"{_PREFIX}phlare:written:{tenant}"
 
 
 def totals_key(tenant: str, name: str) -> str:
-    """The running total of a series whose samples come as deltas."""
+    """Key of the running total of a series whose samples arrive as deltas."""
     return f"{_PREFIX}phlare:total:{tenant}:{name}"
 
 
@@ -191,5 +191,5 @@ def upload_key(tenant: str, digest: str) -> str:
 
 
 def replica_key(tenant: str) -> str:
-    """Beginning of the keys that say which replica of each Prometheus a tenant's samples are taken from."""
+    """Key prefix for the elected replica of each of a tenant's Prometheus HA clusters."""
     return f"{_PREFIX}phlare:replica:{tenant}"

@@ -1,8 +1,7 @@
-"""A thread that takes the messages of one queue.
+"""A thread that consumes one queue.
 
-An ingester has one for its pushes and one for everything else. Celery's consumer, which the messages are made for, has
-a single thread, where a query waits for the pushes before it, and a message's way through it costs more than carrying
-out most of them.
+An ingester has one for pushes and one for everything else. Celery's own consumer is not used: it has a single thread,
+so queries would wait behind pushes, and its overhead per message exceeds the cost of most tasks.
 """
 
 from __future__ import annotations
@@ -15,37 +14,37 @@ import structlog
 
 log = structlog.get_logger(__name__)
 
-#: Pause between two attempts while Redis is away.
+#: Retry interval while Redis is unavailable.
 PAUSE_SECONDS = 0.5
 
 
 class QueueReader(ABC):
-    """Calls :meth:`take` until it is closed."""
+    """Calls :meth:`take` in a loop until it is closed."""
 
     def __init__(self, queue: str, pause_seconds: float = PAUSE_SECONDS) -> None:
         self._queue = queue
         self._pause_seconds = pause_seconds
-        self.last_error = ""  #: why the queue cannot be read; empty while it can
+        self.last_error = ""  #: why the queue is unreadable; empty if it is readable
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"queue {queue}", daemon=True)
 
     @abstractmethod
     def take(self) -> None:
-        """Carry out what waits, a few messages at most; without any, wait for one for a moment.
+        """Process a few queued messages, blocking briefly if there are none.
 
-        Raises redis.RedisError when Redis stays away.
+        Raises redis.RedisError if Redis is unavailable.
         """
 
     def start(self) -> None:
-        """Start taking."""
+        """Start the consumer thread."""
         self._thread.start()
 
     def end(self) -> None:
-        """Take no more, soon."""
+        """Signal the thread to stop, without waiting for it."""
         self._closing.set()
 
     def close(self) -> None:
-        """Take no more; what was taken is carried out before this returns."""
+        """Stop the thread, and wait until it has processed the messages that it has already dequeued."""
         self.end()
         if self._thread.is_alive():
             self._thread.join()
@@ -60,7 +59,7 @@ class QueueReader(ABC):
                 self._closing.wait(self._pause_seconds)
 
     def _note(self, error: redis.RedisError) -> None:
-        """Keep an error, and log the first of an outage."""
+        """Record an error. Only the first error of an outage is logged."""
         if not self.last_error:
             log.warning("queue_unreadable", queue=self._queue, error=str(error))
         self.last_error = str(error) or type(error).__name__

@@ -1,7 +1,7 @@
-"""Celery's way to Redis: kombu's transport over the same connections, from the same URL, as everybody else's.
+"""A kombu transport that makes Celery use the same Redis URL parsing and connection classes as the rest of the code.
 
-Kombu reads URLs by rules of its own (``?db=3`` is not understood, the password of a socket file is lost) and keeps a
-connection whose server became a replica.
+Kombu parses URLs differently (it does not understand ``?db=3``, and drops the password of a Unix socket), and stays
+connected to a server that has become a replica.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from kombu.utils.url import maybe_sanitize_url
 
 from ingest.adapters.redis.redis_connections import pool_options
 
-#: Kombu's own names of what its connections are made with, all but what the URL says.
+#: The connection options that are taken from kombu. All others come from the URL.
 _OPTIONS = (
     "max_connections",
     "socket_timeout",
@@ -25,7 +25,7 @@ _OPTIONS = (
 
 
 class Channel(kombu.transport.redis.Channel):
-    """Makes its connections from the URL."""
+    """A channel that derives its connection parameters from the URL."""
 
     def _connparams(self, asynchronous: bool = False) -> dict[str, Any]:
         named = {name: getattr(self, name) for name in _OPTIONS if getattr(self, name) is not None}
@@ -34,7 +34,9 @@ class Channel(kombu.transport.redis.Channel):
         return options
 
     def _class_of(self, base: type[Any], is_polled: bool) -> type[Any]:
-        """Return a class whose connections stay as they are until the poller has heard of it."""
+        """Return a connection class that does not reconnect on its own, and notifies kombu's poller when it
+        disconnects.
+        """
         channel = self
 
         class Connection(base):
@@ -49,7 +51,7 @@ class Channel(kombu.transport.redis.Channel):
 
 
 class Transport(kombu.transport.redis.Transport):
-    """Takes the URL as it is."""
+    """A transport that passes the URL to its channels unparsed."""
 
     Channel = Channel
     can_parse_url = True

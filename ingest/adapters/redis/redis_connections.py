@@ -1,8 +1,8 @@
-"""Connections to Redis as every process makes them, Celery's among them (:mod:`ingest.adapters.redis.redis_broker`).
+"""The Redis connection classes that all processes use, including Celery (:mod:`ingest.adapters.redis.redis_broker`).
 
-They differ from the library's in two ways. A server that was made a replica goes on answering, so a connection to it
-would be kept for ever: one that says so is closed, and the next attempt asks the URL's name anew. And a server that is
-too old is refused with a sentence, whenever a connection is made.
+They add two things to redis-py. A server that is demoted to a replica still responds, so connections to it would never
+be dropped: when a response reveals a demotion, the connection is closed and the next attempt resolves the host name
+again. Also, each new connection checks the server's version and fails with a clear message if it is too old.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from redis.backoff import NoBackoff
 from redis.connection import parse_url
 from redis.retry import Retry
 
-#: The oldest version with every command that is used: GETDEL came with it.
+#: The oldest version that has all the commands we use. GETDEL was added in it.
 MIN_VERSION = (6, 2)
-#: Connections of one client. It makes as many as threads use it at once, which needs no second bound.
+#: Effectively unlimited: a client opens one connection per concurrent thread, and threads are already bounded.
 MAX_CONNECTIONS = 1 << 20
-#: How long a process that starts waits for a server to say what it is.
+#: Timeout of the version check at startup.
 _START_SECONDS = 1.0
-#: How a server ends the blocking reads of its clients when it is made a replica.
+#: Prefix of the error with which a demoted server interrupts blocking reads.
 _DEMOTED = "UNBLOCKED"
 
 
 class UnusableServerError(redis.ConnectionError):
-    """The server cannot be used as it is now: it is a replica, or too old."""
+    """The server is a replica or is too old."""
 
 
 class OutdatedServerError(UnusableServerError):
@@ -39,23 +39,23 @@ class OutdatedServerError(UnusableServerError):
 
 
 class _Demotions:
-    """Counts how often this process met a primary that had become a replica.
+    """Counts the demotions of a primary that this process has seen.
 
-    Those who only read never hear of it, and would go on reading what may not change any more.
+    Read-only connections get no error from a replica. Without this counter they would continue to read stale data.
     """
 
     count = 0
 
 
 class _ServerCheckMixin:
-    """Common part of the connections below; goes before one of the library's classes."""
+    """Adds the version and demotion checks. List it before the redis-py base class."""
 
-    renews_idle = True  #: whether a connection from before the last demotion is made again when it is used next
+    renews_idle = True  #: whether to reconnect on the next use after a demotion
     _demotions_before = 0
     _signs_in = False
 
     def on_connect_check_health(self, check_health: bool = True) -> None:
-        """Sign in, then look at the version."""
+        """Authenticate, then check the server's version."""
         self._demotions_before = _Demotions.count
         self._signs_in = True
         try:
@@ -66,7 +66,7 @@ class _ServerCheckMixin:
             raise OutdatedServerError(version)
 
     def _signed_in(self, check_health: bool) -> str:
-        """Sign in; returns the server's version, empty where nobody may ask."""
+        """Authenticate and return the server's version, or "" if the user may not query it."""
         connection: Any = self
         connection.handshake_metadata = None
         try:
@@ -75,16 +75,16 @@ class _ServerCheckMixin:
             if "unknown command" in str(error).lower() and "HELLO" in str(error).upper():
                 raise OutdatedServerError("5 or older, or a proxy that needs ?protocol=2 in the URL") from error
             raise
-        return version_of(connection.handshake_metadata) or self._asked_version()
+        return version_of(connection.handshake_metadata) or self._query_version()
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
-        """Send a command, over a new connection if the server may have become a replica meanwhile."""
+        """Send a command, reconnecting first if a demotion was seen since this connection was opened."""
         if self.renews_idle and not self._signs_in and self._demotions_before != _Demotions.count:
             self.disconnect()  # type: ignore[attr-defined]
         super().send_packed_command(command, check_health)  # type: ignore[misc]
 
     def read_response(self, *args: Any, **options: Any) -> Any:
-        """Read an answer; one that only a replica gives ends the connection."""
+        """Read a response. If it shows that the server is a replica, disconnect and raise UnusableServerError."""
         try:
             return super().read_response(*args, **options)  # type: ignore[misc]
         except redis.ResponseError as error:
@@ -95,8 +95,10 @@ class _ServerCheckMixin:
             self.disconnect()  # type: ignore[attr-defined]
             raise UnusableServerError(f"Redis became a replica: {error}") from error
 
-    def _asked_version(self) -> str:
-        """Ask Redis for its version, which RESP2 does not send on its own; empty if that is forbidden."""
+    def _query_version(self) -> str:
+        """Query the version with INFO, because a RESP2 handshake does not include it. Return "" if INFO is
+        forbidden.
+        """
         connection: Any = self
         connection.send_command("INFO", "server", check_health=False)
         try:
@@ -108,15 +110,15 @@ class _ServerCheckMixin:
 
 
 class Connection(_ServerCheckMixin, redis.Connection):
-    """Over TCP."""
+    """A TCP connection."""
 
 
 class TLSConnection(_ServerCheckMixin, redis.SSLConnection):
-    """Over TCP with TLS."""
+    """A TLS connection."""
 
 
 class SocketConnection(_ServerCheckMixin, redis.UnixDomainSocketConnection):
-    """Over a socket file."""
+    """A Unix socket connection."""
 
 
 _CLASSES: dict[type | None, type] = {
@@ -127,7 +129,7 @@ _CLASSES: dict[type | None, type] = {
 
 
 def version_of(handshake: Any) -> str:
-    """Return the version out of the answer to HELLO; empty without one."""
+    """Return the version in a HELLO response, or "" if there is none."""
     if not isinstance(handshake, dict):
         return ""
     version = handshake.get(b"version", handshake.get("version", b""))
@@ -135,21 +137,22 @@ def version_of(handshake: Any) -> str:
 
 
 def version_numbers(version: str) -> tuple[int, ...]:
-    """Return the first two numbers of a version."""
+    """Return the major and minor version numbers."""
     return tuple(int(number) for number in re.findall(r"\d+", version)[:2])
 
 
 def pool_options(url: str, **options: Any) -> dict[str, Any]:
-    """Return the arguments of a connection pool for a URL, whose own options win."""
+    """Return the connection pool arguments for a URL. Options in the URL override `options`."""
     found: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
     found["connection_class"] = _CLASSES[found.get("connection_class")]
     return {"max_connections": MAX_CONNECTIONS, **options, **found}
 
 
 def redis_client(url: str, timeout_seconds: float, connect_seconds: float, **options: Any) -> redis.Redis:
-    """Return a client of the Redis at ``url``; ``options`` are more arguments of its connections.
+    """Return a client for the Redis at ``url``. ``options`` are passed to its connections.
 
-    It tries once more on a new connection, for one that the server had closed; everybody has a retry of its own kind.
+    A failed command is retried once on a new connection, in case the server had closed the old one. Further retries are
+    up to the caller.
     """
     pool = redis.ConnectionPool(
         **pool_options(
@@ -164,9 +167,9 @@ def redis_client(url: str, timeout_seconds: float, connect_seconds: float, **opt
 
 
 def reject_old_server(url: str) -> None:
-    """End a process that is about to serve if the server at ``url`` is too old. One that is away may still come.
+    """Raise :class:`SystemExit` if the server at ``url`` is too old. Called at startup.
 
-    Raises :class:`SystemExit`.
+    An unreachable server is not an error, because it may come up later.
     """
     client = redis_client(url, _START_SECONDS, _START_SECONDS)
     try:

@@ -1,8 +1,8 @@
-"""A copy in Redis of records of the database, for processes that start while the database is away.
+"""A copy of database records in Redis, for processes that start during a database outage.
 
-Pushes need Redis anyway, and a web process has no disk that outlives it. Each process that follows the records offers
-its own with every look, so the copy is seconds old and is back soon after Redis has lost it. Of two copies the later
-one by the database's clock stays. Copies are signed: who can write to Redis cannot make a token by that.
+Redis is used because pushes need it anyway and web processes have no persistent disk. Every process offers its records
+after each poll, so the copy is only seconds old and is restored quickly if Redis loses it. The newer copy, by the
+database's clock, wins. Copies are signed, so write access to Redis is not enough to forge a token.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-#: Life of a copy that no process offers any more. It bounds how stale the copy of a stopped installation can be.
+#: TTL of a copy that is no longer refreshed. Bounds how stale the copy of a stopped installation can be.
 TTL_SECONDS = 24 * 3600
-#: A copy that is so much later than a look just made is from a clock that has been set back since.
+#: If a copy is this much newer than a fresh read, the database's clock was set back, and the copy is replaced.
 CLOCK_STEP_MS = 60_000
 
-#: Returns 0 if it needs the content, which is sent only then.
+#: Returns 0 if the stored content differs. The caller then repeats the call with the content.
 _OFFER = """
 local at_ms, signature, is_fresh, content = ARGV[1], ARGV[2], ARGV[3] == '1', ARGV[6]
 local kept = redis.call('HMGET', KEYS[1], 'at_ms', 'signature')
@@ -43,25 +43,27 @@ return redis.call('EXPIRE', KEYS[1], ARGV[5])
 
 @dataclass(frozen=True, slots=True)
 class RecordsSnapshot(Generic[T]):
-    """Records with every change that was made until a moment."""
+    """Records that include every change up to `at_ms`."""
 
     records: T
-    at_ms: int  #: by the clock of the database
+    at_ms: int  #: by the database's clock
 
 
 class RedisCopy(Generic[T]):
-    """The copy of one kind of records. Both methods raise redis.RedisError."""
+    """The Redis copy of one kind of records. Both methods raise redis.RedisError."""
 
     def __init__(self, client: redis.Redis, name: str, shape: type[T]) -> None:
         self._client = client
         self._key = copy_key(name)
         self._decoder = msgspec.msgpack.Decoder(shape)
         self._offer = client.register_script(_OFFER)
-        self._signed: tuple[T, bytes] | None = None  #: the records offered last, and their signature
-        self._refused = b""  #: signature of the copy that the log has told of
+        self._signed: tuple[T, bytes] | None = None  #: the last offered records and their signature
+        self._rejected_signature = b""  #: signature of the last rejected copy, to log it only once
 
     def offer(self, own: RecordsSnapshot[T], is_fresh: bool) -> None:
-        """Store records unless later ones are there. ``is_fresh``: they were read from the database just now."""
+        """Store the records unless Redis has newer ones. ``is_fresh`` means that they were just read from
+        the database.
+        """
         signed = self._signed
         if signed is None or signed[0] is not own.records:
             signed = self._signed = (own.records, signature_of(self._key, _encoded(own.records)))
@@ -70,23 +72,23 @@ class RedisCopy(Generic[T]):
             self._offer([self._key], [*arguments, _encoded(own.records)])
 
     def later_than(self, at_ms: int) -> RecordsSnapshot[T] | None:
-        """Return the copy if it is later than ``at_ms`` and can be trusted."""
+        """Return the copy if it is newer than ``at_ms``, correctly signed and decodable, otherwise None."""
         found: Any = self._client.hmget(self._key, ["at_ms", "signature", "content"])
-        kept_ms, signature, content = found
-        if None in found or int(kept_ms) <= at_ms:
+        stored_ms, signature, content = found
+        if None in found or int(stored_ms) <= at_ms:
             return None
         problem = "The cached copy is signed with another PHLARE_SECRET_KEY."
         if is_signed(self._key, content, signature):
             try:
-                return RecordsSnapshot(self._decoder.decode(content), int(kept_ms))
+                return RecordsSnapshot(self._decoder.decode(content), int(stored_ms))
             except msgspec.DecodeError as error:
                 problem = f"The cached copy was written by another version: {error}"
-        if signature != self._refused:
-            self._refused = signature
+        if signature != self._rejected_signature:
+            self._rejected_signature = signature
             log.warning("copy_refused", key=self._key, problem=problem)
         return None
 
 
 def _encoded(records: object) -> bytes:
-    """Return the same bytes for the same records in every process."""
+    """Encode deterministically, so that all processes compute the same signature."""
     return msgspec.msgpack.encode(records, order="deterministic")

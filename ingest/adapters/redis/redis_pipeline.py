@@ -1,7 +1,7 @@
-"""Several commands to Redis in one round trip, over a connection that is kept.
+"""Pipelines Redis commands over a dedicated connection.
 
-Pushes send few commands and send them all the time. For each the library's client takes a connection from its pool,
-looks whether it still is one, and counts it, which costs more than sending and reading together.
+The push path sends a few commands at a very high rate. For each call, redis-py's client checks a connection out of its
+pool, tests it and updates counters, which costs more than the I/O itself.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Any
 import redis
 from redis.connection import PythonRespSerializer
 
-#: Seconds one blocking read waits: bounds how long closing takes, not how fast messages arrive.
+#: Timeout of one blocking read. It bounds the shutdown time and does not affect message latency.
 POLL_SECONDS = 1
 
-#: Size from which a command's last argument is sent as it is. The library's way for short ones copies everything once
-#: more, which for megabytes takes longer than sending them.
+#: From this size, a command's last argument is sent without copying. redis-py's default packer makes an extra copy,
+#: which for megabytes takes longer than sending them.
 _LARGE_BYTES = 1 << 18
 
 #: A command and its arguments.
@@ -25,7 +25,7 @@ Command = tuple[str | bytes | int | float, ...]
 
 
 class PinnedConnection:
-    """One connection to the server of a client. Threads take turns at it."""
+    """A single connection borrowed from a client's pool. Thread-safe: calls are serialized."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
@@ -33,18 +33,18 @@ class PinnedConnection:
         self._lock = threading.Lock()
 
     def ask(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
-        """Return the answers. Raises :class:`redis.RedisError`, also when the server refuses any of the commands."""
-        answers = self.execute_each(*commands, meanwhile=meanwhile)
-        for answer in answers:
-            if isinstance(answer, redis.RedisError):
-                raise answer
-        return answers
+        """Run the commands and return their replies. Raises :class:`redis.RedisError` if any command fails."""
+        replies = self.execute_each(*commands, meanwhile=meanwhile)
+        for reply in replies:
+            if isinstance(reply, redis.RedisError):
+                raise reply
+        return replies
 
     def execute_each(self, *commands: Command, meanwhile: Callable[[], object] | None = None) -> list[Any]:
-        """Return the answers, the server's refusals among them. Raises :class:`redis.RedisError` when it is away.
+        """Run the commands and return their replies, with exception objects for the commands that failed.
 
-        Asks once more on a new connection, for one that the server had closed. ``meanwhile`` is called each time
-        that the commands are on their way.
+        Retries once on a new connection, in case the server had closed the old one, and then raises
+        :class:`redis.RedisError`. ``meanwhile`` is called on each attempt, between sending and reading.
         """
         with self._lock:
             try:
@@ -53,7 +53,7 @@ class PinnedConnection:
                 return self._exchange(commands, meanwhile)
 
     def release(self) -> None:
-        """Give the connection back to the client; whoever asks again gets another."""
+        """Return the connection to the pool. The next call borrows another one."""
         if self._connection is not None:
             self._client.connection_pool.release(self._connection)
             self._connection = None
@@ -66,9 +66,9 @@ class PinnedConnection:
             connection.send_packed_command(_packed(connection, commands))
             if meanwhile is not None:
                 meanwhile()
-            return [_answer(connection) for _ in commands]
+            return [_read_reply(connection) for _ in commands]
         except BaseException:
-            connection.disconnect()  # answers that were not read must not be taken for those to what is asked next
+            connection.disconnect()  # unread replies would be mistaken for those of the next call
             raise
 
 
@@ -77,11 +77,11 @@ def _packed(connection: Any, commands: tuple[Command, ...]) -> list[bytes]:
         packer: Any = PythonRespSerializer(_LARGE_BYTES, connection.encoder.encode)
         return [part for command in commands for part in packer.pack(*command)]
     packed: list[bytes] = connection.pack_commands(commands)
-    # The library sends a payload apart from what follows it, and the server would wake for each piece.
+    # Send one buffer: redis-py writes payloads separately, and the server would wake up for each write.
     return [b"".join(packed)] if sum(map(len, packed)) < _LARGE_BYTES else packed
 
 
-def _answer(connection: Any) -> Any:
+def _read_reply(connection: Any) -> Any:
     try:
         return connection.read_response()
     except redis.ResponseError as error:

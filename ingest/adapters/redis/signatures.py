@@ -1,4 +1,4 @@
-"""Signatures by ``PHLARE_SECRET_KEY``, for what a process takes from Redis and has to trust."""
+"""Signs data with ``PHLARE_SECRET_KEY``, so that a process can trust what it reads from Redis."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ SIGNATURE_BYTES = 32
 
 
 def signature_of(name: str, content: bytes) -> bytes:
-    """Return the signature of ``content``, which holds under this name only."""
+    """Return the signature of ``content``. It is valid only together with ``name``."""
     signature: bytes = salted_hmac(f"{__name__}:{name}", content, algorithm="sha256").digest()
     return signature
 
 
 def is_signed(name: str, content: bytes, signature: bytes) -> bool:
-    """Return whether a process of this installation has signed ``content`` under this name."""
+    """Return whether ``signature`` was made by this installation for ``name`` and ``content``."""
     return hmac.compare_digest(signature_of(name, content), signature)

@@ -1,4 +1,4 @@
-"""Roles of users in the relational database; every change leaves a line of the audit log in its transaction."""
+"""Stores users' roles in the database. Each change is recorded in the audit log in the same transaction."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from ingest.models import Membership
 
 
 def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
-    """Return the principal of a user with his rights, in one query. Raises django.db.DatabaseError.
+    """Load a user's permissions in one query. Raises django.db.DatabaseError.
 
-    A superuser may do everything; a staff user may look at the installation and act on the ring, and reads the data of
-    tenants by roles like everybody else.
+    A superuser may do everything. A staff user may view the installation and operate the ring, but needs a role to read
+    a tenant's data.
     """
     roles = list(Membership.objects.filter(user=user).values_list("tenant", "role"))
-    give_back()  # what the request is about may wait for ingesters
+    give_back()  # the request may go on to wait for ingesters
     return Principal(
         user.get_username(),
         {tenant: SCOPES_OF_ROLE[Role(role)] for tenant, role in roles if role in set(Role)},
@@ -31,7 +31,7 @@ def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
 
 
 def save_membership(membership: Membership, actor: Actor) -> None:
-    """Write a role, new or changed. Raises django.db.DatabaseError."""
+    """Create or change a role. Raises django.db.DatabaseError."""
     action = AccessAction.GRANT_ROLE if membership.pk is None else AccessAction.CHANGE_ROLE
     with transaction.atomic():
         membership.save()
@@ -39,7 +39,7 @@ def save_membership(membership: Membership, actor: Actor) -> None:
 
 
 def delete_membership(membership: Membership, actor: Actor) -> None:
-    """Take a role away. Raises django.db.DatabaseError."""
+    """Revoke a role. Raises django.db.DatabaseError."""
     with transaction.atomic():
         record_access(
             actor, AccessAction.REMOVE_ROLE, membership.tenant, f"{membership.user} is no longer {membership.role}"

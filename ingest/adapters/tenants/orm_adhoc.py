@@ -1,7 +1,6 @@
-"""Single profiles that somebody uploaded to look at, in the relational database: bounded in size, number and age.
+"""Stores ad-hoc profile uploads in the database, bounded in size, number and age.
 
-They are in the database and not in the bucket, because every web process has a database and not every one may write to
-the bucket. The oldest of a tenant make room for new ones.
+The bucket is not used, because not every web process may write to it. A tenant's oldest uploads are evicted first.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ _ZSTD = pa.Codec("zstd", compression_level=3)
 
 
 class OrmAdHocProfiles:
-    """Reads and writes :class:`ingest.models.AdHocProfile`. Every method raises UnavailableError without a database."""
+    """Reads and writes :class:`ingest.models.AdHocProfile`. Methods raise UnavailableError if the database is down."""
 
     def __init__(self, now_ms: Callable[[], int], new_ulid: Callable[[], str]) -> None:
         self._now_ms = now_ms
         self._new_ulid = new_ulid
 
     def add(self, tenant: str, name: str, content: bytes) -> AdHocUpload | None:
-        """Store a file and remove what has no room beside it; None when the file alone is too large."""
+        """Store a file, evicting older uploads as needed. Return None if the file alone exceeds the size limit."""
         packed = _ZSTD.compress(content, asbytes=True)
         if len(packed) > MAX_UPLOADS_BYTES:
             return None
@@ -43,35 +42,35 @@ class OrmAdHocProfiles:
                 stored_bytes=len(packed),
                 content=packed,
             )
-            self._make_room(tenant)
+            self._evict(tenant)
         return entry
 
     def all(self, tenant: str) -> tuple[AdHocUpload, ...]:
-        """Return the uploads of a tenant, the newest first."""
+        """Return a tenant's uploads, newest first."""
         with database(UnavailableError):
-            rows = self._kept(tenant).defer("content")
+            rows = self._unexpired(tenant).defer("content")
             return tuple(AdHocUpload(row.key, row.name, row.uploaded_at_ms) for row in rows)
 
     def get(self, tenant: str, key: str) -> tuple[AdHocUpload, bytes] | None:
-        """Return an upload with its content, or None when there is none of that id."""
+        """Return an upload and its content, or None if it does not exist."""
         with database(UnavailableError):
-            row = self._kept(tenant).filter(key=key).first()
+            row = self._unexpired(tenant).filter(key=key).first()
         if row is None:
             return None
         content: bytes = _ZSTD.decompress(bytes(row.content), row.plain_bytes, asbytes=True)
         return AdHocUpload(row.key, row.name, row.uploaded_at_ms), content
 
-    def _kept(self, tenant: str) -> QuerySet:
+    def _unexpired(self, tenant: str) -> QuerySet:
         rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - KEEP_UPLOADS_MS)
         return rows.order_by("-uploaded_at_ms", "-key")
 
-    def _make_room(self, tenant: str) -> None:
+    def _evict(self, tenant: str) -> None:
         AdHocProfile.objects.filter(uploaded_at_ms__lte=self._now_ms() - KEEP_UPLOADS_MS).delete()
         stored_bytes = 0
         doomed = []
-        rows = self._kept(tenant).values_list("id", "stored_bytes")
-        for place, (number, size) in enumerate(rows):
+        rows = self._unexpired(tenant).values_list("id", "stored_bytes")
+        for position, (number, size) in enumerate(rows):
             stored_bytes += size
-            if place >= MAX_UPLOADS or stored_bytes > MAX_UPLOADS_BYTES:
+            if position >= MAX_UPLOADS or stored_bytes > MAX_UPLOADS_BYTES:
                 doomed.append(number)
         AdHocProfile.objects.filter(id__in=doomed).delete()

@@ -1,4 +1,4 @@
-"""Settings of pages for a tenant, in the relational database: bounded; an older change never undoes a newer one."""
+"""Stores a bounded number of UI settings per tenant in the database. The latest change wins."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from ingest.models import PageSetting
 from ingest.querier.types import UnavailableError
 from ingest.saved_items import MAX_SETTINGS, SaveResult, Setting
 
-#: How often a write is tried again that met another one of the same name.
+#: Attempts at a write that conflicts with a concurrent insert of the same name.
 _ATTEMPTS = 3
 
 
 class OrmPageSettings:
-    """Reads and writes :class:`ingest.models.PageSetting`. Every method raises UnavailableError without a database."""
+    """Reads and writes :class:`ingest.models.PageSetting`. Methods raise UnavailableError if the database is down."""
 
     def all(self, tenant: str) -> tuple[Setting, ...]:
         """Return the settings of a tenant, sorted by name."""
@@ -23,7 +23,7 @@ class OrmPageSettings:
             return tuple(Setting(row.name, row.value, row.modified_at_ms) for row in rows)
 
     def put(self, tenant: str, setting: Setting) -> SaveResult:
-        """Store a setting unless the stored one was changed later; equal times replace."""
+        """Store a setting unless the stored one is newer. On a tie, the new value wins."""
         with database(UnavailableError):
             for _ in range(_ATTEMPTS - 1):
                 try:
@@ -33,7 +33,7 @@ class OrmPageSettings:
             return self._put(tenant, setting)
 
     def remove(self, tenant: str, name: str) -> None:
-        """Forget a setting; one that is not there is no error."""
+        """Delete a setting if it exists."""
         with database(UnavailableError):
             PageSetting.objects.filter(tenant=tenant, name=name).delete()
 

@@ -1,4 +1,4 @@
-"""Names of all tenants in the relational database: no table has them all."""
+"""Collects the names of all tenants from the database. No single table lists them all."""
 
 from __future__ import annotations
 
@@ -7,10 +7,9 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 
 
 def known_tenants() -> frozenset[str]:
-    """Return the tenants with profiles, metrics, settings, rules, roles or active tokens. Raises
-    django.db.DatabaseError.
+    """Return the tenants that have blocks, settings, rules, roles or active tokens.
 
-    A tenant whose first profiles are still with ingesters alone is not among them.
+    A tenant whose data is still only in ingesters is not included. Raises django.db.DatabaseError.
     """
     named = {DEFAULT_TENANT, *Tenant.objects.values_list("name", flat=True)}
     for rows in (

@@ -1,7 +1,7 @@
-"""Tenants' settings in the relational database, and the history of every change of them.
+"""Stores tenants' settings and the history of their changes in the database.
 
-Whoever changes a setting calls :func:`save_tenant` or :func:`delete_tenant`: both write what changed beside the row, in
-one transaction. Processes follow the history, so a change made in another way is not seen.
+Always change settings through :func:`save_tenant` or :func:`delete_tenant`, which write the row and its history in one
+transaction. Processes poll the history, so they do not notice changes made in any other way.
 """
 
 from __future__ import annotations
@@ -24,32 +24,32 @@ from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from ring.core.shard_sizes import SizeChange, in_order
 
 SHARD_SIZE = "ingestion_tenant_shard_size"
-#: How long after a change of the shard size writers follow: long enough for every reader to have seen it.
+#: Delay before writers use a new shard size. Long enough for every reader to have seen it.
 PROPAGATION = timedelta(seconds=30)
 
-#: The settings of a tenant without any.
+#: The values of a tenant without overrides.
 _NOTHING: dict[str, int | str | None] = dict.fromkeys(info.column for info in LIMIT_TABLE)
 
 
 @dataclass(frozen=True, slots=True)
 class SettingsRevision:
-    """Version of the settings. Two numbers, because of two transactions the later one may be seen first."""
+    """The version of the settings. The last id alone is not enough, because transactions can commit out of order."""
 
     changes: int
     last: int
-    now_ms: int = field(compare=False)  #: by the clock of the database
+    now_ms: int = field(compare=False)  #: by the database's clock
 
 
 @dataclass(frozen=True, slots=True)
 class TenantRecords:
-    """All settings of all tenants."""
+    """The settings of all tenants."""
 
-    limits: Mapping[str, Mapping[str, int | str]]  #: tenant -> field of Limits -> value; shard sizes are not among them
-    sizes: Mapping[str, tuple[SizeChange, ...]]  #: tenant -> its shard sizes in order; empty name = the default
+    limits: Mapping[str, Mapping[str, int | str]]  #: tenant -> field of Limits -> value, except shard sizes
+    sizes: Mapping[str, tuple[SizeChange, ...]]  #: tenant -> shard size history; "" is the default
 
 
 def revision() -> SettingsRevision:
-    """Return the revision of the rows, in one query. Raises django.db.DatabaseError."""
+    """Return the current revision, using one query. Raises django.db.DatabaseError."""
     renew()
     found = TenantChange.objects.aggregate(changes=Count("id"), last=Max("id"), now=Coalesce(Max(Now()), Now()))
     return SettingsRevision(found["changes"], found["last"] or 0, _ms(found["now"]))
@@ -68,12 +68,12 @@ def load() -> TenantRecords:
 
 
 def values_of(tenant: Tenant) -> dict[str, int | str | None]:
-    """Return the settings of a row by column, durations in nanoseconds; None is the default."""
+    """Return a row's settings by column. Durations are in nanoseconds, and None means the default."""
     return {info.column: limit_value(getattr(tenant, info.column)) for info in LIMIT_TABLE}
 
 
 def save_tenant(tenant: Tenant, changed_by: str, source: str = "") -> None:
-    """Write a row, new or changed, with the history of what it changes; ``source`` is the address it came from.
+    """Create or update a tenant's row and record the changes. ``source`` is the client's address.
 
     Raises django.db.DatabaseError.
     """
@@ -88,20 +88,17 @@ def save_tenant(tenant: Tenant, changed_by: str, source: str = "") -> None:
 
 
 def delete_tenant(tenant: Tenant, changed_by: str, source: str = "") -> None:
-    """Delete a row: the tenant has the defaults again. Raises django.db.DatabaseError."""
+    """Delete a tenant's row, which resets its settings to the defaults. Raises django.db.DatabaseError."""
     with transaction.atomic():
         _record(tenant.name, values_of(tenant), _NOTHING, changed_by, source)
         tenant.delete()
 
 
 def record_default_size(size: int, changed_by: str) -> None:
-    """Note the shard size of tenants that have none, if it is another one than was noted last.
-
-    Raises django.db.DatabaseError.
-    """
+    """Record the default shard size if it differs from the last recorded one. Raises django.db.DatabaseError."""
     with transaction.atomic():
         noted = TenantChange.objects.filter(tenant="", setting=SHARD_SIZE).order_by("-id").first()
-        # Without any note the size is 0; see ring.core.shard_sizes.size_at.
+        # If none is recorded, the size is 0; see ring.core.shard_sizes.size_at.
         _record("", {SHARD_SIZE: noted.value if noted is not None else 0}, {SHARD_SIZE: size}, changed_by)
 
 
@@ -125,13 +122,13 @@ def _record(
                 changed_by=changed_by[:255],
             )
             if tenant:
-                told = f"{column}: {_told(before[column])} -> {_told(value)}"
-                record_access(Actor(changed_by, source), AccessAction.CHANGE_SETTING, tenant, told)
+                detail = f"{column}: {_format_value(before[column])} -> {_format_value(value)}"
+                record_access(Actor(changed_by, source), AccessAction.CHANGE_SETTING, tenant, detail)
 
 
-def _told(value: int | str | None) -> str:
+def _format_value(value: int | str | None) -> str:
     return "default" if value is None else str(value)
 
 
-def _ms(moment: Any) -> int:
-    return round(moment.timestamp() * 1000)
+def _ms(when: Any) -> int:
+    return round(when.timestamp() * 1000)

@@ -1,7 +1,7 @@
-"""API tokens in the relational database.
+"""Stores API tokens in the database.
 
-Whoever makes, changes or revokes a token calls a function here: each writes a line of the audit log in the same
-transaction, and counts the change, which is what the processes follow (:mod:`ingest.adapters.tenants.token_table`).
+Always create, change and revoke tokens through these functions. Each writes an audit log entry in the same transaction
+and changes the revision that processes poll (:mod:`ingest.adapters.tenants.token_table`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.administration.types import Actor
 from ingest.models import MAX_TOKENS, ApiToken
 
-#: How exact the time of the last use is.
+#: Resolution of a token's last-used time.
 USE_PRECISION = timedelta(hours=1)
 
 _COLUMN_OF: Mapping[Scope, str] = {Scope.PUSH: "can_push", Scope.QUERY: "can_query", Scope.ADMIN: "can_admin"}
@@ -29,16 +29,16 @@ _COLUMN_OF: Mapping[Scope, str] = {Scope.PUSH: "can_push", Scope.QUERY: "can_que
 
 @dataclass(frozen=True, slots=True)
 class TokenRevision:
-    """Version of the token table: every change of the table changes one of the numbers."""
+    """The version of the token table. Any change to the table changes at least one field."""
 
     tokens: int
     last: int  #: largest id
     changes: int
-    now_ms: int = field(default=0, compare=False)  #: by the clock of the database
+    now_ms: int = field(default=0, compare=False)  #: by the database's clock
 
 
 def token_revision() -> TokenRevision:
-    """Return the revision of the rows, in one query. Raises django.db.DatabaseError."""
+    """Return the current revision, using one query. Raises django.db.DatabaseError."""
     renew()
     found = ApiToken.objects.aggregate(
         tokens=Count("id"),
@@ -58,35 +58,32 @@ def load_tokens() -> dict[str, KnownToken]:
 
 
 def note_use(ids: Collection[int]) -> None:
-    """Store the current time as last use of these tokens, unless that is less than an hour old. Raises
-    django.db.DatabaseError.
-    """
+    """Update the last-used time of these tokens, at most once per hour. Raises django.db.DatabaseError."""
     long_ago = Q(last_used_at=None) | Q(last_used_at__lt=Now() - USE_PRECISION)
     ApiToken.objects.filter(long_ago, id__in=list(ids)).update(last_used_at=Now())
 
 
 def scopes_of(token: ApiToken) -> frozenset[Scope]:
-    """Return the scopes of a token."""
     return frozenset(scope for scope, column in _COLUMN_OF.items() if getattr(token, column))
 
 
 def set_scopes(token: ApiToken, scopes: Collection[Scope]) -> None:
-    """Set what a token may do, in memory."""
+    """Set a token's scopes without saving it."""
     for scope, column in _COLUMN_OF.items():
         setattr(token, column, scope in scopes)
 
 
 def save_new_token(token: ApiToken, new: NewToken, actor: Actor) -> None:
-    """Write a token that was just made. Raises django.db.DatabaseError."""
+    """Save a newly generated token. Raises django.db.DatabaseError."""
     token.prefix, token.digest, token.created_by = new.prefix, new.digest, actor.name[:150]
     with transaction.atomic():
         token.save(force_insert=True)
         record_access(actor, AccessAction.CREATE_TOKEN, token.tenant, _description(token))
-        _forget_revoked(token.tenant)
+        _prune_revoked(token.tenant)
 
 
 def save_changed_token(token: ApiToken, actor: Actor) -> None:
-    """Write another name, other scopes or another end of a token. Raises django.db.DatabaseError."""
+    """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     with transaction.atomic():
         token.changes = F("changes") + 1
         token.save(update_fields=["name", *_COLUMN_OF.values(), "expires_at", "changes"])
@@ -95,7 +92,7 @@ def save_changed_token(token: ApiToken, actor: Actor) -> None:
 
 
 def revoke_token(token: ApiToken, actor: Actor) -> bool:
-    """Make a token useless for good; False if it was so already. Raises django.db.DatabaseError."""
+    """Revoke a token permanently. Return False if it was already revoked. Raises django.db.DatabaseError."""
     with transaction.atomic():
         live = ApiToken.objects.filter(id=token.id, revoked_at=None)
         if not live.update(revoked_at=Now(), changes=F("changes") + 1):
@@ -105,8 +102,8 @@ def revoke_token(token: ApiToken, actor: Actor) -> bool:
     return True
 
 
-def _forget_revoked(tenant: str) -> None:
-    """Delete the rows of tokens that were revoked longest ago, beyond a number."""
+def _prune_revoked(tenant: str) -> None:
+    """Delete all but the tenant's MAX_TOKENS most recently revoked tokens."""
     revoked = ApiToken.objects.filter(tenant=tenant).exclude(revoked_at=None)
     oldest = revoked.order_by("-revoked_at", "-id").values_list("id", flat=True)[MAX_TOKENS:]
     ApiToken.objects.filter(id__in=list(oldest)).delete()
@@ -117,5 +114,5 @@ def _description(token: ApiToken) -> str:
     return f"{token.prefix} {token.name!r}: {', '.join(sorted(scopes_of(token)))}{until}"
 
 
-def _ms(moment: datetime | None) -> int | None:
-    return None if moment is None else int(moment.timestamp() * 1000)
+def _ms(when: datetime | None) -> int | None:
+    return None if when is None else int(when.timestamp() * 1000)

@@ -1,8 +1,8 @@
-"""API tokens as every process that serves has them: in memory, followed in the database by a thread.
+"""An in-memory cache of API tokens, refreshed from the database by a polling thread.
 
-A push never asks the database: :meth:`TokenTable.find` is a hash and one look into a dictionary. A token that was made
-or revoked counts within seconds; while the database is away the last known ones stay, also for a process that
-starts meanwhile (:mod:`ingest.adapters.redis.redis_copy`).
+A push never queries the database: :meth:`TokenTable.find` is a hash and a dictionary lookup. Creating or revoking a
+token takes effect within seconds. During a database outage the last known tokens apply, even in a newly started process
+(:mod:`ingest.adapters.redis.redis_copy`).
 """
 
 from __future__ import annotations
@@ -23,42 +23,42 @@ from ingest.adapters.tenants.token_records import TokenRevision
 log = structlog.get_logger(__name__)
 
 PERIOD_SECONDS = 3.0
-#: Looks between two notes of which tokens were used.
+#: Token usage is written to the database once per this many polls.
 _LOOKS_A_NOTE = 20
 
 _FAILURES = Counter("phlare_token_failures", "Attempts to read the API tokens that failed.")
 
-#: Tokens that work, by digest.
+#: Unrevoked tokens by digest.
 Tokens = Mapping[str, KnownToken]
 
 
 class TokenStore(Protocol):
-    """Storage of tokens; :mod:`ingest.adapters.tenants.token_records`. Everything raises DatabaseError."""
+    """Implemented by :mod:`ingest.adapters.tenants.token_records`. All methods raise DatabaseError."""
 
     def token_revision(self) -> TokenRevision:
-        """Return the revision of the rows, in one cheap query."""
+        """Return the current revision, using one cheap query."""
 
     def load_tokens(self) -> Tokens:
-        """Return the tokens that work, by digest."""
+        """Return the unrevoked tokens by digest."""
 
     def note_use(self, ids: Collection[int]) -> None:
-        """Store the last use of tokens."""
+        """Update the last-used time of these tokens."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Snapshot:
-    """Result of one read of the database; replaced whole, so that readers need no lock."""
+    """The result of one database read. Replaced atomically, so readers need no lock."""
 
-    revision: TokenRevision | None  #: None for those of a copy
+    revision: TokenRevision | None  #: None if loaded from the Redis copy
     tokens: Tokens
-    at_ms: int  #: clock of the database when they were current
+    at_ms: int  #: database time of the read
 
 
 class TokenTable(PolledCache[Tokens]):
-    """Tokens, to be used from any thread. Until they are known none can be told from a wrong one."""
+    """The cached API tokens. Thread-safe. No token can be verified before the first load."""
 
     def __init__(self, records: TokenStore, clock_ms: Callable[[], int], copy: RedisCopy[Tokens] | None = None) -> None:
-        """``clock_ms`` is Unix time, for tokens that expire."""
+        """``clock_ms`` returns Unix time, which is used to check expiry."""
         super().__init__("tokens", PERIOD_SECONDS, _FAILURES, copy)
         self._records = records
         self._clock_ms = clock_ms
@@ -67,7 +67,7 @@ class TokenTable(PolledCache[Tokens]):
         self._looks = 0
 
     def find(self, text: str) -> KnownToken | None:
-        """Return the token with this text, if it works now."""
+        """Return the token that matches `text`, or None if it is unknown, revoked or expired."""
         known = self._known
         found = None if known is None else find_token(known.tokens, text, self._clock_ms())
         if found is not None:
@@ -75,7 +75,10 @@ class TokenTable(PolledCache[Tokens]):
         return found
 
     def note_use(self) -> None:
-        """Store the uses of tokens since the last call. Raises django.db.DatabaseError: then they are kept."""
+        """Record which tokens were used since the last call.
+
+        Raises django.db.DatabaseError, in which case the next call retries them.
+        """
         used, self._used = self._used, set()
         if not used:
             return

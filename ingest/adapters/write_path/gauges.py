@@ -1,4 +1,4 @@
-"""The metrics of one process, without the zeros of gauges that only other processes set."""
+"""Hides unset gauges from a process's metrics."""
 
 from __future__ import annotations
 
@@ -7,21 +7,20 @@ from collections.abc import Iterator
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-#: Gauges without labels exist in every process that imports them. None of these is 0 once it was set, and a 0 would
-#: mislead: retention that last succeeded in 1970, a Redis that is empty.
+#: A gauge without labels exists in every process that imports it. These gauges are never 0 once set, and a 0 would be
+#: misleading: it would mean that retention last succeeded in 1970, or that Redis is empty.
 NEVER_ZERO = frozenset(
     {"phlare_retention_last_success_timestamp_seconds", "phlare_rules_delay_seconds", "phlare_redis_memory_share"}
 )
 
 
 class SetGaugesCollector(Collector):
-    """A registry of one process as it is shown."""
+    """Wraps a registry and omits the gauges in NEVER_ZERO that this process has not set."""
 
     def __init__(self, registry: Collector) -> None:
         self._registry = registry
 
     def collect(self) -> Iterator[Metric]:
-        """Yield all metrics."""
         for family in self._registry.collect():
             if family.name in NEVER_ZERO:
                 family.samples = [sample for sample in family.samples if sample.value]

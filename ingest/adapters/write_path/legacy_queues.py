@@ -1,10 +1,10 @@
-"""Takes over what waits in queues without the ring's name, where a cluster has a ring of its own name.
+"""Migrates messages from unprefixed queues to the queues of a named ring during an upgrade.
 
-Up to version 0.5 every cluster used the same queues. While such a cluster is upgraded its older processes still write
-there, so its newer ones move those messages to where they look. Everything else about a message stays: its payload and
-whom to answer are named in it.
+Up to version 0.5, all clusters used the same queue names. During a rolling upgrade, old processes still write to them,
+so new processes move those messages to their own queues. The messages need no change, because each names its payload
+and reply key.
 
-The queues are those of the ring with the default name now, which may have older processes of its own. Nothing is moved
+The unprefixed queues now belong to the ring with the default name, which may have old processes too. Nothing is moved
 while that ring is in use.
 """
 
@@ -24,13 +24,14 @@ from ring.redis_store import RedisRingStore
 
 log = structlog.get_logger(__name__)
 
-#: Seconds between two looks, and for how long after a find they are frequent: pushes wait for their answers.
+#: Polling intervals. After a message is found, the short one applies for BUSY_FOR_SECONDS, because pushes wait for
+#: acks.
 IDLE_SECONDS, BUSY_SECONDS = 1.0, 0.05
 BUSY_FOR_SECONDS = 60.0
-#: Messages moved in one step.
+#: Messages moved per script call.
 _BATCH = 100
 
-#: KEYS: from, to. ARGV: messages, the oldest first. Returns how many it moved.
+#: KEYS: source, destination. ARGV: the messages, oldest first. Returns the number moved.
 _MOVE = """
 local moved = 0
 for _, message in ipairs(ARGV) do
@@ -42,7 +43,7 @@ end
 return moved
 """
 
-#: KEYS: from, to. ARGV: ingesters. Moves since when each holds data that is not uploaded.
+#: KEYS: source, destination. ARGV: ingesters. Moves the time of each one's oldest pending upload.
 _MOVE_MARKS = """
 for _, instance in ipairs(ARGV) do
   local since = redis.call('ZSCORE', KEYS[1], instance)
@@ -55,15 +56,13 @@ end
 
 
 class LegacyQueues:
-    """Moves messages to the queues of this ring, once or on a thread until it is closed."""
+    """Moves messages to this ring's queues, on demand or continuously in a background thread."""
 
     def __init__(self, client: redis.Redis, prefix: str, ttl_seconds: float, queues: Sequence[str] = ()) -> None:
-        """``prefix`` is what names of this ring begin with, ``ttl_seconds`` the life of a payload. The thread fills
-        ``queues``.
-        """
+        """``prefix`` is this ring's key prefix and ``ttl_seconds`` the payload TTL. The thread serves ``queues``."""
         self._client = client
         self._prefix = prefix
-        self._keep_ms = round(ttl_seconds * 1000)
+        self._ttl_ms = round(ttl_seconds * 1000)
         self._queues = queues
         self._default_ring = RedisRingStore(client, DEFAULT_NAME)
         self._move = client.register_script(_MOVE)
@@ -72,24 +71,24 @@ class LegacyQueues:
         self._thread = threading.Thread(target=self._run, name="earlier-queues", daemon=True)
 
     def start(self) -> None:
-        """Go on taking over until closed."""
+        """Start moving messages in the background."""
         self._thread.start()
 
     def close(self) -> None:
-        """Stop."""
+        """Stop the background thread."""
         self._closing.set()
         self._thread.join()
 
     def take(self, queues: Iterable[str]) -> int:
-        """Fill these queues from those without the prefix; returns with how much. Raises redis.RedisError."""
+        """Move messages from their unprefixed counterparts into `queues`. Return the count. Raises redis.RedisError."""
         return sum(self._take(queue) for queue in queues)
 
     def take_marks(self, instances: Iterable[str]) -> None:
-        """Learn since when these ingesters hold data: one that is down does not say it again."""
-        earlier, asked = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
+        """Migrate the pending-upload times of these ingesters, because one that is down will not publish it again."""
+        earlier, ids = UNUPLOADED_KEY.removeprefix(self._prefix), list(instances)
         marked: Any = self._client.zrange(earlier, 0, -1)
-        if not {name.decode() for name in marked}.isdisjoint(asked) and not self._default_ring_is_used():
-            self._move_marks(keys=[earlier, self._prefix + earlier], args=asked)
+        if not {name.decode() for name in marked}.isdisjoint(ids) and not self._default_ring_is_used():
+            self._move_marks(keys=[earlier, self._prefix + earlier], args=ids)
 
     def _take(self, queue: str) -> int:
         earlier = queue.removeprefix(self._prefix)
@@ -102,33 +101,34 @@ class LegacyQueues:
         return taken
 
     def _oldest(self, queue: str, passed: int) -> list[bytes]:
-        """Return the oldest messages after these many; none where they are those of the ring with the default name."""
+        """Return the oldest messages after skipping `passed`, or nothing if the default ring is in use."""
         found: Any = self._client.lrange(queue, -_BATCH - passed, -1 - passed)
-        # Asked after the read, because what was there before that ring began is not its own.
+        # Check after the read: messages from before the default ring started cannot belong to it.
         return found[::-1] if found and not self._default_ring_is_used() else []
 
     def _default_ring_is_used(self) -> bool:
-        """Return whether the default ring has had an ingester within the life of a push."""
+        """Return whether the default ring has had an ingester within the payload TTL."""
         view = self._default_ring.load().view
         seen = [one.heartbeat_ms for one in view.ring] + [change.at_ms for change in self._default_ring.history(1)]
-        return view.ring_ms - max(seen, default=0) < self._keep_ms
+        return view.ring_ms - max(seen, default=0) < self._ttl_ms
 
     def _run(self) -> None:
-        busy_looks = 0
-        while not self._closing.wait(BUSY_SECONDS if busy_looks else IDLE_SECONDS):
-            busy_looks = max(0, busy_looks - 1)
+        busy_polls = 0
+        while not self._closing.wait(BUSY_SECONDS if busy_polls else IDLE_SECONDS):
+            busy_polls = max(0, busy_polls - 1)
             try:
                 if taken := self.take(self._queues):
-                    if not busy_looks:
+                    if not busy_polls:
                         log.info("older_processes_send", queues=self._queues, messages=taken)
-                    busy_looks = round(BUSY_FOR_SECONDS / BUSY_SECONDS)
+                    busy_polls = round(BUSY_FOR_SECONDS / BUSY_SECONDS)
             except redis.RedisError as error:
                 log.debug("earlier_queues_unreadable", error=str(error))
 
 
 def _is_earlier(raw: bytes) -> bool:
-    """Return whether a message is a task without the name of a ring, see
-    :func:`ingest.adapters.redis.keys.new_name`.
+    """Return whether a message is a task whose arguments lack a ring name.
+
+    See :func:`ingest.adapters.redis.keys.new_name`.
     """
     parsed = parse_task_message(raw)
     return parsed is not None and not any(isinstance(one, str) and "/" in one for one in parsed[1])

@@ -1,6 +1,7 @@
-"""Metrics of ingesters: what they hold, what they took, what they put into the bucket.
+"""Prometheus metrics of ingesters and workers.
 
-Counters of all processes are added up by the exposition; gauges carry the ingester's name and keep the latest value.
+The exposition sums counters over all processes. Gauges report the latest value, and ingester gauges are labelled with
+the ingester's name.
 """
 
 from __future__ import annotations
@@ -90,36 +91,36 @@ _GAUGES = {
 _READY = Gauge("phlare_ingester_ready", "1 while the ingester is ready.", ["ingester"], multiprocess_mode="mostrecent")
 
 
-#: What each flush counts up, found without the library's check of the labels.
+#: Cached, so that each flush skips the library's label validation.
 _commits = cache(_COMMITS.labels)
 _records = cache(_RECORDS.labels)
 
 
 def count_commit(ingester: str, codes: list[bytes]) -> None:
-    """Count one flush and what became of each record in it."""
+    """Count one WAL flush and the result of each record in it."""
     _commits(ingester).inc()
-    answers: dict[int, int] = {}
+    counts: dict[int, int] = {}
     for code in b"".join(codes):
-        answers[code] = answers.get(code, 0) + 1
-    for code, count in answers.items():
+        counts[code] = counts.get(code, 0) + 1
+    for code, count in counts.items():
         _records(ingester, AckCode.from_wire(code).name.lower()).inc(count)
 
 
 def count_shipped(shipped: UploadStats) -> None:
-    """Count what an upload put into the bucket."""
+    """Count one uploaded block with its objects and bytes."""
     _OBJECTS.inc(shipped.objects_put)
     _BYTES.inc(shipped.bytes_put)
     _BLOCKS.inc()
 
 
 def count_rerouted(done: QueueOutcome) -> None:
-    """Count what a round of rerouting did."""
+    """Count the results of rerouting a queue."""
     for outcome in ("messages", "records", "refused", "gone", "damaged"):
         _REROUTED.labels(outcome).inc(getattr(done, outcome))
 
 
 def count_retention(done: RetentionResult, now_seconds: float) -> None:
-    """Count what a round of retention did."""
+    """Count the results of a retention run."""
     for outcome in ("marked", "unmarked", "deleted", "failed"):
         _RETENTION.labels(outcome).inc(getattr(done, outcome))
     _RETENTION_BYTES.inc(done.deleted_bytes)
@@ -128,7 +129,7 @@ def count_retention(done: RetentionResult, now_seconds: float) -> None:
 
 
 def count_compaction(done: JobResult) -> None:
-    """Count what became of a merge."""
+    """Count the result of a compaction job."""
     _COMPACTION.labels(done.outcome).inc()
     if done.blocks:
         _COMPACTION_BYTES.labels("merged").inc(done.claim.size_bytes)
@@ -136,23 +137,23 @@ def count_compaction(done: JobResult) -> None:
 
 
 def count_read(outcome: ReadOutcome) -> None:
-    """Count what became of a request for blocks of the bucket."""
+    """Count the result of a request to a block worker."""
     _READS.labels(outcome.value).inc()
 
 
 def show_rule_delay(seconds: float) -> None:
-    """Set the gauge of how late rules are."""
+    """Set the gauge for the rule evaluation delay."""
     _RULE_DELAY.set(seconds)
 
 
 def show_compaction(jobs: Sequence[StoredJob]) -> None:
-    """Set the gauges of the merges that are to be done."""
+    """Set the gauges for pending compaction jobs."""
     for state in JobState:
         _COMPACTION_LEFT.labels(state.value).set(sum(job.state is state for job in jobs))
 
 
 def count_hint(ingester: str, skipped: str = "") -> None:
-    """Count a hint that was left, or with a cause one that was not."""
+    """Count a hint that was sent or, if `skipped` gives a cause, one that was skipped."""
     if skipped:
         _HINTS_SKIPPED.labels(ingester, skipped).inc()
     else:
@@ -160,7 +161,7 @@ def count_hint(ingester: str, skipped: str = "") -> None:
 
 
 def show_redis(share: float, depths: Mapping[str, int]) -> None:
-    """Set the gauges of what waits in Redis; ``depths`` holds the messages of pushes by ingester."""
+    """Set the gauges for Redis memory and queue lengths. ``depths`` maps each ingester to its queued pushes."""
     _REDIS_SHARE.set(share)
     for ingester, depth in depths.items():
         _QUEUED.labels(ingester).set(depth)
@@ -174,5 +175,5 @@ def show_status(status: IngesterStatus) -> None:
 
 
 def count_message(receiver: str, outcome: str) -> None:
-    """Count a message about alerts or releases."""
+    """Count a notification about alerts or releases."""
     _MESSAGES.labels(receiver, outcome).inc()

@@ -1,4 +1,4 @@
-"""Sees to queues that nobody reads: their ingesters are not in the ring any more, or have moved to another Redis."""
+"""Handles orphaned queues, whose ingesters have left the ring or moved to another Redis."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 
 class Orphans:
-    """Reroutes or purges queues after making sure that nobody in the ring reads them."""
+    """Reroutes or purges a queue after verifying that no ring member reads it."""
 
     def __init__(
         self,
@@ -34,9 +34,7 @@ class Orphans:
         earlier: LegacyQueues | None = None,
         redis_name: str = MAIN_REDIS,
     ) -> None:
-        """``earlier``: takes over what older processes left for an ingester that is gone. ``redis_name``: where the
-        ``queues`` lie.
-        """
+        """``earlier`` migrates messages that old versions left behind. ``redis_name`` is the Redis of ``queues``."""
         self._redis_name = redis_name
         self._ring = ring
         self._queues = queues
@@ -45,11 +43,11 @@ class Orphans:
         self._earlier = earlier
 
     def reroute(self, instance: str, budget_seconds: float) -> QueueOutcome:
-        """Send the waiting pushes of ``instance`` to the ingesters that own their series now."""
+        """Send the queued pushes of ``instance`` to the ingesters that now own their series."""
         return self._unless_present(instance, lambda: self._rerouter.reroute(instance, budget_seconds))
 
     def purge(self, instance: str) -> QueueOutcome:
-        """Drop what waits for ``instance``."""
+        """Delete the queued messages of ``instance``."""
         return self._unless_present(instance, lambda: purge(self._queues, instance))
 
     def round(self, budget_seconds: float) -> None:
@@ -82,7 +80,7 @@ class Orphans:
     def _unless_present(
         self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS
     ) -> QueueOutcome:
-        """Call ``see_to`` unless the instance is in the ring now and reads from that Redis, or that cannot be said."""
+        """Call ``see_to`` only if a fresh read of the ring confirms that the instance does not read from that Redis."""
         try:
             self._ring.refresh()
         except (redis.RedisError, RingError) as error:

@@ -1,6 +1,6 @@
-"""The queue from which an ingester takes its pushes, and the way back of its answers.
+"""Consumes an ingester's push queue and sends the acks.
 
-Its messages are those of a Celery task, as which ingesters up to version 0.5 run them.
+The messages are in Celery's task format, because ingesters up to version 0.5 run them as Celery tasks.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from ingest.ingester.committer import AddressedAck, WriteMessage
 log = structlog.get_logger(__name__)
 
 WRITE_TASK = "ingest.write"
-#: Messages taken after the first in the same round trip, which share its flush.
+#: Additional messages dequeued in the same round trip as the first. They share its WAL flush.
 _MORE = 63
-#: Messages whose payloads are fetched in one round trip, 8 MiB each at most, and bytes after which a commit is closed.
-#: Decoded they take a few times as much.
+#: Messages whose payloads (up to 8 MiB each) are fetched per round trip, and the payload bytes that end a commit.
+#: Decoded payloads take several times as much memory.
 _FETCHED, _MAX_BYTES_A_COMMIT = 4, 8 << 20
-#: A message that was taken is not handed out again, so its payloads are asked for until Redis is back, for so long at
-#: most. Longer would keep a worker from stopping.
+#: A dequeued message is not redelivered, so fetching its payloads is retried for this long during a Redis outage. A
+#: longer time would delay the worker's shutdown.
 FETCH_SECONDS = 30.0
 
 
 class PushMessage(NamedTuple):
-    """The arguments of the task."""
+    """The arguments of the write task."""
 
     batch_id: str
     reply_to: str
@@ -43,7 +43,7 @@ class PushMessage(NamedTuple):
 
 
 def parse_push_message(raw: bytes) -> PushMessage | None:
-    """Return the content of a message of pushes, or None when it is something else."""
+    """Parse a push message. Return None if `raw` is not one."""
     task, arguments = parse_task_message(raw) or ("", [])
     if task != WRITE_TASK or len(arguments) != 3 or not isinstance(arguments[2], list):
         return None
@@ -53,7 +53,7 @@ def parse_push_message(raw: bytes) -> PushMessage | None:
 
 
 class PushQueue(QueueReader):
-    """Takes messages and their payloads, has ``write`` store them and sends what it answers, all on one thread."""
+    """Dequeues messages, fetches their payloads, passes them to ``write`` and sends its acks, all on one thread."""
 
     def __init__(
         self,
@@ -67,27 +67,28 @@ class PushQueue(QueueReader):
         self._line = line
         self._write = write
         self._fetch_seconds = fetch_seconds
-        self._answers: Sequence[AddressedAck] = ()  #: that go out with the next question for messages
+        self._pending_acks: Sequence[AddressedAck] = ()  #: sent with the next poll
 
     def probe(self) -> None:
-        """Find out whether the queue can be read, without taking anything; ``last_error`` has the result."""
+        """Check that the queue is readable, without dequeuing. A failure sets ``last_error``."""
         try:
             self._line.ask(("LLEN", self._queue))
         except redis.RedisError as error:
             self._note(error)
 
     def take(self) -> None:
-        """Have the messages stored that wait.
+        """Dequeue the waiting messages and store them.
 
-        Raises redis.RedisError when Redis stays away: then this replica misses what it took, and the others have it.
+        Raises redis.RedisError if Redis stays unavailable. This replica then misses the dequeued messages, but the
+        other replicas have them.
         """
-        # One that comes when the wait has just ended is among the others.
-        first, more = self._ask(("BRPOP", self._queue, POLL_SECONDS), ("RPOP", self._queue, _MORE))
+        # RPOP also picks up a message that arrives just after BRPOP has timed out.
+        first, more = self._execute(("BRPOP", self._queue, POLL_SECONDS), ("RPOP", self._queue, _MORE))
         taken = [*(first or ())[1:], *(more or ())]
         messages = [message for raw in taken if (message := _read(raw)) is not None]
         while messages:
-            if self._answers:  # of what came with these
-                self._ask()
+            if self._pending_acks:  # acks of the previous group
+                self._execute()
             group: list[WriteMessage] = []
             size_bytes = 0
             while messages and size_bytes < _MAX_BYTES_A_COMMIT:
@@ -95,32 +96,32 @@ class PushQueue(QueueReader):
                 messages = messages[_FETCHED:]
                 group += fetched
                 size_bytes += sum([len(part) for one in fetched for part in one.payloads.values() if part is not None])
-            self._answers = self._write(group)
+            self._pending_acks = self._write(group)
 
     def close(self) -> None:
-        """Take no more; what was taken is stored and answered before this returns."""
+        """Stop consuming. Dequeued messages are stored and acked before this returns."""
         super().close()
         with suppress(redis.RedisError):
-            self._ask()
+            self._execute()
 
-    def _ask(self, *commands: Command) -> list[Any]:
-        """Send the answers that wait, and ask something in the same round trip.
+    def _execute(self, *commands: Command) -> list[Any]:
+        """Send the pending acks and run `commands` in the same round trip. Return the replies to `commands`.
 
-        An answer that is refused makes its pusher wait for its deadline, nothing worse.
+        If Redis rejects an ack, the push merely waits until its deadline.
         """
-        answers = ack_commands(self._answers)
-        found = self._line.execute_each(*answers, *commands) if answers or commands else []
-        refused = [one for one in found[: len(answers)] if isinstance(one, redis.RedisError)]
-        if refused:
-            log.warning("acks_not_sent", acks=len(self._answers), error=str(refused[0]))
-        self._answers = ()
-        for one in found[len(answers) :]:
+        acks = ack_commands(self._pending_acks)
+        found = self._line.execute_each(*acks, *commands) if acks or commands else []
+        errors = [one for one in found[: len(acks)] if isinstance(one, redis.RedisError)]
+        if errors:
+            log.warning("acks_not_sent", acks=len(self._pending_acks), error=str(errors[0]))
+        self._pending_acks = ()
+        for one in found[len(acks) :]:
             if isinstance(one, redis.RedisError):
                 raise one
-        return found[len(answers) :]
+        return found[len(acks) :]
 
     def _fetch(self, messages: Sequence[PushMessage]) -> list[WriteMessage]:
-        """Return messages with their payloads."""
+        """Fetch the payloads of `messages`."""
         payloads = iter(self._payloads([name for message in messages for name in message.payload_names]))
         return [
             WriteMessage(batch_id, reply_to, dict(zip(names, islice(payloads, len(names)), strict=True)))

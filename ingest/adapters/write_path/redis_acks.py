@@ -1,6 +1,4 @@
-"""The way back of a push: ingesters append their answers to a list of the web process that asked; it reads them
-here.
-"""
+"""Transport of acks: ingesters append them to a Redis list per web process, which that process reads."""
 
 from __future__ import annotations
 
@@ -18,14 +16,14 @@ from ingest.profiles.record.acks import Ack
 
 log = structlog.get_logger(__name__)
 
-#: Answers taken after the first in the same round trip.
+#: Additional acks read in the same round trip as the first.
 _DRAIN = 256
-#: Seconds between two attempts while Redis is away.
+#: Retry interval while Redis is unavailable.
 _RETRY_SECONDS = 0.2
 
 
 class WireAck(msgspec.Struct, array_like=True):
-    """An ack on the wire: MessagePack array of batch id, instance id, payload name -> one code byte a record."""
+    """The wire format of an ack: a MessagePack array. `codes` maps each payload name to one code byte per record."""
 
     batch_id: str
     instance: str
@@ -36,7 +34,7 @@ _decoder = msgspec.msgpack.Decoder(WireAck)
 
 
 def ack_commands(acks: Sequence[tuple[str, Ack]]) -> list[Command]:
-    """Return what appends answers to the lists of their askers. The lists expire when nobody reads them."""
+    """Return the commands that append acks to their reply lists. The lists expire if they are not read."""
     commands: list[Command] = [
         ("RPUSH", reply_to, msgspec.msgpack.encode(WireAck(ack.batch_id, ack.instance, dict(ack.codes))))
         for reply_to, ack in acks
@@ -45,9 +43,9 @@ def ack_commands(acks: Sequence[tuple[str, Ack]]) -> list[Command]:
 
 
 class AckReader:
-    """Reads one process's answers on its own thread and hands each to ``deliver``.
+    """Reads this process's acks in a background thread and passes each to ``deliver``.
 
-    With each question it drops the payloads that ``take_discarded`` names, most of them by the answers before.
+    Each poll also deletes the payloads returned by ``take_discarded``, which are mostly those that were just acked.
     """
 
     def __init__(
@@ -65,16 +63,15 @@ class AckReader:
         self._thread = threading.Thread(target=self._run, name="push-acks", daemon=True)
 
     def start(self) -> None:
-        """Start reading."""
         self._thread.start()
 
     def close(self) -> None:
-        """Stop after the read under way."""
+        """Stop after the current read."""
         self._closing.set()
         self._thread.join()
 
     def _run(self) -> None:
-        is_away = False
+        is_failing = False
         while not self._closing.is_set():
             commands: list[Command] = [("BLPOP", self._key, POLL_SECONDS), ("LPOP", self._key, _DRAIN)]
             if unneeded := self._take_discarded():
@@ -83,11 +80,11 @@ class AckReader:
                 first, more = self._line.ask(*commands)[-2:]
                 for raw in (*(first or ())[1:], *(more or ())):
                     self._handle(raw)
-                is_away = False
+                is_failing = False
             except redis.RedisError as error:
-                if not is_away:
+                if not is_failing:
                     log.warning("acks_unreadable", error=str(error))
-                is_away = True
+                is_failing = True
                 self._closing.wait(_RETRY_SECONDS)
 
     def _handle(self, raw: Any) -> None:

@@ -3,21 +3,21 @@
 Layout, for a tenant:
 
     phlare:inbox:<tenant>           hash   r:<row>    document of the row (:mod:`ingest.inbox.documents`)
-                                           n:<row>    pushes it stands for
+                                           n:<row>    number of pushes in the row
                                            f:<row>    time of the first of them, Unix milliseconds
                                            sequence   of the last change: microseconds of Redis' clock, or one more
-    phlare:inbox:<tenant>:well      zset   rows of pushes that went well, by the sequence of their last change
+    phlare:inbox:<tenant>:well      zset   rows of successful pushes, by the sequence of their last change
     phlare:inbox:<tenant>:trouble   zset   the other rows
     phlare:inbox:<tenant>:hours     hash   <hour>/<verdict>/<reason>: profiles; hours since 1970; the last 25 are kept
                                            <hour>/<verdict>/<reason>/bytes: their bytes, decompressed
-                                           hour: the last one, at whose change those before are taken out
+                                           hour: the latest hour; old fields are pruned when it changes
     phlare:inboxes                  zset   tenants by the time of their last push
 
-One script writes the rows of a tenant and takes out what is beyond the bounds, so that they hold at every moment. A
-sequence goes on from the clock when the keys were lost, so that whoever follows an inbox misses nothing.
+One script writes a tenant's rows and evicts the excess, so the bounds always hold. If the keys are lost, the sequence
+restarts from the clock, so clients that follow an inbox miss nothing.
 
-Nothing of it matters to a push: a thread writes a few times a second, and what Redis does not take is counted and
-forgotten.
+Pushes do not depend on the inbox. A background thread writes a few times per second, and rows that Redis does not
+accept are counted and dropped.
 """
 
 from __future__ import annotations
@@ -39,23 +39,24 @@ from ingest.time_units import MS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 
-#: Pause between two writes: a push is in the inbox after that, which is what people take for at once.
+#: Interval between writes. Short enough that users perceive the inbox as immediate.
 PERIOD_SECONDS = 0.2
-#: Pause after a write of so many rows: agents push the same again and again, so there are fewer rows in fewer writes.
+#: After a write of at least BUSY_ROWS rows, use the longer interval. Agents repeat their pushes, so more of them then
+#: merge into one row.
 BUSY_PERIOD_SECONDS, BUSY_ROWS = 1.0, 16
-#: Hours of which it is known how many profiles fared how: a day and the one that has begun.
+#: Hours of push statistics to retain: a full day plus the current hour.
 HOURS_KEPT = 25
-#: End of the name of a field that holds bytes.
+#: Suffix of the fields that count bytes.
 _BYTES = b"/bytes"
-#: Pause after a write that failed.
+#: Retry delay after a failed write.
 RETRY_SECONDS = 2.0
 
 _ROWS = Counter("phlare_inbox_rows", "Rows written to the push inbox.")
 _LOST = Counter("phlare_inbox_lost_pushes", "Pushes that are not in the inbox, by cause.", ["cause"])
 
-#: KEYS: rows, order of those that went well, order of the others, tenants. ARGV: tenant, time (ms), rows of an order,
-#: tenants, seconds to keep, prefix of an inbox; then for each row: its name, 1 for trouble, pushes, time of the first,
-#: document.
+#: KEYS: rows, index of successful pushes, index of the others, tenants. ARGV: tenant, time (ms), maximum rows per
+#: index, maximum tenants, TTL in seconds, inbox key prefix; then for each row: name, 1 if it has a problem, number of
+#: pushes, time of the first push, document.
 _WRITE = """
 local rows, bound = KEYS[1], tonumber(ARGV[3])
 local time = redis.call('TIME')
@@ -91,7 +92,7 @@ if excess > 0 then
 end
 """
 
-#: KEYS: hours. ARGV: the hour, seconds to keep, then fields and what to add to each.
+#: KEYS: the hourly statistics. ARGV: the hour, the TTL in seconds, then pairs of field and increment.
 _COUNT = f"""
 local key, hour = KEYS[1], tonumber(ARGV[1])
 if tonumber(redis.call('HGET', key, 'hour') or '-1') < hour then
@@ -110,7 +111,7 @@ class RedisInbox:
     """Reads and writes inboxes."""
 
     def __init__(self, client: redis.Redis, max_rows: int, max_tenants: int, ttl_seconds: int) -> None:
-        """``max_rows``: of those that went well, and again of the others, for each tenant."""
+        """``max_rows`` applies per tenant, separately to successful pushes and to pushes with problems."""
         self._client = client
         self._bounds = (max_rows, max_tenants, ttl_seconds)
         self._write_script = client.register_script(_WRITE)
@@ -134,8 +135,9 @@ class RedisInbox:
         pipeline.execute()
 
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
-        """Return the results of a tenant's profiles in the last day by hour, oldest first. Raises UnavailableError when
-        Redis is away.
+        """Return a tenant's hourly push statistics for the last day, oldest first.
+
+        Raises UnavailableError if Redis is unavailable.
         """
         try:
             found: Any = self._client.hgetall(inbox_hours_key(tenant))
@@ -153,8 +155,9 @@ class RedisInbox:
         return sorted(counts)
 
     def tenants(self, since_ms: int) -> dict[str, int]:
-        """Return when the tenants that have pushed since a time did last. Raises UnavailableError when
-        Redis is away.
+        """Return the time of the last push of each tenant that has pushed since `since_ms`.
+
+        Raises UnavailableError if Redis is unavailable.
         """
         try:
             found: Any = self._client.zrangebyscore(INBOXES_KEY, since_ms, "+inf", withscores=True)
@@ -163,7 +166,7 @@ class RedisInbox:
         return {name.decode(): int(at_ms) for name, at_ms in found}
 
     def rows(self, tenant: str) -> list[Row]:
-        """Return the rows of a tenant, the last changed first. Raises UnavailableError when Redis is away."""
+        """Return a tenant's rows, most recently changed first. Raises UnavailableError if Redis is unavailable."""
         hash_key, *orders = inbox_keys(tenant)
         try:
             pipeline = self._client.pipeline(transaction=False)
@@ -188,7 +191,7 @@ class RedisInbox:
 
 
 def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]:
-    """Return the arguments that count what fared how."""
+    """Return the arguments for the _COUNT script."""
     counts: dict[str, int] = {}
     for cause, tally in tallies:
         field = f"{hour}/{cause.verdict}/{cause.reason.value if cause.reason else ''}"
@@ -199,18 +202,18 @@ def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]
 
 
 class InboxWriter:
-    """Carries what a process has noted into Redis, on a thread of its own."""
+    """Flushes a process's inbox buffer to Redis from a background thread."""
 
     def __init__(self, buffer: InboxBuffer, inbox: RedisInbox) -> None:
         self._buffer = buffer
         self._inbox = inbox
-        self._is_away = False
-        self._rows = 0  # of the last write
+        self._is_failing = False
+        self._rows = 0  # rows in the last write
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="inbox", daemon=True)
 
     def start(self) -> None:
-        """Go on writing until closed."""
+        """Start the background thread."""
         self._thread.start()
 
     def close(self) -> None:
@@ -219,7 +222,7 @@ class InboxWriter:
         self._thread.join()
 
     def write(self) -> bool:
-        """Write the new rows; returns whether Redis took them."""
+        """Write the buffered rows. Return whether that succeeded."""
         taken, lost = self._buffer.take()
         self._rows = len(taken)
         if lost:
@@ -230,12 +233,12 @@ class InboxWriter:
             self._inbox.write(taken)
         except redis.RedisError as error:
             _LOST.labels("redis").inc(sum(tally.count for tally in taken.values()))
-            if not self._is_away:
-                self._is_away = True
+            if not self._is_failing:
+                self._is_failing = True
                 log.warning("inbox_not_written", error=str(error))
             return False
         _ROWS.inc(len(taken))
-        self._is_away = False
+        self._is_failing = False
         return True
 
     def _run(self) -> None:
@@ -246,12 +249,12 @@ class InboxWriter:
 
     @property
     def pause_seconds(self) -> float:
-        """Pause before the next write."""
+        """The delay before the next write."""
         return PERIOD_SECONDS if self._rows < BUSY_ROWS else BUSY_PERIOD_SECONDS
 
     def _write_safely(self) -> bool:
         try:
             return self.write()
-        except Exception:  # a defect must not end the thread: nothing would be noted again
+        except Exception:  # a bug must not kill the thread, or the inbox would never update again
             log.exception("inbox_failed")
             return False

@@ -1,11 +1,11 @@
-"""State that all distributors share in Redis: for each tenant a token bucket, a count of series, and the Prometheus
-replica whose samples are accepted.
+"""Per-tenant state that all distributors share in Redis: a token bucket, the active series, and the elected Prometheus
+HA replicas.
 
-Every change is one script, which runs as a whole, by the server's clock. Keys expire when they say nothing any more.
+Every change is one atomic script that uses the server's clock. Keys expire once they are no longer relevant.
 
-The series of a tenant lie in sets of 64-bit numbers, a generation for each window. A set is kept to a few hundred
-members, because Redis then stores 8 bytes for each; a large set would take seven times that. How many sets a generation
-has follows from the limit at its beginning.
+A tenant's series are stored as 64-bit numbers in one generation of sets per time window. Each set has at most a few
+hundred members, so that Redis uses its compact encoding of 8 bytes per member; a large set takes seven times as much.
+The number of sets in a generation is derived from the series limit when the generation starts.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from ingest.distributor.series import WINDOW_SECONDS, GroupSeries, Registration
 
 log = structlog.get_logger(__name__)
 
-_UNASKED = Counter(
+_UNCHECKED = Counter(
     "phlare_limits_unasked", "Pushes accepted without a limit check because Redis was unavailable.", ["limit"]
 )
 
-#: Members registered by one run of the script at most: it holds up everybody else for about a microsecond each.
+#: Maximum members per script call. The script blocks Redis for about a microsecond per member.
 MAX_MEMBERS_A_RUN = 2000
 
-# KEYS: the bucket. ARGV: rate, burst, needed, wanted. Returns what was granted and what is left.
+# KEYS: the bucket. ARGV: rate, burst, needed, wanted. Returns the granted and the remaining bytes.
 _LEND = """
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -49,8 +49,8 @@ redis.call('PEXPIRE', KEYS[1], math.ceil(burst / rate * 1000) + 60000)
 return {granted, math.floor(level - granted)}
 """
 
-# KEYS: the state. ARGV: length of a window in ms, limit, then for each group the number of its members and the members.
-# Returns the active series, the window, what is left of it in ms, and the indexes of the groups that were refused.
+# KEYS: the state. ARGV: window length in ms, limit, then for each group its member count and its members. Returns the
+# number of active series, the window, its remaining ms, and the indexes of the rejected groups.
 _REGISTER = """
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -99,8 +99,8 @@ redis.call('PEXPIRE', KEYS[1], 3 * length)
 return {before + fresh, string.format('%.0f', window), (window + 1) * length - now, refused}
 """
 
-# KEYS: the beginning of the names. ARGV: silence in ms after which another is elected, then cluster and name of each
-# replica. Returns the indexes of those that are elected.
+# KEYS: the key prefix. ARGV: failover timeout in ms, then the cluster and name of each replica. Returns the indexes of
+# the elected replicas.
 _ELECT = """
 local elected = {}
 for i = 2, #ARGV, 2 do
@@ -116,8 +116,8 @@ return elected
 
 
 class RedisLimits:
-    """Limits in one Redis; a :class:`~ingest.distributor.rates.TokenBucketStore`, a
-    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.ha_tracker.HATracker`.
+    """Implements :class:`~ingest.distributor.rates.TokenBucketStore`,
+    :class:`~ingest.distributor.series.SeriesRegistry` and :class:`~ingest.distributor.ha_tracker.HATracker` on Redis.
     """
 
     def __init__(
@@ -126,7 +126,7 @@ class RedisLimits:
         window_seconds: float = WINDOW_SECONDS,
         failover_seconds: float = FAILOVER_SECONDS,
     ) -> None:
-        """``client`` should give up soon: pushes wait for it."""
+        """``client`` should have short timeouts, because pushes wait for it."""
         self._lend = client.register_script(_LEND)
         self._register = client.register_script(_REGISTER)
         self._elect = client.register_script(_ELECT)
@@ -136,18 +136,21 @@ class RedisLimits:
     def lend(
         self, tenant: str, need_bytes: int, want_bytes: int, rate_bytes_per_second: int, burst_bytes: int
     ) -> Lease | None:
-        """Take at least ``need_bytes`` and up to ``want_bytes`` out of the bucket, or nothing."""
+        """Take between ``need_bytes`` and ``want_bytes`` from the token bucket, or 0 if it has too few tokens.
+
+        Returns None if Redis is unavailable.
+        """
         arguments = (rate_bytes_per_second, burst_bytes, need_bytes, want_bytes)
         try:
             granted, level = self._lend(keys=[rate_key(tenant)], args=arguments)
         except redis.RedisError as error:
-            _note_unasked("rate", error)
+            _count_unchecked("rate", error)
             return None
         return Lease(int(granted), int(level))
 
     def register(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration | None:
-        """Count the series of these groups as active, as far as they fit below the limit."""
-        refused: list[int] = []
+        """Register the series of the groups that fit within `limit` as active. Return None if Redis is unavailable."""
+        rejected: list[int] = []
         active = window = left_ms = 0
         try:
             for first, run in _runs(groups) or [(0, [])]:
@@ -155,14 +158,17 @@ class RedisLimits:
                 for group in run:
                     arguments += [len(group.members), *group.members]
                 active, window, left_ms, of_run = self._register(keys=[series_key(tenant)], args=arguments)
-                refused += [first + int(index) for index in of_run]
+                rejected += [first + int(index) for index in of_run]
         except redis.RedisError as error:
-            _note_unasked("series", error)
+            _count_unchecked("series", error)
             return None
-        return Registration(tuple(refused), int(active), int(window), int(left_ms) / 1000)
+        return Registration(tuple(rejected), int(active), int(window), int(left_ms) / 1000)
 
     def elect(self, tenant: str, replicas: Sequence[Replica]) -> Collection[Replica]:
-        """Return the replicas whose samples are accepted: the first of each cluster, until it is silent for long."""
+        """Return the replicas whose samples are accepted.
+
+        The first replica of each cluster stays elected until it sends nothing for the failover timeout.
+        """
         elected: set[Replica] = set()
         try:
             for first in range(0, len(replicas), MAX_MEMBERS_A_RUN):
@@ -170,17 +176,17 @@ class RedisLimits:
                 arguments: list[Any] = [self._failover_ms, *itertools.chain.from_iterable(run)]
                 elected.update(run[int(index)] for index in self._elect(keys=[replica_key(tenant)], args=arguments))
         except redis.RedisError as error:
-            _note_unasked("replicas", error)
+            _count_unchecked("replicas", error)
             return replicas
         return elected
 
     def level_bytes(self, tenant: str, rate_bytes_per_second: int, burst_bytes: int) -> int | None:
-        """Return the level of the bucket now; None when Redis is away."""
+        """Return the bytes currently in the token bucket, or None if Redis is unavailable."""
         lease = self.lend(tenant, 0, 0, rate_bytes_per_second, burst_bytes)
         return None if lease is None else lease.level_bytes
 
     def active_series(self, tenant: str, limit: int) -> int | None:
-        """Return the number of active series; None when Redis is away."""
+        """Return the number of active series, or None if Redis is unavailable."""
         try:
             active, *_ = self._register(keys=[series_key(tenant)], args=[self._window_ms, limit])
         except redis.RedisError as error:
@@ -190,13 +196,13 @@ class RedisLimits:
 
 
 def _runs(groups: Sequence[GroupSeries]) -> list[tuple[int, list[GroupSeries]]]:
-    """Divide groups into runs of a bounded number of members, each with the index of its first group."""
+    """Split groups into batches with a bounded number of members. Return each with the index of its first group."""
     ends = itertools.accumulate(len(group.members) for group in groups)
     by_run = itertools.groupby(enumerate(ends), key=lambda one: one[1] // MAX_MEMBERS_A_RUN)
     spans = [[index for index, _ in run] for _, run in by_run]
     return [(span[0], list(groups[span[0] : span[-1] + 1])) for span in spans]
 
 
-def _note_unasked(limit: str, error: redis.RedisError) -> None:
-    _UNASKED.labels(limit).inc()
+def _count_unchecked(limit: str, error: redis.RedisError) -> None:
+    _UNCHECKED.labels(limit).inc()
     log.debug("limit_not_asked", limit=limit, error=str(error))

@@ -1,4 +1,4 @@
-"""Watches the memory of Redis: what may still be put into it, and the message for refused pushes."""
+"""Monitors the memory usage of Redis, and decides whether hints and pushes are still accepted."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from ingest.profiles.reasons import Reason, Rejection
 
 log = structlog.get_logger(__name__)
 
-#: Share of its memory up to which messages are left for ingesters that are away; the rest is for those that are there.
+#: Hints for unavailable ingesters are queued only below this fraction of memory. The rest is reserved for healthy ones.
 HINTS_BELOW = 0.5
-#: Share up to which pushes are taken. What is left takes answers, queries, the ring and pushes of the last second.
+#: Pushes are accepted below this fraction. The rest is for acks, queries, the ring, and pushes since the last poll.
 PUSHES_BELOW = 0.9
-#: The policy with which a server that is full refuses writes. With any other it drops pushes that nobody has read.
+#: The only maxmemory policy under which a full server rejects writes. Any other one evicts unread pushes.
 KEEPS_ALL = "noeviction"
-#: Seconds between two looks.
+#: Polling interval.
 PERIOD_SECONDS = 1.0
 
 _FULL = Rejection(
@@ -32,9 +32,9 @@ _FULL = Rejection(
 
 
 class RedisMemory:
-    """Looks at Redis once a second on a thread of its own; its answers cost nothing and are at most that old.
+    """Polls Redis once per second in a background thread, so that callers read the results without I/O.
 
-    While Redis cannot be reached the last answer stands.
+    While Redis is unavailable, the last known memory usage applies.
     """
 
     def __init__(
@@ -44,10 +44,10 @@ class RedisMemory:
         instances: Callable[[], Collection[str]],
         show: Callable[[float, Mapping[str, int]], None] = show_redis,
     ) -> None:
-        """``bound_bytes`` counts for a server without a bound. ``instances`` names whose queues to ``show``."""
+        """``bound_bytes`` is the limit if the server has no maxmemory. ``instances`` lists the queues to ``show``."""
         self._show = show
-        self.depths: Mapping[str, int] = {}  #: messages of pushes by ingester; empty while Redis is away
-        self.unavailable_since_ms: int | None = None  #: Unix time of the first look without an answer; None: it answers
+        self.depths: Mapping[str, int] = {}  #: queued pushes by ingester; empty if Redis is down
+        self.unavailable_since_ms: int | None = None  #: Unix time of the first failed poll; None if Redis is up
         self._client = client
         self._bound_bytes = bound_bytes
         self._instances = instances
@@ -58,52 +58,52 @@ class RedisMemory:
         self._thread = threading.Thread(target=self._run, name="redis-memory", daemon=True)
 
     def start(self) -> None:
-        """Look once, then go on looking."""
+        """Poll once, then start the polling thread."""
         self.look()
         self._thread.start()
 
     def close(self) -> None:
-        """Stop looking."""
+        """Stop the polling thread."""
         self._closing.set()
         self._thread.join()
 
     @property
     def share(self) -> float:
-        """Memory in use, of the bound."""
+        """The memory in use, as a fraction of the limit."""
         return self._share
 
     @property
     def has_capacity_for_hints(self) -> bool:
-        """Return whether Redis has room for messages to unavailable ingesters."""
+        """Whether Redis has enough free memory for hints to unavailable ingesters."""
         return self._share < HINTS_BELOW
 
     def refusal(self) -> Rejection | None:
-        """Return why no push can be taken now, or None."""
+        """Return the rejection for pushes if Redis is nearly full, otherwise None."""
         return None if self._share < PUSHES_BELOW else _FULL
 
     def saw_full(self) -> None:
-        """Be told that Redis refused a write for want of memory; counts until the next look."""
+        """Record that Redis rejected a write as out of memory. Redis counts as full until the next poll."""
         self._share = max(self._share, 1.0)
 
     def look(self) -> None:
-        """Ask Redis now."""
-        # Queues of those that left the ring are shown on: what waits in them is rerouted.
+        """Poll Redis now."""
+        # Continue to report the queues of ingesters that left the ring, because their messages are being rerouted.
         self._shown.update(self._instances())
         shown = sorted(self._shown)
         pipeline = self._client.pipeline(transaction=False)
         pipeline.info("memory")
         for instance in shown:
             pipeline.llen(write_queue(instance))
-        asked_ms = time.time_ns() // 1_000_000
+        polled_ms = time.time_ns() // 1_000_000
         try:
             memory, *depths = pipeline.execute(raise_on_error=False)
         except redis.RedisError as error:
             log.debug("redis_memory_unknown", error=str(error))
-            self.unavailable_since_ms, self.depths = self.unavailable_since_ms or asked_ms, {}
+            self.unavailable_since_ms, self.depths = self.unavailable_since_ms or polled_ms, {}
             return
         self.unavailable_since_ms = None
         if isinstance(memory, Exception):
-            # INFO is not allowed: only a refused write tells that Redis is full, and only another that it still is.
+            # INFO is forbidden, so only rejected writes reveal that Redis is full. Allow writes until the next one.
             self._share = 0.0
         else:
             self._share = share_of(memory, self._bound_bytes)
@@ -112,7 +112,7 @@ class RedisMemory:
         self._show(self._share, self.depths)
 
     def _warn_of(self, policy: str) -> None:
-        """Log a policy that drops keys, once until it is another."""
+        """Warn about a policy that evicts keys, once per change of policy."""
         if policy not in (KEEPS_ALL, self._policy):
             log.warning("redis_drops_keys_when_full", policy=policy, hint=f"Set maxmemory-policy {KEEPS_ALL}.")
         self._policy = policy
@@ -123,5 +123,5 @@ class RedisMemory:
 
 
 def share_of(memory: dict[str, Any], bound_bytes: int) -> float:
-    """Return the share in use, from the section ``memory`` of INFO; a server without a bound has ``bound_bytes``."""
+    """Return the used fraction of memory from ``INFO memory``. ``bound_bytes`` applies if maxmemory is not set."""
     return float(memory["used_memory"]) / (int(memory.get("maxmemory", 0)) or bound_bytes)

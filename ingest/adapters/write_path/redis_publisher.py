@@ -1,6 +1,4 @@
-"""Hands push batches to ingesters: payloads as raw bytes in Redis, and one Celery message an ingester that names
-them.
-"""
+"""Sends push batches to ingesters: the payloads as raw Redis strings, and one Celery message per ingester."""
 
 from __future__ import annotations
 
@@ -23,18 +21,18 @@ from ingest.profiles.record.acks import AckCode
 
 log = structlog.get_logger(__name__)
 
-#: Seconds between two looks at the queue of an ingester that has too many messages waiting.
+#: Interval between checks of a backlogged ingester's queue length.
 BACKLOG_CHECK_SECONDS = 1.0
 
 
 class _Plan(NamedTuple):
-    """What is sent of one batch."""
+    """Describes the commands that are sent for one batch."""
 
     targets: list[str]  #: ingesters that get a message
-    late: dict[str, AckCode]  #: those that nobody waits for, with a message or without
+    late: dict[str, AckCode]  #: ingesters not to wait for, whether or not they get a message
     hinted: list[str]  #: targets whose message is a hint
-    payloads: slice  #: the places of the commands that store its payloads
-    messages: slice  #: and of those for its targets
+    payloads: slice  #: positions of the commands that store the payloads
+    messages: slice  #: positions of the commands that enqueue the messages
 
 
 class RedisPublisher:
@@ -49,10 +47,10 @@ class RedisPublisher:
         memory: RedisMemory,
         queue_of: Callable[[str], str] = write_queue,
     ) -> None:
-        """``queue_of`` says where an ingester takes its pushes."""
+        """``queue_of`` maps an ingester to its push queue."""
         self._line = PinnedConnection(client)
         self.reply_key = reply_key
-        self._payload_keep_seconds = payload_keep_seconds
+        self._payload_ttl_seconds = payload_keep_seconds
         self._max_queue_messages = max_queue_messages
         self._memory = memory
         self._queue_of = queue_of
@@ -60,18 +58,18 @@ class RedisPublisher:
         self._discarded: deque[str] = deque()
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Hand the batch over in one round trip; returns who need not be waited for and why."""
+        """Send a batch in one round trip. Return the ingesters not to wait for, each with the reason."""
         return self.publish_all((batch,))[0]
 
     def publish_all(self, batches: Sequence[Batch]) -> list[Mapping[str, AckCode]]:
-        """Do the same for several batches, all in one round trip."""
+        """Like :meth:`publish`, for several batches in one round trip."""
         commands: list[Command] = []
         plans = [self._plan(batch, commands) for batch in batches]
-        answers = self._send(commands) if commands else []
-        return [self._excused(plan, answers) for plan in plans]
+        replies = self._send(commands) if commands else []
+        return [self._excused(plan, replies) for plan in plans]
 
     def _plan(self, batch: Batch, commands: list[Command]) -> _Plan:
-        """Append the commands that store the payloads and one message a target."""
+        """Append the commands that store the payloads and enqueue one message per target."""
         late = {instance: AckCode.BACKLOGGED for instance in batch.messages if self._is_backlogged(instance)}
         targets = {**batch.messages, **batch.hints}
         hinted = [*late, *batch.hints]
@@ -83,7 +81,7 @@ class RedisPublisher:
             hinted = []
         first = len(commands)
         for name in {name for names in targets.values() for name in names}:
-            commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_keep_seconds))
+            commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_ttl_seconds))
         middle = len(commands)
         for instance, names in targets.items():
             queue = self._queue_of(instance)
@@ -92,38 +90,38 @@ class RedisPublisher:
         return _Plan(list(targets), late, hinted, slice(first, middle), slice(middle, len(commands)))
 
     def _send(self, commands: Sequence[Command]) -> list[object] | None:
-        """Return the answers; None when Redis is away."""
+        """Return the replies, or None if Redis is unavailable."""
         try:
-            answers = self._line.execute_each(*commands)
+            replies = self._line.execute_each(*commands)
         except redis.RedisError as error:
             log.warning("push_batch_not_published", error=str(error))
             return None
-        if any(isinstance(answer, redis.exceptions.OutOfMemoryError) for answer in answers):
+        if any(isinstance(reply, redis.exceptions.OutOfMemoryError) for reply in replies):
             self._memory.saw_full()
-        return answers
+        return replies
 
-    def _excused(self, plan: _Plan, answers: Sequence[object] | None) -> dict[str, AckCode]:
-        if answers is None:
+    def _excused(self, plan: _Plan, replies: Sequence[object] | None) -> dict[str, AckCode]:
+        if replies is None:
             failed = dict.fromkeys(plan.targets, AckCode.UNREACHABLE)
         else:
-            failed = self._read_answers(plan.targets, answers[plan.payloads], answers[plan.messages])
+            failed = self._read_replies(plan.targets, replies[plan.payloads], replies[plan.messages])
         for instance in plan.hinted:
             count_hint(instance, skipped="unreachable" if instance in failed else "")
         return plan.late | failed
 
     def discard(self, payload_names: Sequence[str]) -> None:
-        """Note payloads to drop, for whoever talks to Redis next: alone they would cost a round trip a batch."""
+        """Queue payloads for deletion by the ack reader's next poll, which saves one round trip per batch."""
         self._discarded.extend(payload_names)
 
     def take_discarded(self) -> list[str]:
-        """Return the names of the payloads to drop, each once. A failure to do so is harmless because they expire."""
+        """Return and clear the payloads queued for deletion. A failed deletion is harmless, because they expire."""
         return [self._discarded.popleft() for _ in range(len(self._discarded))]
 
-    def _read_answers(
+    def _read_replies(
         self, instances: Sequence[str], stored: Sequence[object], lengths: Sequence[object]
     ) -> dict[str, AckCode]:
         failures: dict[str, AckCode] = {}
-        payload_error = next((answer for answer in stored if isinstance(answer, Exception)), None)
+        payload_error = next((reply for reply in stored if isinstance(reply, Exception)), None)
         for instance, length in zip(instances, lengths, strict=True):
             error = payload_error or (length if isinstance(length, Exception) else None)
             if error is not None:
@@ -134,7 +132,7 @@ class RedisPublisher:
         return failures
 
     def _is_backlogged(self, instance: str) -> bool:
-        """Return whether the ingester's queue was too long at the last look; looks again after a while."""
+        """Return whether the ingester's queue is too long. The result is cached for BACKLOG_CHECK_SECONDS."""
         since = self._backlogged.get(instance)
         if since is None:
             return False

@@ -1,4 +1,4 @@
-"""All Redis with push queues, where there are several: which one reaches an ingester, and how each of them does."""
+"""Support for push queues on several Redis servers: which server each ingester uses, and the health of each server."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from ring.core.desc import MAIN_REDIS, RingDesc
 
 
 class RedisShardMonitor:
-    """Watches each on a thread of its own, so that one that hangs hides nothing of the others. Thread-safe."""
+    """Polls each Redis in its own thread, so that a hung server does not delay the others. Thread-safe."""
 
     def __init__(self, clients: Mapping[str, redis.Redis], bound_bytes: int, ring: Callable[[], RingDesc]) -> None:
-        """``clients`` are by name, the main Redis among them. ``bound_bytes`` counts for one without a bound."""
+        """``clients`` is keyed by name and includes the main Redis. ``bound_bytes`` applies if maxmemory is not set."""
         self.clients = clients
         self._ring = ring
         self.memories = {
@@ -29,41 +29,41 @@ class RedisShardMonitor:
         }
 
     def look(self) -> None:
-        """Ask all of them now, side by side."""
+        """Poll all servers now, in parallel."""
         with ThreadPoolExecutor(len(self.memories)) as threads:
             list(threads.map(RedisMemory.look, self.memories.values()))
 
     def start(self) -> None:
-        """Look once, then go on looking."""
+        """Poll once, then start the polling threads."""
         with ThreadPoolExecutor(len(self.memories)) as threads:
             list(threads.map(RedisMemory.start, self.memories.values()))
 
     def close(self) -> None:
-        """Stop looking."""
+        """Stop the polling threads."""
         for memory in self.memories.values():
             memory.close()
 
     def name_for(self, instance: str) -> str:
-        """Return the Redis by which this process reaches an ingester.
+        """Return the name of the Redis through which this process reaches an ingester.
 
-        Every ingester also reads its queue on the main one, for processes that have not been told of its own.
+        Falls back to the main Redis, which every ingester also reads, if the ingester's own is not configured here.
         """
         found = self._ring().get(instance)
         return found.queue_redis if found is not None and found.queue_redis in self.clients else MAIN_REDIS
 
     def is_away(self, name: str) -> bool:
-        """Return whether a Redis did not answer at the last look."""
+        """Return whether the last poll of a Redis failed."""
         return self.memories[name].unavailable_since_ms is not None
 
     def depths(self) -> Counter[str]:
-        """Return the messages of pushes that waited for each ingester at the last look, on all Redis together."""
+        """Return each ingester's queued pushes as of the last poll, summed over all servers."""
         total: Counter[str] = Counter()
         for memory in self.memories.values():
             total.update(memory.depths)
         return total
 
     def fault(self, name: str) -> RedisFault | None:
-        """Return the fault that the last look at a Redis found."""
+        """Return the fault found by the last poll of a Redis, or None."""
         memory = self.memories.get(name)
         if memory is None:
             return RedisFault(RedisFaultKind.UNKNOWN)
@@ -75,23 +75,23 @@ class RedisShardMonitor:
         return [one.id for one in self._ring() if one.reads_from(name)]
 
     def _show(self) -> None:
-        """Show the fullest, so that one alert covers all."""
+        """Export the usage of the fullest server, so that one alert covers all of them."""
         shares = [memory.share for memory in self.memories.values() if memory.unavailable_since_ms is None]
         show_redis(max(shares, default=0.0), self.depths())
 
 
 def with_queue_redises(facts: HealthFacts, several: RedisShardMonitor | None, max_queue_messages: int) -> HealthFacts:
-    """Return the facts with the faults of each Redis that the ring names, and with the queues that are too long there.
+    """Add the faults and backlogs of the queue Redis servers in the ring to the health facts.
 
-    ``several`` is None in a process that knows the main Redis only.
+    ``several`` is None if this process is configured with only the main Redis.
     """
     names = {one.queue_redis for one in facts.ring.instances}
     if several is None:
         return replace(facts, redis_faults=dict.fromkeys(names - {MAIN_REDIS}, RedisFault(RedisFaultKind.UNKNOWN)))
     faults = {name: fault for name in names if (fault := several.fault(name)) is not None}
     depths = several.depths()
-    words = {
-        name: replace(word, is_behind=True) if depths[name] > max_queue_messages else word
-        for name, word in facts.words.items()
+    reports = {
+        name: replace(report, is_behind=True) if depths[name] > max_queue_messages else report
+        for name, report in facts.words.items()
     }
-    return replace(facts, words=words, redis_faults=faults)
+    return replace(facts, words=reports, redis_faults=faults)

@@ -1,8 +1,8 @@
-"""The running totals of deltas in Redis, see :mod:`ingest.distributor.deltas`.
+"""Stores the running totals of delta metrics in Redis. See :mod:`ingest.distributor.deltas`.
 
-A Redis that starts from a snapshot, or a replica that takes over, may have earlier totals than were stored as samples.
-Going on from these would make a counter fall a little, and queries would count all of it once more. So each total says
-which run of a server it was written in, and counts in no other.
+After a restart from a snapshot or a failover, Redis may have totals that are older than the stored samples. Continuing
+from them would make a counter drop slightly, and queries would treat that as a reset and count it all again. So each
+total is tagged with the server's run id, and is ignored under any other.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ import redis
 from ingest.adapters.redis.keys import totals_key
 from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
 
-#: Totals in one command, which holds up everybody else.
+#: Maximum totals per command, because a command blocks Redis.
 _AT_ONCE = 500
-#: Characters of the identifier of a server's run with which its totals begin.
+#: Length of the run id prefix on each total.
 _RUN_CHARS = 8
 
-# KEYS: the totals. ARGV: seconds to keep them, the run, then for each what was read and what is to be.
+# KEYS: the totals. ARGV: the TTL in seconds, the run id, then the expected and the new value of each total.
 _SWAP = """
 local run, done = ARGV[2], {}
 for i, key in ipairs(KEYS) do
@@ -37,26 +37,26 @@ return done
 
 
 class RedisTotals:
-    """A :class:`~ingest.distributor.deltas.DeltaTotals`."""
+    """Implements :class:`~ingest.distributor.deltas.DeltaTotals`."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
         self._swap = client.register_script(_SWAP)
 
     def read(self, tenant: str, names: Sequence[str]) -> list[bytes]:
-        """Return the totals that this run of the server has under these names."""
+        """Return the totals for `names`. A total is empty if it is missing or from another run of the server."""
         try:
-            with self._client.pipeline(transaction=False) as asked:
+            with self._client.pipeline(transaction=False) as pipeline:
                 for first in range(0, len(names), _AT_ONCE):
-                    asked.mget([totals_key(tenant, name) for name in names[first : first + _AT_ONCE]])
-                found = list(chain.from_iterable(asked.execute()))
+                    pipeline.mget([totals_key(tenant, name) for name in names[first : first + _AT_ONCE]])
+                found = list(chain.from_iterable(pipeline.execute()))
             run = self._run()
         except redis.RedisError as error:
             raise TotalsUnavailableError(str(error)) from error
         return [one[_RUN_CHARS:] if one and one.startswith(run) else b"" for one in found]
 
     def swap(self, tenant: str, changes: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
-        """Replace the totals that are still what was read, and return which these are."""
+        """Compare-and-swap each ``(name, expected, new)`` total, and return which swaps succeeded."""
         done: list[bool] = []
         try:
             run = self._run()

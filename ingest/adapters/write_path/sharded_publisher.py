@@ -1,7 +1,7 @@
-"""Hands push batches to ingesters whose queues lie on several Redis.
+"""Sends push batches to ingesters whose queues are on several Redis servers.
 
-Each Redis has a lane: a thread that sends what has gathered for it. So a Redis that is slow, hangs or is gone holds up
-only the messages for its own ingesters, and pushes get their quorum from the others.
+Each Redis (a shard) has its own sender thread. A slow or unavailable Redis therefore delays only the messages for its
+own ingesters, and pushes reach their quorum through the others.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from ingest.profiles.record.acks import Ack, AckCode
 
 log = structlog.get_logger(__name__)
 
-#: Payload bytes that may wait for one lane; beyond them its ingesters miss batches.
+#: Payload bytes that may be queued per shard. Beyond this, its ingesters miss batches.
 MAX_WAITING_BYTES = 64 << 20
-#: Seconds after a failure in which a lane takes nothing.
+#: After a failure, a shard accepts no batches for this long.
 PAUSE_SECONDS = 1.0
 
 
 class RedisShard:
-    """The way to the ingesters of one Redis. Thread-safe.
+    """Sends batches to the ingesters of one Redis. Thread-safe.
 
-    It drops a payload once these have answered: an ingester that is away must not fill the Redis of others.
+    A payload is deleted once these ingesters have acked it, so an unavailable ingester does not fill other servers.
     """
 
     def __init__(
@@ -43,42 +43,42 @@ class RedisShard:
         self._waiting: list[Batch] = []
         self._waiting_bytes = 0
         self._paused_until_seconds = 0.0
-        #: Batch id -> who has not answered, and the names of its payloads. Those that are forgotten expire.
-        self._unanswered: OrderedDict[str, tuple[set[str], tuple[str, ...]]] = OrderedDict()
+        #: Batch id -> ingesters that have not acked, and payload names. The payloads of evicted entries expire.
+        self._unacked: OrderedDict[str, tuple[set[str], tuple[str, ...]]] = OrderedDict()
         self._changed = threading.Condition(threading.Lock())
         self._is_closed = False
         self._batcher: Batcher
         self._thread = threading.Thread(target=self._run, name=f"push-lane {name}", daemon=True)
 
     def start(self, batcher: Batcher) -> None:
-        """Start sending; ``batcher`` hears the answers, and whom a batch did not reach."""
+        """Start the sender thread. Acks and delivery failures are reported to ``batcher``."""
         self._batcher = batcher
         self._thread.start()
 
     def close(self) -> None:
-        """Stop after what has gathered."""
+        """Send the queued batches, then stop."""
         with self._changed:
             self._is_closed = True
             self._changed.notify()
         self._thread.join()
 
     def take(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Take a batch without waiting for Redis; returns its ingesters if it is clear that they will not get it."""
+        """Queue a batch without blocking. If it cannot be queued, return its ingesters, each with the reason."""
         if self._memory.refusal() is not None and self._memory.unavailable_since_ms is None:
             return _missed(batch, "memory", AckCode.OVERLOADED)
         with self._changed:
             if self._waiting_bytes < self._max_waiting_bytes and time.monotonic() >= self._paused_until_seconds:
                 self._waiting.append(batch)
                 self._waiting_bytes += sum(map(len, batch.payloads.values()))
-                self._unanswered[batch.batch_id] = {*batch.messages, *batch.hints}, tuple(batch.payloads)
-                if len(self._unanswered) > MAX_HINTED_BATCHES:
-                    self._unanswered.popitem(last=False)
+                self._unacked[batch.batch_id] = {*batch.messages, *batch.hints}, tuple(batch.payloads)
+                if len(self._unacked) > MAX_HINTED_BATCHES:
+                    self._unacked.popitem(last=False)
                 self._changed.notify()
                 return {}
         return _missed(batch, "unreachable", AckCode.UNREACHABLE)
 
     def deliver(self, ack: Ack) -> None:
-        """Pass on an answer that came by this Redis."""
+        """Forward an ack that arrived through this Redis."""
         self._settle(ack.batch_id, (ack.instance,))
         self._batcher.deliver(ack)
 
@@ -86,11 +86,11 @@ class RedisShard:
         while batches := self._gathered():
             try:
                 self._send(batches)
-            except Exception:  # a defect must not end the thread: its ingesters would get nothing any more
+            except Exception:  # a bug must not kill the thread, or its ingesters would get no more pushes
                 log.exception("push_lane_failed")
 
     def _gathered(self) -> list[Batch]:
-        """Wait for batches and take all; none once the lane is closed."""
+        """Wait for batches and return all that are queued. Empty once the shard is closed and drained."""
         with self._changed:
             while not self._waiting and not self._is_closed:
                 self._changed.wait()
@@ -106,29 +106,29 @@ class RedisShard:
                 self._batcher.excuse(batch, codes)
 
     def _settle(self, batch_id: str, instances: Collection[str]) -> None:
-        """Note that these ingesters do not need the payloads of a batch any more."""
+        """Record that these ingesters no longer need a batch's payloads, and discard them once none does."""
         with self._changed:
-            found = self._unanswered.get(batch_id)
+            found = self._unacked.get(batch_id)
             if found is None:
                 return
             awaited, names = found
             awaited.difference_update(instances)
             if awaited:
                 return
-            del self._unanswered[batch_id]
+            del self._unacked[batch_id]
         self._publisher.discard(names)
 
 
 class ShardedPublisher:
-    """Divides each batch between lanes. Thread-safe."""
+    """Splits each batch between the Redis shards. Thread-safe."""
 
     def __init__(self, lanes: Mapping[str, RedisShard], lane_of: Callable[[str], str]) -> None:
-        """``lane_of`` names the lane of an ingester."""
+        """``lane_of`` maps an ingester to the name of its shard."""
         self._lanes = lanes
         self._lane_of = lane_of
 
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
-        """Give each lane the messages of its ingesters and their payloads; returns who need not be waited for."""
+        """Pass each shard the messages and payloads for its ingesters. Return the ingesters not to wait for."""
         parts: dict[str, tuple[dict[str, bytes], dict[str, tuple[str, ...]], dict[str, tuple[str, ...]]]] = {}
         for instance, names in (*batch.messages.items(), *batch.hints.items()):
             payloads, messages, hints = parts.setdefault(self._lane_of(instance), ({}, {}, {}))
@@ -141,7 +141,7 @@ class ShardedPublisher:
         return missed
 
     def discard(self, payload_names: Sequence[str]) -> None:
-        """Do nothing: each lane has dropped its own by now."""
+        """Do nothing: each shard deletes its own payloads."""
 
 
 def _missed(batch: Batch, cause: str, code: AckCode) -> dict[str, AckCode]:
