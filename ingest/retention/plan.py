@@ -1,5 +1,4 @@
-"""Finds the blocks of a tenant that are too old, and their next state on the way out of the bucket. Pure: times are
-parameters.
+"""Finds a tenant's expired blocks and their next lifecycle state. Pure functions: the current time is a parameter.
 
 ::
 
@@ -12,25 +11,23 @@ parameters.
      │       by compaction   │ SUPERSEDED │ after a grace   │
      │                       └────────────┘                 │
      └─────── PUBLISH ────── ┌─────────┐ ───── DELETE ──────┘
-             by compaction   │ PENDING │ nobody published it
+             by compaction   │ PENDING │ if never published
                              └─────────┘
 
-Format of the mark, version 2: two columns of the block's row in the catalogue. ``state`` is one of the words below, at
-most 16 bytes of ASCII; version 1 had no PENDING and no SUPERSEDED. ``state_since_ms`` is a signed number of 8 bytes:
-when it became so, in Unix milliseconds by the clock of the database; 0 for a block that was always kept. Readers see
-blocks that are KEPT and no others. Whatever deletes blocks takes this way.
+The state is stored in two columns of the block's catalogue row (format version 2). ``state`` is one of the values
+below, at most 16 bytes of ASCII; version 1 had no PENDING and no SUPERSEDED. ``state_since_ms`` is a signed 8-byte
+integer: the time of the last transition in Unix milliseconds by the database's clock, or 0 for a block that has always
+been KEPT. Queries see only KEPT blocks. All code that deletes blocks goes through these states.
 
-What each state is for:
-
-* MARKED hides a block while queries that know of it end, and is the time in which a mistake is undone.
-* DELETING is written before the first object goes. What has begun is finished, whatever the period is by then: half a
-  block is none.
-* GONE remembers that the block is not to come back. An ingester that uploads it once more, out of a log that was away,
-  meets this row and makes nothing visible; its objects are deleted again before the row goes.
-* SUPERSEDED is a block whose profiles are all in the blocks that compaction made of it. Queries that know of it still
-  read it; no period brings it back.
-* PENDING is a block that compaction is uploading. The row is there before the first object, so that an upload which
-  never ends is found and deleted, and a rebuild of the catalogue does not show it beside what it was made of.
+* MARKED hides a block while running queries finish, and leaves time to correct a wrong retention period.
+* DELETING is written before the first object is deleted. A deletion is always completed, even if the period has changed
+  since, because a partial block is unusable.
+* GONE is a tombstone. If an ingester uploads the block again after replaying an old WAL, this row prevents it from
+  becoming visible, and its objects are deleted again before the row is removed.
+* SUPERSEDED means that compacted blocks contain all of the block's profiles. Running queries may still read it, and no
+  retention period restores it.
+* PENDING is a block that compaction is uploading. The row is written before the first object, so that an abandoned
+  upload is found and deleted, and a catalogue rebuild does not list it beside its sources.
 """
 
 from __future__ import annotations
@@ -43,7 +40,7 @@ from ingest.profiles.retention_rules import Periods
 
 
 class BlockState(StrEnum):
-    """State of a block on its way out of the bucket. The words are kept in the catalogue."""
+    """Lifecycle state of a block. The values are stored in the catalogue."""
 
     KEPT = "kept"
     MARKED = "marked"
@@ -54,7 +51,7 @@ class BlockState(StrEnum):
 
 
 class RetentionAction(StrEnum):
-    """Moves of a block from one state to the next."""
+    """Transitions between block states."""
 
     MARK = "mark"
     UNMARK = "unmark"
@@ -65,14 +62,14 @@ class RetentionAction(StrEnum):
     PUBLISH = "publish"
 
 
-#: (state, action) -> the state afterwards; None is no row any more. Every other pair is a defect.
+#: (state, action) -> next state, or None if the row is removed. Any other pair is a bug.
 ALLOWED: Mapping[tuple[BlockState, RetentionAction], BlockState | None] = {
     (BlockState.KEPT, RetentionAction.MARK): BlockState.MARKED,
     (BlockState.MARKED, RetentionAction.UNMARK): BlockState.KEPT,
     (BlockState.MARKED, RetentionAction.DELETE): BlockState.DELETING,
     (BlockState.DELETING, RetentionAction.DELETE): BlockState.DELETING,
     (BlockState.DELETING, RetentionAction.FINISH): BlockState.GONE,
-    (BlockState.GONE, RetentionAction.FINISH): BlockState.GONE,  # objects that came back were deleted again
+    (BlockState.GONE, RetentionAction.FINISH): BlockState.GONE,  # re-uploaded objects were deleted again
     (BlockState.GONE, RetentionAction.FORGET): None,
     (BlockState.KEPT, RetentionAction.REPLACE): BlockState.SUPERSEDED,
     (BlockState.SUPERSEDED, RetentionAction.DELETE): BlockState.DELETING,
@@ -80,35 +77,35 @@ ALLOWED: Mapping[tuple[BlockState, RetentionAction], BlockState | None] = {
     (BlockState.PENDING, RetentionAction.DELETE): BlockState.DELETING,
 }
 
-#: Longer than compaction takes to upload what one job made. Shorter than the usual delay of deletions, so that the
-#: workers of earlier versions, who look at what waited for that long, never meet a state they do not know.
+#: Longer than the upload of a compaction job takes. Shorter than the default deletion delay, so that workers of earlier
+#: versions, which select rows older than that delay, never see the unknown PENDING state.
 UPLOAD_NS = 6 * 3600 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
 class CatalogueBlock:
-    """Row of one block in the catalogue. Times are Unix nanoseconds."""
+    """A block's row in the catalogue. Times are Unix nanoseconds."""
 
     ulid: str
     tenant: str
-    prefix: str  #: folder of its tenant in the bucket
+    prefix: str  #: the tenant's folder in the bucket
     min_time_ns: int
-    max_time_ns: int  #: of its newest profile
+    max_time_ns: int  #: timestamp of the newest profile
     size_bytes: int
     state: BlockState = BlockState.KEPT
-    since_ns: int = 0  #: when the state became so
-    is_superseded: bool = False  #: compacted blocks hold its profiles, or it is one that was never published
-    level: int = 1  #: 1 for a block of an ingester
-    retention_rule: str = ""  #: selector of the rule for all its profiles; empty without one
+    since_ns: int = 0  #: when the block entered this state
+    is_superseded: bool = False  #: replaced by compacted blocks, or a compaction output that was never published
+    level: int = 1  #: 1 for a block written by an ingester
+    retention_rule: str = ""  #: selector of the rule that applies to all its profiles, or empty
 
 
 @dataclass(frozen=True, slots=True)
 class StateDelays:
-    """Times that blocks stay in a state before the next step."""
+    """How long a block stays in each state before its next transition."""
 
-    delay_ns: int  #: from a mark to the deletion: the time in which a wrong period can be taken back
-    grace_ns: int  #: from the replacement to the deletion: longer than any query that knows of the block
-    held_ns: int  #: how long an ingester may have a copy of its own, which the row keeps from coming back
+    delay_ns: int  #: from marking to deletion; a wrong retention period can be corrected during this time
+    grace_ns: int  #: from replacement to deletion; longer than any query that may still read the block
+    held_ns: int  #: how long an ingester may have a local copy, which the GONE row stops from reappearing
 
     def of(self, state: BlockState) -> int:
         """Return the time that a block stays in ``state``."""
@@ -127,30 +124,30 @@ class StateDelays:
 
 @dataclass(frozen=True, slots=True)
 class RetentionStep:
-    """One move of one block."""
+    """One transition of one block."""
 
     action: RetentionAction
     block: CatalogueBlock
 
 
 def step(state: BlockState, action: RetentionAction) -> BlockState | None:
-    """Return the state after ``action``. Raises ValueError for a move that is not allowed."""
+    """Return the state after ``action``. Raises ValueError if the transition is not allowed."""
     if (state, action) not in ALLOWED:
         raise ValueError(f"{action.value} is not allowed for a block that is {state.value}")
     return ALLOWED[(state, action)]
 
 
 def cutoff_ns(period_ns: int, now_ns: int) -> int | None:
-    """Return the time before which the newest profile of a block has to lie for it to go; None keeps all for ever."""
+    """Return the cutoff: a block expires if its newest profile is older. None means unlimited retention."""
     return now_ns - period_ns if period_ns > 0 else None
 
 
 def plan_retention(
     blocks: Iterable[CatalogueBlock], periods: Periods, now_ns: int, waits: StateDelays
 ) -> list[RetentionStep]:
-    """Return the steps that are due, in the order of ``blocks``: at most one a block.
+    """Return the steps that are due, at most one per block, in the order of ``blocks``.
 
-    A clock that went back delays what is due, it never hastens it.
+    A clock that jumps backwards can only delay a step.
     """
     planned = ((_due(block, periods, now_ns, waits), block) for block in blocks)
     return [RetentionStep(action, block) for action, block in planned if action is not None]

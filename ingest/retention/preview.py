@@ -1,4 +1,4 @@
-"""Effect of a retention period on the blocks of a tenant, in numbers and in words."""
+"""Previews the effect of a retention period on a tenant's blocks, as totals and as messages."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from functools import partial
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.text.units import counted, quantity, shown_ns
 
-#: The limit that says how long the profiles of a tenant are kept.
+#: The limit that sets a tenant's retention period.
 PERIOD = BY_COLUMN["compactor_blocks_retention_period"]
-#: The limit that says which of them are kept for another time.
+#: The limit that overrides the period for profiles that match a selector.
 RULES = BY_COLUMN["compactor_retention_rules"]
 
 
 @dataclass(frozen=True, slots=True)
 class Total:
-    """Totals of some blocks. Times are Unix nanoseconds, 0 without blocks."""
+    """Totals over a set of blocks. Times are Unix nanoseconds, or 0 if the set is empty."""
 
     blocks: int
     size_bytes: int
@@ -27,33 +27,33 @@ class Total:
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """Blocks of one tenant that the next rounds would hide, delete or keep with a period."""
+    """The blocks of one tenant that retention would hide, delete, restore or retain under a given period."""
 
-    content: str  #: what they are of, ``profiles`` or ``metrics``
+    content: str  #: ``profiles`` or ``metrics``
     now_ns: int
-    to_mark: Total  #: hidden by the next round
-    files_go_ns: int  #: when their objects are deleted, at the earliest
-    marked: Total  #: hidden already, and would go
-    marked_go_ns: int  #: when the objects of the first of them are deleted, at the earliest
-    to_unmark: Total  #: hidden already, and would come back
-    kept: Total  #: all that would stay
+    to_mark: Total  #: would be hidden by the next run
+    files_go_ns: int  #: earliest time at which their objects are deleted
+    marked: Total  #: already hidden, and would be deleted
+    marked_go_ns: int  #: earliest time at which the first of those is deleted
+    to_unmark: Total  #: already hidden, and would be restored
+    kept: Total  #: would be retained
 
     @property
     def deletes_something(self) -> bool:
-        """Return whether any block would be deleted."""
+        """Whether any block would be deleted."""
         return bool(self.to_mark.blocks or self.marked.blocks)
 
 
 @dataclass(slots=True)
 class RuleShare:
-    """Share of a tenant's blocks that a retention rule applies to. Rows are counted in each replica."""
+    """The rows of a tenant that one retention rule applies to. Replicas are counted separately."""
 
-    content: str  #: what the rows are, ``profiles`` or ``samples of metrics``
+    content: str  #: ``profiles`` or ``samples of metrics``
     rows: int = 0
-    old_rows: int = 0  #: beyond the period of the rule
+    old_rows: int = 0  #: rows older than the rule's period
 
     def sentence(self, selector: str, period: str, all_rows: int) -> str:
-        """Return the share in words."""
+        """Describe the share in a message for the user."""
         if not self.rows:
             return f"{selector} {period}: no {self.content} match first."
         return (
@@ -63,9 +63,9 @@ class RuleShare:
 
 
 def sentences(previews: Iterable[Preview]) -> list[str]:
-    """Return previews in words, one sentence for each group of blocks that there is."""
-    told = [sentence for found in previews for sentence in _sentences(found)]
-    return told or ["The tenant has no blocks in the bucket."]
+    """Describe the previews, with one message per non-empty group of blocks."""
+    messages = [sentence for found in previews for sentence in _sentences(found)]
+    return messages or ["The tenant has no blocks in the bucket."]
 
 
 def _sentences(found: Preview) -> Iterator[str]:

@@ -1,7 +1,8 @@
-"""One round of retention over all tenants: marks what is too old, takes marks back, deletes what has waited.
+"""One retention run over all tenants: marks expired blocks, unmarks those no longer expired, and deletes due ones.
 
-Safe to kill at any point and to repeat: a state is written before what it announces is done, and a move is made only if
-the block is still as the plan saw it, so that two rounds at once do each other no harm. When in doubt a block is kept.
+A run can be killed at any point and repeated, because each state is written before the action that it announces. A
+transition applies only if the block is unchanged since planning, so concurrent runs are safe. In case of doubt, a block
+is retained.
 """
 
 from __future__ import annotations
@@ -33,27 +34,25 @@ from ingest.storage.files.fs import escape_component
 
 log = structlog.get_logger(__name__)
 
-#: Blocks of one tenant and kind that a round looks at; the next one goes on.
+#: Maximum blocks per tenant and state in one run. The next run continues with the rest.
 MAX_BLOCKS = 1000
-#: By how much two clocks may differ before neither is believed.
+#: Maximum tolerated skew between this process's clock and the database's.
 MAX_CLOCK_DIFFERENCE_NS = 300 * 10**9
 
 
 class ClockSkewError(Exception):
-    """The clock of this process and that of the database are too far apart to judge an age by."""
+    """The clocks of this process and the database differ too much to determine the age of a block."""
 
 
 class CatalogueMismatchError(Exception):
-    """A block is another than its row in the catalogue says, in a sentence. It stays as it is."""
+    """A block does not match its catalogue row, so it is left untouched."""
 
 
 class RetentionCatalogue(Protocol):
-    """The catalogue of blocks and tenants' settings, read now, not from a memory. Everything may raise
-    RetentionDatabaseError.
-    """
+    """Uncached access to the block catalogue and tenant settings. All methods may raise RetentionDatabaseError."""
 
     def now_ns(self) -> int:
-        """Return the time of the clock that writes ``since``."""
+        """Return the database's time, which is also used for ``since_ns``."""
 
     def due(
         self,
@@ -61,51 +60,53 @@ class RetentionCatalogue(Protocol):
         now_ns: int,
         waited_since_ns: Mapping[BlockState, int],
     ) -> Sequence[str]:
-        """Return the tenants for whom a step may be due, in a fixed order, and all with blocks whose setting cannot be
-        followed: ``periods_of`` returns a sentence for it. The cost must not grow with tenants that keep everything.
+        """Return the tenants that may have a step due, in a stable order.
+
+        This includes all tenants that have blocks and invalid settings, for which ``periods_of`` returns an error
+        message. The cost must not grow with the number of tenants that have unlimited retention.
         """
 
     def limits(self, tenant: str) -> Limits:
-        """Return the limits of a tenant as they are in force now."""
+        """Return the tenant's current limits."""
 
     def candidates(
         self, tenant: str, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int], most: int
     ) -> Sequence[CatalogueBlock]:
-        """Return the blocks for which a step may be due: so many of each kind at most, those due longest first.
+        """Return up to ``most`` blocks per state that may have a step due, the most overdue first.
 
-        ``waited_since_ns``: what is in a state since then or longer has waited.
+        A block has waited long enough if it entered its state at or before ``waited_since_ns[state]``.
         """
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
-        """Write the state of those blocks that are still in the state they were read in; return how many that were."""
+        """Set the state of those blocks that are unchanged since they were read, and return their number."""
 
     def forget(self, block: CatalogueBlock) -> bool:
-        """Remove the row of a block that is still as it was read; return whether it was."""
+        """Remove a block's row if it is unchanged since it was read. Return whether it was removed."""
 
     def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
-        """Write into the audit log what was deleted."""
+        """Record the deleted blocks in the audit log."""
 
 
 class RetentionDatabaseError(Exception):
-    """The database cannot be used now."""
+    """The database is unavailable."""
 
 
 @dataclass(slots=True)
 class RetentionResult:
-    """Result of one round."""
+    """Result of one retention run."""
 
     marked: int = 0
     unmarked: int = 0
     deleted: int = 0
     deleted_bytes: int = 0
-    replaced: int = 0  #: blocks deleted whose profiles are in others
-    failed: int = 0  #: blocks, and tenants whose setting cannot be followed, that were left as they are
-    is_cut_short: bool = False  #: its time was over before all who were due had their turn
-    problems: list[str] = field(default_factory=list)  #: a sentence for each failure, with its tenant
+    replaced: int = 0  #: superseded blocks that were deleted
+    failed: int = 0  #: blocks that were skipped after an error, plus tenants with invalid settings
+    is_cut_short: bool = False  #: the time budget ran out before all due tenants were processed
+    problems: list[str] = field(default_factory=list)  #: one message per failure, prefixed with the tenant
 
 
 class Retention:
-    """Runs rounds."""
+    """Applies retention to the blocks of all tenants."""
 
     def __init__(
         self,
@@ -117,9 +118,9 @@ class Retention:
         grace_ns: int,
         folder_of: Callable[[str], str] = escape_component,
     ) -> None:
-        """``held_ns``: how long a profile may be on ingesters; for the others see :class:`StateDelays`.
+        """``held_ns`` is how long a profile may stay on an ingester. For the delays, see :class:`StateDelays`.
 
-        ``folder_of``: where in the bucket a tenant has what is deleted.
+        ``folder_of`` returns the bucket folder that contains a tenant's blocks.
         """
         self._folder_of_tenant = folder_of
         self._records = records
@@ -129,9 +130,9 @@ class Retention:
         self._wall_ns = wall_ns
 
     def round(self, budget_ns: int) -> RetentionResult:
-        """Give each tenant for whom something is due its turn until the time is over.
+        """Process each tenant that has steps due, until the time budget is used up.
 
-        Raises RetentionDatabaseError and ClockSkewError: then the rest stays.
+        Raises RetentionDatabaseError and ClockSkewError, in which case the remaining work is left to the next run.
         """
         began_ns = self._wall_ns()
         now_ns = self._records.now_ns()
@@ -140,17 +141,17 @@ class Retention:
                 f"The clock of the database and that of this worker are {abs(began_ns - now_ns) / 1e9:.0f} s apart."
             )
         done = RetentionResult()
-        tenants = self._records.due(self._followed, now_ns, self._waited_since_ns(now_ns))
-        # Who is first changes from round to round, so that nobody's turn is always the one that is left out.
+        tenants = self._records.due(self._valid_periods, now_ns, self._waited_since_ns(now_ns))
+        # Rotate the starting tenant between runs, so that a short budget does not always starve the same tenants.
         first = began_ns // max(1, budget_ns) % max(1, len(tenants))
         for tenant in (*tenants[first:], *tenants[:first]):
-            self._turn(tenant, done, lambda: self._wall_ns() - began_ns >= budget_ns)
+            self._process_tenant(tenant, done, lambda: self._wall_ns() - began_ns >= budget_ns)
             if done.is_cut_short:
                 break
         return done
 
-    def _turn(self, tenant: str, done: RetentionResult, is_over: Callable[[], bool]) -> None:
-        """Do the steps that are due for one tenant. Problems of its blocks are noted and end nobody else's turn."""
+    def _process_tenant(self, tenant: str, done: RetentionResult, is_over: Callable[[], bool]) -> None:
+        """Run the due steps of one tenant. Problems with its blocks are recorded and do not affect other tenants."""
         now_ns = self._records.now_ns()
         periods = self._periods(tenant)
         if isinstance(periods, str):
@@ -167,7 +168,7 @@ class Retention:
                     if is_over():
                         done.is_cut_short = True
                         break
-                    if not self._take_away(one, periods, now_ns, deleted, done):
+                    if not self._remove(one, periods, now_ns, deleted, done):
                         break
         finally:
             if deleted:
@@ -176,10 +177,10 @@ class Retention:
                 self._records.tell(tenant, deleted)
 
     def _periods(self, tenant: str) -> Periods | str:
-        """Return the periods in force, or why they may not be followed."""
-        return self._followed(self._records.limits(tenant))
+        """Return the tenant's retention periods, or an error message if its settings are invalid."""
+        return self._valid_periods(self._records.limits(tenant))
 
-    def _followed(self, limits: Limits) -> Periods | str:
+    def _valid_periods(self, limits: Limits) -> Periods | str:
         return retention_contradiction(limits, self._held_ns) or periods_of(limits)
 
     def _waited_since_ns(self, now_ns: int) -> dict[BlockState, int]:
@@ -194,10 +195,10 @@ class Retention:
         assert to is not None, "a row is removed by forget alone"
         return self._records.move(blocks, to, now_ns)
 
-    def _take_away(
+    def _remove(
         self, one: RetentionStep, periods: Periods, now_ns: int, deleted: list[CatalogueBlock], done: RetentionResult
     ) -> bool:
-        """Delete or forget one block; returns whether the tenant's turn may go on."""
+        """Delete one block or remove its row. Return whether to continue with this tenant."""
         block = one.block
         try:
             if one.action is RetentionAction.FORGET:
@@ -205,11 +206,11 @@ class Retention:
                 return True
             if block.state is BlockState.MARKED:
                 if self._periods(block.tenant) != periods:
-                    return False  # changed while this turn went on: the next round plans anew
+                    return False  # the settings changed since planning: leave it to the next run
                 self._check(block, now_ns - periods.of(block.level, block.retention_rule))
             began_ns = self._records.now_ns()
             if not self._moved([block], RetentionAction.DELETE, began_ns):
-                return True  # another round has moved it
+                return True  # a concurrent run changed the block
             doomed = replace(block, state=BlockState.DELETING, since_ns=began_ns)
             self._delete_objects(doomed)
             if self._moved([doomed], RetentionAction.FINISH, self._records.now_ns()):
@@ -221,13 +222,14 @@ class Retention:
             _fail(done, block.tenant, str(error))
         except StorageError as error:
             _fail(done, block.tenant, f"Block {block.ulid}: {error}.")
-            return False  # a bucket in trouble is left alone until the next round
+            return False  # do not retry a failing bucket until the next run
         return True
 
     def _check(self, block: CatalogueBlock, cutoff: int) -> None:
-        """Make sure, by what lies in the bucket, that this is a block of its tenant and as old as its row says.
+        """Verify against ``meta.json`` that the block matches its catalogue row and has expired.
 
-        Raises CatalogueMismatchError. Without a meta it is no block any more, and what is left of it may go.
+        Raises CatalogueMismatchError otherwise. A block without ``meta.json`` passes, so that its leftovers are
+        deleted.
         """
         try:
             meta = BlockMeta.from_json(self._bucket.get(self._folder_of(block) + META_FILE), block.ulid)
@@ -245,9 +247,9 @@ class Retention:
             )
 
     def _delete_objects(self, block: CatalogueBlock) -> bool:
-        """Delete what lies in the folder of a block, the meta first: without it no reader takes the rest for a block.
+        """Delete a block's objects, and return whether there were any.
 
-        Returns whether anything was there.
+        ``meta.json`` goes first, so that no reader mistakes the remaining objects for a block.
         """
         folder = self._folder_of(block)
         keys = sorted(self._bucket.list(folder), key=lambda key: key != folder + META_FILE)
@@ -256,16 +258,14 @@ class Retention:
         return bool(keys)
 
     def _forget(self, block: CatalogueBlock) -> None:
-        """Let go of the row if nothing has come back; what has is deleted, and waited for once more."""
+        """Remove the row. If objects have reappeared, delete them and restart the waiting period instead."""
         if self._delete_objects(block):
             self._moved([block], RetentionAction.FINISH, self._records.now_ns())
         else:
             self._records.forget(block)
 
     def _folder_of(self, block: CatalogueBlock) -> str:
-        """Return the beginning of a block's keys. Raises CatalogueMismatchError for one outside of its
-        tenant's folder.
-        """
+        """Return the key prefix of a block. Raises CatalogueMismatchError if it is outside its tenant's folder."""
         if block.prefix != self._folder_of_tenant(block.tenant):
             raise CatalogueMismatchError(
                 f"Block {block.ulid} was skipped because its catalogue row names the folder "
@@ -274,7 +274,7 @@ class Retention:
         return block_key(block.prefix, block.ulid, META_FILE).removesuffix(META_FILE)
 
 
-def _fail(done: RetentionResult, tenant: str, sentence: str) -> None:
+def _fail(done: RetentionResult, tenant: str, message: str) -> None:
     done.failed += 1
-    done.problems.append(f"{tenant}: {sentence}")
-    log.error("retention_left_something", tenant=tenant, problem=sentence)
+    done.problems.append(f"{tenant}: {message}")
+    log.error("retention_left_something", tenant=tenant, problem=message)
