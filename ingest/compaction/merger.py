@@ -1,4 +1,4 @@
-"""The merge of a job, by the storage engine."""
+"""Runs the merge step of a compaction job with the storage engine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ingest.storage.parts.deletions import Deletion
 
 
 class BlockMerger:
-    """Merges blocks of either kind."""
+    """Merges profile blocks or metric blocks."""
 
     def __init__(
         self,
@@ -25,9 +25,9 @@ class BlockMerger:
         limits_of: Callable[[str], Limits],
         compact: Callable[..., Sequence[BlockMeta]] = compact,
     ) -> None:
-        """``limits_of`` returns the limits of a tenant with its retention rules, as they are now.
+        """``limits_of`` returns a tenant's current limits, including its retention rules.
 
-        ``compact``: :func:`~ingest.storage.merge.compact.compact` or what does the same to blocks of metrics.
+        ``compact`` is :func:`~ingest.storage.merge.compact.compact` or its equivalent for metric blocks.
         """
         self._new_ulid = new_ulid
         self._limits_of = limits_of
@@ -41,9 +41,9 @@ class BlockMerger:
         scratch: Path,
         duplicates: RowKeys,
     ) -> list[BlockMeta]:
-        """Write blocks that hold each profile of the sources once, as :class:`ingest.compaction.ports.Merger` says."""
+        """Write deduplicated blocks from the sources, see :class:`ingest.compaction.ports.Merger`."""
         blocks = [Block.open(source.folder) for source in sources]
         rule_for = periods_of(self._limits_of(sources[0].meta.tenant)).selector_for
-        # Blocks of metrics have no roll-ups, so nothing looks for their duplicates.
+        # Metric blocks have no roll-ups, so their duplicates are never looked up.
         compact = partial(self._compact, duplicates=duplicates) if len(duplicates) else self._compact
         return list(compact(blocks, window_ns, scratch, self._new_ulid, rule_for=rule_for, deletions=deletions))

@@ -1,26 +1,27 @@
-"""Chooses the blocks of a tenant to merge together. Pure: the time is a parameter.
+"""Chooses which of a tenant's blocks to compact together. Pure functions: the current time is a parameter.
 
-Time is cut at UTC windows, an hour for level 2 and a day for level 3. A job takes whole blocks that touch one window;
-what it makes is cut at the windows again, so a part for a neighbouring window is merged there by a later job.
+Time is divided into UTC windows: hours for level 2 and days for level 3. A job takes whole blocks that overlap one
+window. Its output is split at window boundaries, and a later job compacts any part that falls into a neighbouring
+window.
 
-A job begins with what is *fresh* in its window, the blocks of the level below. It is due when the window is over, an
-hour also when many blocks wait. Whoever asks for an hour of a day's block reads the rows of the whole day, so hours are
-merged when they are a few days old, and only into small blocks.
+A job starts with the *fresh* blocks of its window, which are those of the level below. It is due when the window has
+ended or, for an hour, when many blocks are waiting. A query for one hour of a daily block reads the rows of the whole
+day, so hours are compacted into days only once they are a few days old, and only into small blocks.
 
-A day that is that old when its profiles come, as those of an import do, skips the hours if it is small enough for one
-block: each of them would repeat the names and stacks of the day, only to be merged again at once.
+A day that is already that old when its profiles arrive, as in an import, skips the hourly level if it fits into one
+block. Each hourly block would repeat the day's symbols and stacks, only to be compacted again immediately.
 
-Blocks that are at the window's level already join only if the others of the job hold at least as many bytes together.
-So each rewrite of a profile goes into a job of at least twice the size: a late profile costs a small job, never a whole
-day, and a profile is written some log2(day / late block) times at most. As each job uses up fresh blocks and makes
-none, planning ends.
+A block that is already at the window's level joins a job only if the job's other blocks together are at least as large.
+Each rewrite of a profile therefore at least doubles the size of its job: an out-of-order profile costs a small job
+rather than a whole day, and a profile is rewritten at most about log2(day / late block) times. Planning terminates
+because each job consumes fresh blocks and produces none.
 
 A window waits while one of its blocks is in a job. So does a job whose level-1 blocks overlap those of another job in
 time: they may be replicas, and the second job must see the output of the first to drop its duplicates.
 
-Blocks that span more than a day, as those of late profiles can, belong to no window and get a job of their own:
-otherwise their replicas of compacted profiles would count twice once retention leaves only roll-ups. Beyond
-``MAX_SPAN_NS`` they would fall into too many small blocks, and stay as they are.
+Blocks that span more than a day, as out-of-order blocks can, belong to no window and get their own job. Otherwise their
+replicas of compacted profiles would be counted twice once retention leaves only roll-ups. Blocks that span more than
+``MAX_SPAN_NS`` are not compacted, because they would split into too many small blocks.
 """
 
 from __future__ import annotations
@@ -31,34 +32,34 @@ from enum import StrEnum
 
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
-#: Length of the windows of a level.
+#: Window length by level.
 WINDOW_NS: Mapping[int, int] = {2: NS_PER_HOUR, 3: NS_PER_DAY}
-#: So many fresh blocks are merged before their hour is over.
+#: An hour with this many fresh blocks is compacted before it ends.
 MANY = 20
-#: How long hours stay by themselves after the end of their day: most questions are about the last days.
+#: How long hourly blocks are left alone after their day ends, because most queries cover the last few days.
 HOURS_STAY_NS = 2 * NS_PER_DAY
-#: Most bytes of the hours that are merged into one block: what a question about one of them reads in vain is bounded.
+#: Maximum input for a daily block. This bounds the wasted reads of a query for a single hour.
 HOURS_BYTES = 128 << 20
-#: Fresh blocks of an old day skip the hours once they touch so many of them. Those of a running ingester touch two.
+#: An old day skips the hourly level if its fresh blocks touch this many hours. A running ingester's touch two.
 MANY_HOURS = 3
-#: Longest time that a block may span to be compacted.
+#: Blocks with a longer time span are not compacted.
 MAX_SPAN_NS = 62 * NS_PER_DAY
-#: Most blocks of one job: each is a few open files and a few names in a statement.
+#: Maximum blocks per job. Each needs a few open files and a few SQL parameters.
 MAX_SOURCES = 200
 
 
 class JobState(StrEnum):
-    """State of a job. The words are kept in the database; a job that is done has no row any more."""
+    """State of a job. The values are stored in the database. The row of a finished job is deleted."""
 
     WAITING = "waiting"
-    SENT = "sent"  #: a message with its id is on the way to a worker
+    SENT = "sent"  #: its id has been queued for a worker
     RUNNING = "running"
-    ASIDE = "set aside"  #: failed too often; its sources stay as they are
+    ASIDE = "set aside"  #: failed too often; its sources are left unchanged
 
 
 @dataclass(frozen=True, slots=True)
 class CompactionCandidate:
-    """A block that queries see. Times are Unix nanoseconds, ``max_time_ns`` is inclusive."""
+    """A block that is visible to queries. Times are Unix nanoseconds, and ``max_time_ns`` is inclusive."""
 
     ulid: str
     level: int
@@ -74,23 +75,23 @@ class PlannedJob:
     level: int
     window_start_ns: int
     sources: tuple[str, ...]
-    size_bytes: int  #: of all sources
-    is_rewrite: bool = False  #: for the sake of deletions alone
+    size_bytes: int  #: total size of the sources
+    is_rewrite: bool = False  #: planned only to apply deletions
 
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """Limits of a plan."""
+    """Limits for compaction planning."""
 
-    settle_ns: int  #: from the end of a window until its profiles are in the bucket
-    job_bytes: int  #: most bytes of the sources of one job
-    jobs: int  #: most jobs of one plan
+    settle_ns: int  #: time after the end of a window until all its profiles are in the bucket
+    job_bytes: int  #: maximum total size of a job's sources
+    jobs: int  #: maximum jobs per plan
 
 
 def plan_jobs(
     blocks: Iterable[CompactionCandidate], busy: Collection[str], now_ns: int, bounds: PlanLimits
 ) -> list[PlannedJob]:
-    """Return jobs that share no block, small ones first. ``busy`` are the ULIDs of blocks that are in a job already."""
+    """Return jobs with disjoint sources, smallest first. ``busy`` are the ULIDs of blocks that are already in a job."""
     every = [block for block in blocks if 0 <= block.max_time_ns - block.min_time_ns <= MAX_SPAN_NS]
     known = [block for block in every if block.max_time_ns - block.min_time_ns <= NS_PER_DAY]
     taken = set(busy)
@@ -101,7 +102,7 @@ def plan_jobs(
         if len(planned) < bounds.jobs and taken.isdisjoint(ulids) and not _may_share_rows(sources, every, taken):
             taken.update(ulids)
             planned.append(PlannedJob(3, start_ns, ulids, _size(sources)))
-    # Those that did not get their turn wait for it: a neighbouring day has one of them, or the plan is full.
+    # Reserve the blocks of days that could not be planned because a neighbouring day uses one, or the plan is full.
     taken.update(block.ulid for sources in days.values() for block in sources)
     for level, length_ns in WINDOW_NS.items():
         windows = _by_window(known, length_ns)
@@ -124,9 +125,9 @@ def plan_jobs(
 
 
 def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> list[PlannedJob]:
-    """Return jobs that put new blocks in the place of these, for what was deleted of them. Each stays at its level.
+    """Return jobs that rewrite these blocks at their current level to remove deleted profiles.
 
-    What is left of one that spans several windows, as some of ingesters do, becomes days.
+    Level-1 blocks, which may span several windows, are rewritten as daily blocks.
     """
     windows: dict[tuple[int, int], list[CompactionCandidate]] = {}
     for block in blocks:
@@ -145,7 +146,7 @@ def plan_rewrites(blocks: Iterable[CompactionCandidate], bounds: PlanLimits) -> 
 def _old_days(
     blocks: Iterable[CompactionCandidate], now_ns: int, bounds: PlanLimits
 ) -> dict[int, list[CompactionCandidate]]:
-    """Return the sources of the days that skip the hours, by their start, the latest first."""
+    """Return the sources of each day that skips the hourly level, keyed by the start of the day, latest first."""
     most_bytes = min(bounds.job_bytes, HOURS_BYTES)
     found = {}
     for start_ns, inside in sorted(_by_window(blocks, NS_PER_DAY).items(), reverse=True):
@@ -161,9 +162,9 @@ def _old_days(
 
 
 def _wide(blocks: Iterable[CompactionCandidate], job_bytes: int) -> list[CompactionCandidate]:
-    """Return the oldest blocks that span more than a day, as far as they fit into one job."""
+    """Return the oldest blocks that span more than a day, as many as fit into one job."""
     chosen: list[CompactionCandidate] = []
-    for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
+    for block in sorted(blocks, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas sort together
         if block.max_time_ns - block.min_time_ns <= NS_PER_DAY or _size([*chosen, block]) > job_bytes:
             continue
         if not chosen or (len(chosen) < MAX_SOURCES and block.max_time_ns - chosen[0].min_time_ns <= MAX_SPAN_NS):
@@ -194,23 +195,23 @@ def _may_share_rows(
 
 
 def _at_work(inside: Iterable[CompactionCandidate], level: int) -> set[str]:
-    """Return the blocks that a job of ``level`` could take."""
+    """Return the blocks that a job of ``level`` could use as sources."""
     return {block.ulid for block in inside if block.level in (level - 1, level)}
 
 
 def _sources(
     inside: Sequence[CompactionCandidate], level: int, is_over: bool, job_bytes: int
 ) -> list[CompactionCandidate]:
-    """Return the blocks of a window to merge now; none if no job is due."""
+    """Return the blocks of a window to compact now, or an empty list if no job is due."""
     fresh = [block for block in inside if block.level == level - 1]
-    # A day whose hours are not all merged yet is not over.
+    # A day is complete only once all its hours have been compacted.
     is_complete = is_over and not any(block.level < level - 1 for block in inside)
     if not fresh or not (is_complete or (level == 2 and len(fresh) >= MANY)):
         return []
     chosen: list[CompactionCandidate] = []
     size_bytes = 0
     fitting = [block for block in fresh if block.size_bytes <= job_bytes]
-    for block in sorted(fitting, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas lie side by side
+    for block in sorted(fitting, key=lambda block: (block.min_time_ns, block.ulid)):  # replicas sort together
         if size_bytes + block.size_bytes > job_bytes or len(chosen) == MAX_SOURCES:
             break
         chosen.append(block)
@@ -223,7 +224,10 @@ def _sources(
 
 
 def _joining(done: Iterable[CompactionCandidate], size_bytes: int, job_bytes: int) -> list[CompactionCandidate]:
-    """Return the smallest of ``done`` as far as none is larger than all that is merged with it."""
+    """Choose which already compacted blocks join a job of ``size_bytes``.
+
+    The smallest join first, and the largest one that joins must not exceed the rest of the job.
+    """
     ordered = sorted(done, key=lambda block: (block.size_bytes, block.ulid))
     most = 0
     for count, block in enumerate(ordered, start=1):
@@ -240,9 +244,9 @@ def _size(blocks: Iterable[CompactionCandidate]) -> int:
 
 
 def turn_ns(now_ns: int, place: int, size_bytes: int) -> int:
-    """Return when a job has its turn, as a time to order by: those with a smaller one go first.
+    """Return a job's scheduling priority as a timestamp. Lower values run first.
 
-    ``place``: how many jobs of the same tenant are before it in its plan. Each puts it back by a minute, so that
-    tenants alternate, and each MiB by a second, so that small jobs overtake large ones, but not for ever.
+    ``place`` is the job's position in its tenant's plan. Each position adds a minute, so that tenants alternate. Each
+    MiB adds a second, so that small jobs overtake large ones without starving them.
     """
     return now_ns + place * 60 * 10**9 + size_bytes * 10**9 // (1 << 20)

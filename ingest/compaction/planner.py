@@ -1,7 +1,7 @@
-"""One round of planning over all tenants: gives back what is lost, plans, and says whose turn it is.
+"""One planning run over all tenants: recovers lost jobs, plans new ones, and picks the jobs to start.
 
-Rounds need no lock. Two at once plan the same windows, of which the database keeps one job each; and a job that should
-not be there finds its sources replaced and is void.
+Runs need no lock. Concurrent runs plan the same windows, and the database stores only one job per window. A redundant
+job finds that its sources have been replaced, and is dropped.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from ingest.compaction.rebuild import plan_rebuilds
 
 
 class Planner:
-    """Runs rounds."""
+    """Plans compaction jobs and schedules them."""
 
     def __init__(self, catalogue: CompactionCatalogue, bounds: PlanLimits, at_once: int) -> None:
-        """``at_once``: jobs of the whole installation that may be at work."""
+        """``at_once`` is the maximum number of concurrent jobs in the whole installation."""
         self._catalogue = catalogue
         self._bounds = bounds
         self._at_once = at_once
@@ -36,11 +36,12 @@ class Planner:
         return self.next()
 
     def resume(self) -> Sequence[int]:
-        """Return the jobs whose turn it is if a worker or a message was lost, without planning. Raises
-        CompactionDatabaseError.
+        """Recover jobs whose worker or message was lost and, if there were any, return the jobs to start.
+
+        Plans nothing new. Raises CompactionDatabaseError.
         """
         return self.next() if self._catalogue.recover() else ()
 
     def next(self) -> Sequence[int]:
-        """Return the jobs whose turn it is. Raises CompactionDatabaseError."""
+        """Return the jobs to start next. Raises CompactionDatabaseError."""
         return self._catalogue.next(self._at_once)

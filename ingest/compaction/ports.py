@@ -1,4 +1,4 @@
-"""Ports of compaction to the database and the merge."""
+"""Ports from compaction to the database and the block merger."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ingest.text.units import counted, quantity, shown_ns
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A job that a worker has taken. Whoever takes it after that gets a higher token, and this one is void."""
+    """A worker's claim on a job. A later claim gets a higher fencing token, which invalidates this one."""
 
     job: int
     token: int
@@ -25,33 +25,33 @@ class Claim:
     level: int
     sources: tuple[str, ...]
     size_bytes: int
-    deletions: tuple[Deletion, ...] = ()  #: of profiles from the time of the sources
-    deletions_ms: int = 0  #: when they were read, by the database's clock
-    is_rewrite: bool = False  #: planned for the sake of deletions alone
+    deletions: tuple[Deletion, ...] = ()  #: deletions in the time range of the sources
+    deletions_ms: int = 0  #: when the deletions were read, by the database's clock
+    is_rewrite: bool = False  #: planned only to apply deletions
     neighbours: tuple[str, ...] = ()  #: compacted blocks outside the job that overlap its level-1 sources in time
 
     @property
     def folder(self) -> str:
-        """Name of its scratch folder."""
+        """Name of the job's scratch folder."""
         return f"{self.job}-{self.token}"
 
 
 @dataclass(frozen=True, slots=True)
 class StoredJob:
-    """A job for people to look at."""
+    """A job as it is shown to operators."""
 
     job: int
     tenant: str
     level: int
     window_start_ns: int
-    sources: int  #: blocks
+    sources: int  #: number of blocks
     size_bytes: int
     state: JobState
     failures: int
-    reason: str  #: why it failed last
+    reason: str  #: error message of the last failure
 
     def __str__(self) -> str:
-        """Return a sentence without a full stop."""
+        """Describe the job in one line, without a final full stop."""
         what = f"{counted(self.sources, 'block')} of {quantity(self.size_bytes, 'bytes')}"
         length = "hour" if self.level == 2 else "day"
         failed = f", failed {counted(self.failures, 'time')}: {self.reason}" if self.failures else ""
@@ -62,18 +62,18 @@ class StoredJob:
 
 @dataclass(frozen=True, slots=True)
 class LocalSource:
-    """A source on the local disk: all files of the block, as :meth:`ingest.storage.block.reader.Block.open` reads."""
+    """A downloaded source block that :meth:`ingest.storage.block.reader.Block.open` can open."""
 
     folder: Path
     meta: BlockMeta
 
 
 class CompactionDatabaseError(Exception):
-    """The database cannot be used now."""
+    """The database is unavailable."""
 
 
 class StaleJobError(Exception):
-    """The job is void, in a sentence: a source has gone another way, or another worker has taken the job."""
+    """The job is obsolete: a source was replaced or deleted, or another worker has claimed the job."""
 
 
 class Merger(Protocol):
@@ -87,77 +87,81 @@ class Merger(Protocol):
         scratch: Path,
         duplicates: RowKeys,
     ) -> list[BlockMeta]:
-        """Write blocks that hold each profile of the sources once, each within one window of ``window_ns``.
+        """Write blocks that contain each profile of the sources once, split into windows of ``window_ns``.
 
-        Deleted profiles are left out, and so are the rows ``duplicates`` of level-1 sources.
+        Deleted profiles are omitted, as are the ``duplicates`` rows of level-1 sources. Each output is a complete
+        block, including ``meta.json``, in ``scratch/<ULID>``.
 
-        Each is the folder ``scratch/<its ULID>``, complete with its meta. May raise anything: the job has failed then.
-        BlockDamagedError names the source that cannot be read.
+        Any exception fails the job. BlockDamagedError identifies an unreadable source.
         """
 
 
 class CompactionCatalogue(Protocol):
-    """Jobs of all tenants and the blocks they are made of. Times are of the database's clock; all raises
-    CompactionDatabaseError.
+    """Stores the compaction jobs of all tenants, and the blocks that they work on.
+
+    Times use the database's clock. All methods may raise CompactionDatabaseError.
     """
 
     def now_ns(self) -> int:
-        """Return the time."""
+        """Return the database's current time."""
 
     def recover(self) -> int:
-        """Give back jobs whose worker or message is lost, and return how many. What was set aside for long enough is
-        planned again.
+        """Requeue jobs whose worker or message was lost, and return their number.
+
+        Blocks of jobs that have been set aside for long enough become eligible for planning again.
         """
 
     def tenants(self) -> Sequence[str]:
         """Return the tenants with blocks below the last level."""
 
     def candidates(self, tenant: str) -> tuple[Sequence[CompactionCandidate], Collection[str]]:
-        """Return the blocks that queries see, without those of jobs set aside, and which of them are in a job."""
+        """Return the visible blocks, except those of jobs set aside, and the ULIDs of those that are in a job."""
 
     def to_rewrite(self) -> Mapping[str, Sequence[CompactionCandidate]]:
-        """Return by tenant the blocks that may hold deleted profiles, are in no job and will not be merged anyway."""
+        """Return, by tenant, the blocks that may contain deleted profiles and that no current or future job covers."""
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
-        """Return by tenant the blocks with stale gauge roll-ups, without those of jobs set aside, and the blocks that
-        are in a job.
+        """Return, by tenant, the blocks with stale gauge roll-ups and the ULIDs of blocks that are in a job.
+
+        Blocks of jobs that were set aside are excluded.
         """
 
     def add(self, tenant: str, planned: Sequence[PlannedJob]) -> None:
-        """Store new jobs. One whose window has a job already is left out."""
+        """Store new jobs, skipping any whose window already has a job."""
 
     def next(self, most_at_once: int) -> Sequence[int]:
-        """Return the jobs whose turn it is, now SENT, so that with those at work there are ``most_at_once``."""
+        """Mark the next jobs as SENT and return them, so that at most ``most_at_once`` are active in total."""
 
     def running(self) -> Collection[tuple[int, int]]:
-        """Return job and token of each job that a worker has."""
+        """Return the job id and fencing token of each running job."""
 
     def take(self, job: int) -> Claim | None:
-        """Claim a job; None if it is not to be had."""
+        """Claim a job. Return None if it is not available."""
 
     def renew(self, claim: Claim) -> None:
-        """Renew the claim of a running job."""
+        """Renew the lease on a running job."""
 
     def prefix(self, claim: Claim) -> str:
-        """Return the folder of its tenant in the bucket. Raises StaleJobError unless queries see every source."""
+        """Return the tenant's folder in the bucket. Raises StaleJobError unless every source is still visible."""
 
     def let_go(self, claim: Claim, untouched: Sequence[str]) -> Claim:
-        """Return the claim without these sources, of which nothing is deleted, and note that of them."""
+        """Record that no deletion affects the ``untouched`` sources, and return the claim without them."""
 
     def register(self, claim: Claim, outputs: Sequence[BlockMeta], prefix: str) -> None:
         """Add the outputs as PENDING, before they are uploaded."""
 
     def commit(self, claim: Claim, outputs: Sequence[BlockMeta]) -> None:
-        """Let queries see the outputs in place of the sources, and end the job: all of it or, raising, nothing.
+        """Atomically replace the sources with the outputs and finish the job.
 
-        Raises StaleJobError when the claim is void, or a block is not as it was registered or planned.
+        Raises StaleJobError, and changes nothing, if the claim is no longer valid or a block has changed since it was
+        planned or registered.
         """
 
     def discard(self, outputs: Sequence[BlockMeta]) -> None:
-        """Have the objects of those deleted that are still PENDING."""
+        """Schedule the deletion of those outputs that are still PENDING."""
 
     def drop(self, claim: Claim) -> None:
-        """Forget a job that is void. What still fits is planned anew."""
+        """Remove a stale job. Its remaining sources are planned again."""
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
-        """Count a failure and return what becomes of the job. ``damaged``: the source that alone is to blame."""
+        """Record a failure and return the job's new state. ``damaged`` is the source that caused it, if known."""

@@ -1,8 +1,8 @@
-"""Plans the jobs that rebuild stale roll-ups of gauges from their blocks.
+"""Plans the jobs that rebuild stale gauge roll-ups from their blocks.
 
-A roll-up weights gauge profiles by the timestamps in its own block. That is wrong if another block has profiles in
-between, as a block of late profiles does, so such blocks are compacted into one. A block whose roll-up has the weights
-of an earlier version is rewritten. Roll-ups of blocks that retention has deleted stay as they are.
+A roll-up weights gauge profiles by the timestamps in its own block. That is wrong if another block, such as an
+out-of-order one, has profiles in between, so such blocks are compacted into one. A block whose roll-up has the weights
+of an earlier version is rewritten. Roll-ups of blocks that retention has deleted are left unchanged.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 
 from ingest.compaction.plan import MAX_SOURCES, WINDOW_NS, CompactionCandidate, PlanLimits, PlannedJob
 
-#: Most rebuilds of one tenant that are planned at a time, so that an upgrade does not delay the merging of new blocks.
+#: Maximum rebuilds planned at a time per tenant, so that an upgrade does not delay the compaction of new blocks.
 MAX_REBUILDS: Final = 4
 
 

@@ -1,8 +1,8 @@
-"""Roll-ups: small files about merged blocks, which stay when these are deleted.
+"""Builds roll-ups: small summaries of compacted blocks that are retained after the blocks are deleted.
 
-A roll-up belongs to one merged block and is made with it, while its files are still on the worker's disk. Both become
-visible in one transaction, and both are replaced in one. So what the visible roll-ups say together is what the merged
-blocks hold or held, each profile once, and nothing has to be made up for later.
+A roll-up belongs to one compacted block and is built while that block is still on the worker's disk. Block and roll-up
+are published in one transaction, and replaced in one. The visible roll-ups therefore count each profile of the current
+and expired compacted blocks exactly once, and never need a backfill.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ _WRITERS: Final = {FUNCTIONS_1H: write_functions, FLAMEGRAPHS_1H: write_flamegra
 
 
 def rollups_folder(tenant: str) -> str:
-    """Return the folder of a tenant's roll-ups in the bucket. Each is in one of its own, named like its block."""
+    """Return the bucket folder of a tenant's roll-ups. Each roll-up is in a subfolder named after its block."""
     return f"{escape_component(tenant)}/rollups"
 
 
 class RollupRegistry(Protocol):
-    """The list of roll-ups."""
+    """Records roll-ups in the catalogue."""
 
     def register(self, block: BlockMeta, prefix: str, sizes: Mapping[str, int], has_gauges: bool) -> None:
-        """Add the roll-up of a block as PENDING, with the bytes of each file. Its job makes it visible.
+        """Add a block's roll-up as PENDING, with the size of each file. Committing the job publishes it.
 
         Raises CompactionDatabaseError.
         """
 
 
 class RollupBuilder:
-    """Makes roll-ups."""
+    """Builds and uploads roll-ups."""
 
     def __init__(self, catalogue: RollupRegistry, bucket: Bucket, labels: Collection[str]) -> None:
-        """``labels``: names of those that are kept."""
+        """``labels`` are the names of the labels that roll-ups store."""
         self._catalogue = catalogue
         self._bucket = bucket
         self._labels = labels
 
     def make(self, blocks: Sequence[BlockMeta], folder: Path) -> None:
-        """Upload the roll-ups of blocks that lie in ``folder``.
+        """Build and upload the roll-ups of blocks that are stored in ``folder``.
 
-        Raises BlockDamagedError, BucketError, CompactionDatabaseError, and OSError when the disk fails.
+        Raises BlockDamagedError, BucketError, CompactionDatabaseError, and OSError for local disk errors.
         """
         for block in blocks:
             merged = Block.open(folder / block.ulid)

@@ -1,7 +1,7 @@
-"""One compaction job: fetch the sources, merge them, upload what came of it, and swap both in the catalogue.
+"""Runs one compaction job: downloads the sources, merges them, uploads the outputs and swaps them in the catalogue.
 
-Safe to kill at any point. Until the swap, which is one transaction, queries read the sources and nothing else. What was
-uploaded before has rows that are PENDING, and goes the way of old blocks.
+A job can be killed at any point. The swap is one transaction, and until then queries read only the sources. Outputs
+that were already uploaded have PENDING rows, and retention deletes them.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ from ingest.storage.merge.errors import CompactionTooLargeError
 
 log = structlog.get_logger(__name__)
 
-#: Scratch space of a job in sizes of its sources: they, what is made of them, and as much for the merge itself.
+#: Scratch space per job as a multiple of its source size: sources, outputs and temporary files.
 SCRATCH_FACTOR = 3
 
 
 class InvalidOutputError(Exception):
-    """The output of a merge cannot replace its sources; the message says why."""
+    """The output of a merge failed validation and must not replace its sources."""
 
 
 class DiskFullError(Exception):
-    """The disk has no room for a job."""
+    """There is not enough free scratch space for a job."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,21 +55,21 @@ class JobResult:
     claim: Claim
     outcome: str  #: ``done``, ``void``, ``failed`` or ``set aside``
     reason: str = ""
-    blocks: int = 0  #: that replace the sources
-    size_bytes: int = 0  #: of these
+    blocks: int = 0  #: number of output blocks
+    size_bytes: int = 0  #: total size of the output blocks
 
 
 @dataclass(frozen=True, slots=True)
 class Scratch:
-    """Folder for the files of this machine's jobs."""
+    """The local folder for the temporary files of jobs."""
 
     folder: Path
-    min_free_bytes: int  #: what a job leaves free
+    min_free_bytes: int  #: disk space that a job must leave free
     free_bytes: Callable[[Path], int] = lambda folder: shutil.disk_usage(folder).free
 
 
 class Compactor:
-    """Carries out jobs."""
+    """Runs compaction jobs."""
 
     def __init__(
         self,
@@ -82,10 +82,10 @@ class Compactor:
         series_of: Callable[[Bucket, str, str], Iterable[ListedSeries]] = listed_series,
         duplicates_of: Callable[[Sequence[Block], Bucket, str, Sequence[str]], RowKeys] = find_duplicates,
     ) -> None:
-        """``renew_seconds``: pause between two signs of life, a small part of a lease.
+        """``renew_seconds`` is the interval between lease renewals, and must be much shorter than the lease.
 
-        ``make_rollups``: uploads the roll-ups of merged blocks that lie in a folder, if they have any. ``series_of``:
-        returns the series of a block in the bucket. ``duplicates_of``: returns the rows that other blocks have.
+        ``make_rollups``, if given, uploads the roll-ups of the output blocks in a folder. ``series_of`` lists the
+        series of a block in the bucket. ``duplicates_of`` returns the rows that other blocks already contain.
         """
         self._catalogue = catalogue
         self._bucket = bucket
@@ -97,20 +97,20 @@ class Compactor:
         self._duplicates_of = duplicates_of
 
     def run(self, job: int) -> JobResult | None:
-        """Take a job and carry it out; None if it is not to be had. Raises CompactionDatabaseError."""
+        """Claim and run a job. Return None if it is not available. Raises CompactionDatabaseError."""
         claim = self._catalogue.take(job)
         if claim is None:
             return None
         outputs: list[BlockMeta] = []
         try:
-            with self._living(claim), self._folder(claim) as folder:
+            with self._renewing_lease(claim), self._folder(claim) as folder:
                 self._replace(claim, folder, outputs)
             return JobResult(claim, "done", "", len(outputs), sum(block.size_bytes for block in outputs))
         except StaleJobError as error:
             self._catalogue.discard(outputs)
             self._catalogue.drop(claim)
             return JobResult(claim, "void", str(error))
-        except Exception as error:  # whatever the merge meets in a block is a failure of this job, not of the worker
+        except Exception as error:  # any error in a block fails this job, not the worker
             if not isinstance(
                 error, (StorageError, OSError, InvalidOutputError, DiskFullError, CompactionDatabaseError)
             ):
@@ -126,7 +126,7 @@ class Compactor:
         return JobResult(claim, "set aside" if state is JobState.ASIDE else "failed", reason)
 
     def _replace(self, claim: Claim, folder: Path, outputs: list[BlockMeta]) -> None:
-        """Do the job; ``outputs`` has what may lie in the bucket, also when this raises."""
+        """Run the job. Blocks are added to ``outputs`` before their upload, so the caller can clean up on error."""
         prefix = self._catalogue.prefix(claim)
         if claim.is_rewrite:
             untouched = [ulid for ulid in claim.sources if not self._may_hold_deleted(claim, prefix, ulid)]
@@ -154,11 +154,11 @@ class Compactor:
         return self._duplicates_of(uploads, self._bucket, prefix, claim.neighbours)
 
     def _may_hold_deleted(self, claim: Claim, prefix: str, ulid: str) -> bool:
-        """Return whether a source has to be read for deleted profiles, by its list of series."""
+        """Return whether a source may contain deleted profiles, judging by its series list."""
         try:
             return is_any_deleted(claim.deletions, self._series_of(self._bucket, prefix, ulid))
         except ObjectNotFoundError:
-            return True  # reading it says what is missing
+            return True  # the download will report what is missing
 
     def _fetch(self, claim: Claim, prefix: str, ulid: str, target: Path) -> LocalSource:
         target.mkdir(parents=True)
@@ -176,7 +176,7 @@ class Compactor:
 
     @contextmanager
     def _folder(self, claim: Claim) -> Iterator[Path]:
-        """Give the job a folder of its own, after removing what jobs left behind whose process was killed."""
+        """Provide a scratch folder for the job, after removing those left behind by killed processes."""
         root = self._scratch.folder
         root.mkdir(parents=True, exist_ok=True)
         running = {f"{job}-{token}" for job, token in self._catalogue.running()}
@@ -195,17 +195,16 @@ class Compactor:
             shutil.rmtree(folder, ignore_errors=True)
 
     @contextmanager
-    def _living(self, claim: Claim) -> Iterator[None]:
-        """Renew the lease on a thread while the job goes on."""
+    def _renewing_lease(self, claim: Claim) -> Iterator[None]:
+        """Renew the lease from a background thread while the job runs."""
         is_over = threading.Event()
 
         def renew() -> None:
             while not is_over.wait(self._renew_seconds):
                 try:
                     self._catalogue.renew(claim)
-                except (
-                    CompactionDatabaseError
-                ) as error:  # the lease outlasts some of these, and a lost one makes the job void
+                except CompactionDatabaseError as error:
+                    # The lease survives a few failures, and losing it makes the job stale.
                     log.warning("compaction_lease_not_renewed", job=claim.job, problem=str(error))
 
         thread = threading.Thread(target=renew, name=f"compaction-{claim.folder}", daemon=True)
@@ -220,9 +219,9 @@ class Compactor:
 def check_outputs(
     claim: Claim, sources: Sequence[BlockMeta], outputs: Sequence[BlockMeta], duplicates: int = 0
 ) -> None:
-    """Raise InvalidOutputError unless the outputs can be the sources without what these have in common, by their metas.
+    """Raise InvalidOutputError unless the outputs' metadata is consistent with a deduplicated merge of the sources.
 
-    Deleted profiles may be missing too, and ``duplicates`` rows that other blocks have.
+    The outputs may also lack deleted profiles, and up to ``duplicates`` rows that other blocks contain.
     """
     window_ns = WINDOW_NS[claim.level]
     level_1 = {ulid for block in sources for ulid in block.sources}
@@ -244,7 +243,7 @@ def check_outputs(
 
 
 def _rows(block: BlockMeta) -> int:
-    """Return the number of entries that a block has once each: rows of profiles, or samples of metrics."""
+    """Return the number of deduplication units in a block: profile rows, or metric samples."""
     return block.stats.samples if block.is_of_samples else block.stats.rows
 
 
