@@ -1,4 +1,4 @@
-"""Checks a block: everything in it is read once, a row group at a time."""
+"""Verifies a block by reading all of it once, one row group at a time."""
 
 from __future__ import annotations
 
@@ -17,13 +17,11 @@ from ingest.storage.metrics.block import SampleBlock
 
 
 def check_block(block: Block) -> None:
-    """Raise BlockDamagedError unless all checksums are right and the rows are those that the meta and the
-    series tell.
-    """
+    """Raise BlockDamagedError unless all checksums are valid and the rows match ``meta.json`` and the series table."""
     if block.meta.is_of_samples:
         SampleBlock(block).check()
         return
-    told = np.zeros((3, block.meta.stats.series), np.uint64)
+    expected = np.zeros((3, block.meta.stats.series), np.uint64)
     for entry in block.meta.files:
         with reading(block.part_id, entry.path):
             path = block.directory / entry.path
@@ -31,19 +29,19 @@ def check_block(block: Block) -> None:
                 raise ValueError("footer differs from the one meta.json knows")
             file = pq.ParquetFile(path, page_checksum_verification=True)
             if entry.path == schema.PROFILES:
-                continue  # its pages are read below, with their sums
+                continue  # its pages are read and checksummed below
             for group in range(file.metadata.num_row_groups):
                 table = file.read_row_group(group)
                 if entry.path == schema.SERIES:
-                    _add_told(told, table)
+                    _add_expected(expected, table)
     counted, totals = _counted(block)
-    if not np.array_equal(told, counted):
+    if not np.array_equal(expected, counted):
         raise BlockDamagedError(block.part_id, schema.PROFILES, "its rows are not those that series.parquet tells")
     _check_totals(block, totals)
 
 
 def _check_totals(block: Block, totals: I64) -> None:
-    """Raise BlockDamagedError unless the sums of stacks are those of the samples. ``totals`` is int64[series]."""
+    """Raise BlockDamagedError unless the stack totals match the sample totals. ``totals`` is int64[series]."""
     kinds = block.series.kinds()
     for first, end in pairwise(kinds.tolist()):
         node_self = np.zeros(block.node_count, np.int64)
@@ -52,14 +50,14 @@ def _check_totals(block: Block, totals: I64) -> None:
             raise BlockDamagedError(block.part_id, schema.STACKS, "its totals are not those of profiles.parquet")
 
 
-def _add_told(told: U64, table: Any) -> None:
+def _add_expected(expected: U64, table: Any) -> None:
     numbers = table["series_index"].to_numpy()
-    for sums, name in zip(told, ("rows", "digest_hi", "digest_lo"), strict=True):
+    for sums, name in zip(expected, ("rows", "digest_hi", "digest_lo"), strict=True):
         sums[numbers] = table[name].to_numpy().astype(np.uint64)
 
 
 def _counted(block: Block) -> tuple[U64, I64]:
-    """Return the number of rows of each series and the sums of both halves of their identities; and of its values."""
+    """Return, per series, the row count with the sums of both identity halves, and the sum of the values."""
     meta, groups = block.meta, block.row_groups()
     found = np.zeros((3, meta.stats.series), np.uint64)
     totals = np.zeros(meta.stats.series, np.int64)

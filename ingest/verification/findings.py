@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class BlockProblemKind(StrEnum):
-    """Problem of a block. Programs read these words."""
+    """The kinds of block problem. The values appear in machine-readable output."""
 
     LOST = "lost"
     DAMAGED = "damaged"
@@ -39,10 +39,10 @@ class BlockProblem:
     """A problem of a stored block."""
 
     kind: BlockProblemKind
-    folder: str  #: of the block in the bucket: folder of the tenant and ULID
-    detail: str  #: a sentence without an end
+    folder: str  #: the block's folder in the bucket: tenant folder and ULID
+    detail: str  #: description without a final full stop
 
     @property
     def advice(self) -> str:
-        """The remedy, in whole sentences."""
+        """What the operator should do about the problem."""
         return ADVICE[self.kind]

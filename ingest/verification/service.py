@@ -1,7 +1,7 @@
-"""Compares the bucket with the catalogue, and each block with what its meta says. Reads only.
+"""Compares the bucket with the catalogue, and each block with its ``meta.json``. Read-only.
 
-Uploads, compaction and retention go on meanwhile. So what looks wrong is looked at again at the end, and only what is
-still wrong then is a finding. In memory are the name of each block and a row group of one.
+Uploads, compaction and retention continue meanwhile, so each suspected problem is checked again at the end and reported
+only if it persists. Memory use is one id per block, plus one row group.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.verification.check_block import check_block
 from ingest.verification.findings import BlockProblem, BlockProblemKind
 
-#: Blocks that are looked up in one statement.
+#: Number of blocks looked up per database query.
 _AT_ONCE = 200
-#: A block's object. Other things may lie in a bucket; they are not looked at.
+#: Matches the key of a block's object. Other objects in the bucket are ignored.
 _OBJECT = re.compile(r"(?P<folder>[^/]+(/metrics)?/(?P<ulid>[0-9A-HJKMNP-TV-Z]{26}))/(?P<name>[^/]+)")
-#: What is due may wait for so long: rounds of retention are short, and uploads are tried again.
+#: Grace period before a deletion or upload counts as overdue. Retention runs are time-limited and uploads retry.
 PATIENCE_NS = 24 * 3600 * 10**9
 
 
@@ -39,21 +39,21 @@ class CatalogueRow:
 
     folder: str
     state: BlockState
-    since_ns: int  #: when the state became so
-    described: Mapping[str, object]  #: columns that the meta has as well
+    since_ns: int  #: when the block entered this state
+    described: Mapping[str, object]  #: the columns that ``meta.json`` also has
 
 
 class VerificationCatalogue(Protocol):
-    """The rows of blocks. All raises CompactionDatabaseError."""
+    """Read access to the block catalogue. All methods may raise CompactionDatabaseError."""
 
     def now_ns(self) -> int:
         """Return the time of the database's clock."""
 
     def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
-        """Return the rows of these blocks, as far as they have one."""
+        """Return the rows of those blocks that are in the catalogue."""
 
     def readable(self, after: str, most: int) -> Sequence[str]:
-        """Return the next ULIDs ``after`` one, ascending, of the blocks that should be whole in the bucket."""
+        """Return up to ``most`` ULIDs greater than ``after``, ascending, of blocks that must be complete."""
 
 
 @dataclass(slots=True)
@@ -65,7 +65,7 @@ class VerificationStats:
 
 
 class Verifier:
-    """Looks at every block."""
+    """Verifies every block in the bucket and the catalogue."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Verifier:
         described: Callable[[BlockMeta], Mapping[str, object]],
         is_thorough: bool,
     ) -> None:
-        """``described``: what the catalogue should say of a block. ``is_thorough``: read the content as well."""
+        """``described`` returns the expected catalogue columns for a block. ``is_thorough`` also reads its content."""
         self._catalogue = catalogue
         self._bucket = bucket
         self._waits = waits
@@ -84,7 +84,7 @@ class Verifier:
         self.looked = VerificationStats()
 
     def findings(self) -> Iterator[BlockProblem]:
-        """Yield the problems. Raises BucketError and CompactionDatabaseError: then nothing is known of the rest."""
+        """Yield the problems. Raises BucketError and CompactionDatabaseError, leaving the rest unchecked."""
         seen: set[str] = set()
         suspects: list[str] = []
         folders = self._folders("")
@@ -93,7 +93,7 @@ class Verifier:
             for folder, names in some:
                 seen.add(_ulid(folder))
                 self.looked.blocks += 1
-                if self._look(folder, names, rows.get(_ulid(folder))) is not None:
+                if self._inspect(folder, names, rows.get(_ulid(folder))) is not None:
                     suspects.append(folder)
         after = ""
         while ulids := self._catalogue.readable(after, _AT_ONCE):
@@ -102,7 +102,7 @@ class Verifier:
                 suspects += [row.folder for row in self._catalogue.rows(absent).values()]
         for folder in suspects:
             names = next((names for _, names in self._folders(f"{folder}/")), ())
-            found = self._look(folder, names, self._catalogue.rows([_ulid(folder)]).get(_ulid(folder)))
+            found = self._inspect(folder, names, self._catalogue.rows([_ulid(folder)]).get(_ulid(folder)))
             if found is not None:
                 yield found
 
@@ -112,7 +112,7 @@ class Verifier:
         for folder, some in groupby(objects, key=lambda found: found["folder"]):
             yield folder, [found["name"] for found in some]
 
-    def _look(self, folder: str, names: Sequence[str], row: CatalogueRow | None) -> BlockProblem | None:
+    def _inspect(self, folder: str, names: Sequence[str], row: CatalogueRow | None) -> BlockProblem | None:
         now_ns = self._catalogue.now_ns()
         if row is None:
             if META_FILE in names:
@@ -132,13 +132,13 @@ class Verifier:
         return self._check(folder, names, row)
 
     def _check(self, folder: str, names: Sequence[str], row: CatalogueRow) -> BlockProblem | None:
-        """Look at a block that queries may read."""
+        """Check a block that queries may read."""
         try:
             meta = BlockMeta.from_json(self._bucket.get(f"{folder}/{META_FILE}"), _ulid(folder))
             if lost := sorted({file.path for file in meta.files} - set(names)):
                 return BlockProblem(BlockProblemKind.LOST, folder, f"{', '.join(lost)} is not in the bucket")
-            told = self._described(meta)
-            wrong = [name for name, value in told.items() if row.described[name] != value]
+            expected = self._described(meta)
+            wrong = [name for name, value in expected.items() if row.described[name] != value]
             if wrong or row.folder != folder or folder != f"{meta.folder}/{meta.ulid}":
                 return BlockProblem(
                     BlockProblemKind.DIFFERENT, folder, f"the catalogue differs in {', '.join(wrong) or 'its folder'}"
