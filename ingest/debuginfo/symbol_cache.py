@@ -1,4 +1,4 @@
-"""Functions at places in binaries, found in their symbols and kept for the next query."""
+"""Resolves code addresses to functions with uploaded symbols, and caches the results."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
 
-#: Places whose frames are kept, some 300 bytes each.
+#: Maximum number of cached addresses, at about 300 bytes each.
 MAX_KEPT: Final = 100_000
-#: Binaries that are reported as wanted by one process.
+#: Maximum number of binaries that one process reports as wanted.
 _MAX_WANTED: Final = 10_000
 
-#: Returns the frames at places, as number and whether it is an offset, by the symbols of their binary.
+#: Takes a binary's symbols and (address, is file offset) pairs, and returns the frames at each address.
 FindFrames = Callable[[bytes, list[tuple[int, bool]]], list[list[NativeFrame]] | Rejection]
 
 
 class SymbolCache:
-    """Finds the functions at addresses. Thread-safe.
+    """An LRU cache of symbolized addresses. Thread-safe.
 
-    What cannot be found out stays an address: ``trouble`` hears of it, and the query goes on.
+    If a lookup fails, the error is passed to ``trouble`` and the query continues with unsymbolized addresses.
     """
 
     def __init__(
@@ -42,8 +42,8 @@ class SymbolCache:
         self._find = find
         self._now_ms = now_ms
         self._trouble = trouble
-        self._max_kept = max_kept
-        self._kept: OrderedDict[tuple[str, int, CodeAddress], list[NativeFrame]] = OrderedDict()
+        self._max_entries = max_kept
+        self._cache: OrderedDict[tuple[str, int, CodeAddress], list[NativeFrame]] = OrderedDict()
         self._wanted: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
 
@@ -52,7 +52,7 @@ class SymbolCache:
         return self._files.has_names(tenants)
 
     def frames(self, tenants: Sequence[str], places: Sequence[CodeAddress]) -> list[list[NativeFrame]]:
-        """Return the frames at each place, the innermost first; none where no symbols say more."""
+        """Return the frames at each address, innermost first. The list is empty for an unknown address."""
         by_build: dict[str, list[CodeAddress]] = {}
         for place in places:
             if is_build_id(place.build_id):
@@ -73,32 +73,32 @@ class SymbolCache:
         found: dict[CodeAddress, list[NativeFrame]] = {}
         with self._lock:
             for place in places:
-                kept = self._kept.get((tenant, version, place))
-                if kept is not None:
-                    self._kept.move_to_end((tenant, version, place))
-                    found[place] = kept
+                cached = self._cache.get((tenant, version, place))
+                if cached is not None:
+                    self._cache.move_to_end((tenant, version, place))
+                    found[place] = cached
         missing = [place for place in places if place not in found]
         if not missing:
             return found
         try:
             symbols = self._bucket.get(object_key(tenant, build_id, "symbols"))
-            answer = self._find(symbols, [(place.number, place.is_offset) for place in missing])
+            result = self._find(symbols, [(place.number, place.is_offset) for place in missing])
         except (BucketError, RuntimeError) as error:
             self._trouble(build_id, str(error))
             return found
-        if isinstance(answer, Rejection):
-            self._trouble(build_id, answer.message)
+        if isinstance(result, Rejection):
+            self._trouble(build_id, result.message)
             return found
-        new = dict(zip(missing, answer, strict=True))
+        new = dict(zip(missing, result, strict=True))
         with self._lock:
             for place, frames in new.items():
-                self._kept[tenant, version, place] = frames
-            while len(self._kept) > self._max_kept:
-                self._kept.popitem(last=False)
+                self._cache[tenant, version, place] = frames
+            while len(self._cache) > self._max_entries:
+                self._cache.popitem(last=False)
         return found | new
 
     def _want(self, tenant: str, names: Mapping[str, str]) -> None:
-        """Store binaries without symbols as wanted, each once a process."""
+        """Record binaries without symbols as wanted, at most once per process."""
         with self._lock:
             new = {build: name for build, name in names.items() if (tenant, build) not in self._wanted}
             if len(self._wanted) < _MAX_WANTED:

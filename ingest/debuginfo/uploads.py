@@ -1,4 +1,4 @@
-"""Debug information comes in, is checked, and becomes symbols on a worker."""
+"""Receives and validates debug information uploads, and converts them to symbols on a worker."""
 
 from __future__ import annotations
 
@@ -13,33 +13,33 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
 
-#: What could not be read is not asked for again for a day: agents offer the same file with every start.
+#: An unreadable file is not requested again for a day, because agents offer the same file at every start.
 UNUSABLE_MS: Final = 86_400_000
 
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """Answer to an agent that offers a file: whether it is wanted, and why."""
+    """The response to an agent that offers a file: whether to upload it, and why."""
 
     is_wanted: bool
     reason: str
-    became: DebugState | None = None  #: what became of the last file; None when there was none
+    became: DebugState | None = None  #: state of the previous upload; None if there was none
 
 
 class DebugUploads:
-    """Takes files of debug information. Every method may raise UnavailableError, or BucketError."""
+    """Handles debug information uploads. All methods may raise UnavailableError or BucketError."""
 
     def __init__(
         self, files: DebugFiles, bucket: Bucket, now_ms: Callable[[], int], send: Callable[[str, str], None]
     ) -> None:
-        """``send`` has a worker call :meth:`read` for a tenant and a build id."""
+        """``send`` queues a worker task that calls :meth:`read` for a tenant and a build ID."""
         self._files = files
         self._bucket = bucket
         self._now_ms = now_ms
         self._send = send
 
     def offer(self, tenant: str, build_id: str, name: str) -> Offer | Rejection:
-        """Return whether a file is wanted; if so, it counts as being uploaded."""
+        """Return whether the agent should upload a file. If so, mark it as UPLOADING."""
         build_id = build_id.lower()
         if not is_build_id(build_id):
             return _no_build_id(build_id)
@@ -47,7 +47,7 @@ class DebugUploads:
         age_ms = self._now_ms() - known.changed_at_ms
         match known.state:
             case DebugState.READY if known.problem:
-                return Offer(False, known.problem, DebugState.UNUSABLE)  # older symbols stay
+                return Offer(False, known.problem, DebugState.UNUSABLE)  # older symbols remain in use
             case DebugState.READY:
                 return Offer(False, "its symbols are here", known.state)
             case DebugState.UPLOADING | DebugState.UPLOADED if age_ms < STALE_MS:
@@ -58,7 +58,9 @@ class DebugUploads:
         return Offer(True, "its symbols are missing")
 
     def receive(self, tenant: str, build_id: str, file: IO[bytes], path: Path) -> Rejection | None:
-        """Store a file, which lies at ``path`` too, unless it is not the one with this build id."""
+        """Store an uploaded file, or reject it unless it is an ELF binary with this build ID. ``file`` is
+        at ``path``.
+        """
         build_id = build_id.lower()
         if not is_build_id(build_id):
             return _no_build_id(build_id)
@@ -77,7 +79,7 @@ class DebugUploads:
         return None
 
     def finish(self, tenant: str, build_id: str) -> Rejection | None:
-        """Have a worker read what was uploaded."""
+        """Mark the upload as complete, and queue it for a worker."""
         known = self._files.get(tenant, build_id.lower())
         if known is None or not known.size_bytes:
             return Rejection(Reason.NOT_FOUND, f"No file with the build ID {build_id[:80]} was uploaded.")
@@ -86,9 +88,9 @@ class DebugUploads:
         return None
 
     def read(self, tenant: str, build_id: str, folder: Path, make: Callable[[bytes], bytes | Rejection]) -> None:
-        """Make symbols of an uploaded file, which is copied to ``folder``. Older symbols stay until there are new ones.
+        """Download an uploaded file to ``folder`` and extract its symbols by calling ``make`` with its path.
 
-        ``make`` gets the path of the file.
+        Existing symbols are replaced only if the extraction succeeds.
         """
         known = self._files.get(tenant, build_id)
         if known is None or known.state is not DebugState.UPLOADED:
@@ -106,11 +108,11 @@ class DebugUploads:
         self._bucket.delete(key)
 
     def lack(self, tenant: str, build_id: str, why: str) -> None:
-        """Store that the debug information of a binary is missing everywhere."""
+        """Record that the debuginfod server does not have the binary."""
         self._end_fetch(tenant, build_id, why, DebugState.MISSING)
 
     def postpone(self, tenant: str, build_id: str, why: str) -> None:
-        """Store that the debuginfod server failed. The binary is still wanted, and is fetched again after a pause."""
+        """Record that the debuginfod server failed. The binary stays wanted, and is retried after a delay."""
         self._end_fetch(tenant, build_id, why, DebugState.WANTED)
 
     def _end_fetch(self, tenant: str, build_id: str, problem: str, state: DebugState) -> None:
