@@ -1,4 +1,4 @@
-"""Decides which imported samples a tenant takes: those that its limits allow and its retention would keep."""
+"""Filters imported samples by the tenant's limits and retention periods."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ from ingest.time_units import NS_PER_MS
 
 TOO_OLD: Final = "older than the tenant's retention period"
 NO_TIME: Final = "before 1970 or in the future (timestamps in OpenMetrics are seconds)"
-#: The last moment whose nanoseconds since 1970 fit an int64.
+#: Largest timestamp in milliseconds that fits int64 when converted to nanoseconds.
 _LAST_MS: Final = (2**63 - 1) // NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)
 class ImportPolicy:
-    """What holds for the samples of one import."""
+    """The limits, retention periods and extra labels that apply to one import."""
 
     limits: Limits
-    periods: Periods  #: of metrics
-    labels: Labels  #: for series that have none of the same name, as Prometheus' ``external_labels``
+    periods: Periods  #: retention periods for metrics
+    labels: Labels  #: added to series that lack them, like Prometheus' ``external_labels``
     now_ns: int
 
 
 class SampleAdmission:
-    """Admits the batches of one source, and counts the samples that it leaves out by the reason."""
+    """Filters the batches of one source, and counts the dropped samples by reason."""
 
     def __init__(self, policy: ImportPolicy, labels: Labels) -> None:
-        """``labels`` are those of the source."""
+        """``labels`` are the source's external labels."""
         self._policy = policy
         self._added = {**dict(labels), **dict(policy.labels)}
         self._examples: dict[Reason, str] = {}
         self.left_out: Counter[str] = Counter()
 
     def admitted(self, series: Series, histograms: Histograms | None) -> Samples[Any]:
-        """Return the samples to store, in order and equal ones once; ``histograms`` as a batch has them."""
+        """Return the samples to store, sorted and deduplicated. ``histograms`` is as in ``SampleBatch``."""
         counts = np.diff(series.offsets)
         labels = list(map(self._completed, series.labels))
         is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)
-        kept = np.repeat(is_valid, counts)
+        mask = np.repeat(is_valid, counts)
         reach_ns = self._policy.limits.reject_newer_than_ns
         newest_ms = (self._policy.now_ns + reach_ns) // NS_PER_MS if reach_ns else _LAST_MS
         oldest_ms = np.repeat(np.array(list(map(self._oldest_ms, labels)), np.int64), counts)
@@ -56,15 +56,15 @@ class SampleAdmission:
             (NO_TIME, (series.times_ms < 0) | (series.times_ms > newest_ms)),
             (TOO_OLD, series.times_ms < oldest_ms),
         ):
-            self.left_out[reason] += int((kept & is_out).sum())
-            kept &= ~is_out
-        rows, offsets = left_of(series.offsets, kept)
-        numbers: dict[bytes, int] = {}  # series that were written differently may be one
+            self.left_out[reason] += int((mask & is_out).sum())
+            mask &= ~is_out
+        rows, offsets = left_of(series.offsets, mask)
+        numbers: dict[bytes, int] = {}  # different spellings may be the same series
         targets = np.array([numbers.setdefault(identity_of(labels[row]), len(numbers)) for row in rows], np.int64)
         of_samples = np.repeat(targets, np.diff(offsets))
         if histograms is not None:
-            return histograms_in_order(list(numbers), of_samples, series.times_ms[kept], histograms[kept])
-        return Samples(list(numbers), *in_order(len(numbers), of_samples, series.times_ms[kept], series.values[kept]))
+            return histograms_in_order(list(numbers), of_samples, series.times_ms[mask], histograms[mask])
+        return Samples(list(numbers), *in_order(len(numbers), of_samples, series.times_ms[mask], series.values[mask]))
 
     def _completed(self, labels: Labels) -> Labels:
         own = [pair for pair in labels if pair[1]]
@@ -72,10 +72,10 @@ class SampleAdmission:
         return tuple(sorted([*own, *(pair for pair in self._added.items() if pair[1] and pair[0] not in names)]))
 
     def _is_valid(self, labels: Labels, samples: int) -> bool:
-        refusal = validate_metric_labels(labels, self._policy.limits)
-        if refusal is not None:
-            self.left_out[self._examples.setdefault(refusal.reason, f"for example, {refusal.message}")] += samples
-        return refusal is None
+        rejection = validate_metric_labels(labels, self._policy.limits)
+        if rejection is not None:
+            self.left_out[self._examples.setdefault(rejection.reason, f"for example, {rejection.message}")] += samples
+        return rejection is None
 
     def _oldest_ms(self, labels: Labels) -> int:
         periods = self._policy.periods

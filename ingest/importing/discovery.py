@@ -1,4 +1,4 @@
-"""Finds the sources that a path means: a file, a block, or a folder of blocks."""
+"""Finds the import sources at a path: a file, a block, or a folder of blocks."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _ULID: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 @dataclass(slots=True)
 class DiscoveredSources:
-    """Sources, and sentences about all else that was there."""
+    """The sources that were found, with messages about skipped and unreadable paths."""
 
     sources: list[ImportSource] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)  #: about what is passed over on purpose
+    notes: list[str] = field(default_factory=list)  #: paths that were skipped deliberately
     faults: list[str] = field(default_factory=list)
 
     def add(self, path: Path) -> None:
-        """Look at a path."""
+        """Add the sources at ``path``. Errors are appended to ``faults``."""
         try:
             if path.is_file():
                 self.sources.append(OpenMetricsFile(path))
@@ -55,7 +55,7 @@ class DiscoveredSources:
             )
         if not blocks:
             below = [one for one in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(one)]
-            # The tenants of a bucket must not end up in one.
+            # Do not recurse: that could import several tenants of a bucket into one.
             hint = f"; name one of the folders that have some, such as {below[0]}" if below else ""
             raise UnreadableSourceError(f"{folder} has no TSDB blocks{hint}")
 

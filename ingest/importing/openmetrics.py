@@ -1,4 +1,4 @@
-"""A file of OpenMetrics text with a timestamp on every sample, as the source of an import."""
+"""Imports an OpenMetrics text file in which every sample has a timestamp."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ _BYTES_AT_ONCE: Final = 8 << 20
 _END: Final = "# EOF"
 _NUMBER: Final = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
 _VALUE: Final = rf"{_NUMBER}|[-+]?(?i:inf|infinity|nan)"
-#: Series, value and seconds; an exemplar may follow.
+#: A sample line is a series, a value and a timestamp in seconds, optionally followed by an exemplar.
 _SERIES: Final = r'[^\s{]*(?:\{(?:[^"}]|"(?:[^"\\]|\\.)*")*\})?'
 _SAMPLE: Final = rf"^(?P<series>{_SERIES}) (?P<value>{_VALUE}) (?P<time>{_NUMBER})(?: # .*)?$"
 _WITHOUT_TIME: Final = re.compile(rf"{_SERIES} (?:{_VALUE})(?: # .*)?")
 _TEXT: Final = r'"(?:[^"\\]|\\.)*"'
 _NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
-#: A label, or a metric name alone in quotes.
+#: A label pair, or a quoted metric name.
 _PAIR: Final = re.compile(rf" *(?:([a-zA-Z_][a-zA-Z0-9_]*|{_TEXT}) *= *)?({_TEXT}) *(?:,|$)")
 _ESCAPE: Final = re.compile(r'\\([\\"n])')
-#: Far beyond all times that are stored, and still an int64 in milliseconds.
+#: Far beyond any storable timestamp, but still fits int64 in milliseconds.
 _MOST_SECONDS: Final = 1e15
 
 
 class OpenMetricsFile:
-    """See :class:`ingest.importing.source.ImportSource`."""
+    """An :class:`ingest.importing.source.ImportSource` for an OpenMetrics file."""
 
     labels: Labels = ()
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError."""
+        """Raises OSError if the file is not accessible."""
         self._path = path
         self.name = str(path)
         self.size_bytes = path.stat().st_size
@@ -54,7 +54,7 @@ class OpenMetricsFile:
         return digest.digest()
 
     def batches(self) -> Iterator[SampleBatch]:
-        """Yield the samples of all lines. Files that were put behind each other are read as one."""
+        """Yield the samples of all lines. Concatenated files are read as one."""
         before, last = 0, ""
         with self._path.open("rb") as file:
             while data := file.read(_BYTES_AT_ONCE) + file.readline(_BYTES_AT_ONCE):
@@ -104,7 +104,7 @@ class OpenMetricsFile:
 
 @lru_cache(1 << 14)
 def _labels(text: str) -> Labels | None:
-    """Return the labels of a series as it is written; None if it is none."""
+    """Parse a series such as ``name{label="a"}`` into labels. Return None if it is invalid."""
     name, _, rest = text.partition("{")
     if name and not _NAME.fullmatch(name):
         return None

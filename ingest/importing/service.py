@@ -1,8 +1,8 @@
-"""Imports a source into the bucket, past the ingesters, whatever the age of its samples.
+"""Imports samples of any age directly into the bucket, bypassing the ingesters.
 
-A source is read to its end before its first block is uploaded, so nothing of a damaged one is stored. Equal samples are
-one wherever they lie, so an import that was cut off is simply repeated. A receipt in the bucket spares that work for a
-source that is done.
+A source is read completely before its first block is uploaded, so nothing from a corrupt source is stored. Identical
+samples are deduplicated across blocks, so an interrupted import can simply be repeated. A receipt in the bucket marks a
+finished source, so that it is skipped next time.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
 
-#: Raised when more of the same source can be imported, which makes earlier receipts void.
+#: Increment this when more data can be imported from the same source. That invalidates earlier receipts.
 _READER_VERSION: Final = 1
-#: The part of the progress that reading a source stands for; the rest is merging and uploading.
+#: Share of the progress bar for reading a source. The rest is for merging and uploading.
 _READING: Final = 0.5
 
 
@@ -40,30 +40,30 @@ class Receipt(msgspec.Struct, frozen=True):
     samples: int
     first_ns: int  #: 0 without samples
     last_ns: int
-    left_out: dict[str, int]  #: numbers of samples by the reason
+    left_out: dict[str, int]  #: number of dropped samples by reason
 
 
 @dataclass(frozen=True, slots=True)
 class Importer:
-    """Imports sources into one tenant. Everything raises UnreadableSourceError, StorageError and OSError."""
+    """Imports sources into one tenant. All methods may raise UnreadableSourceError, StorageError and OSError."""
 
     tenant: str
     policy: ImportPolicy
     bucket: Bucket
-    publish: Callable[[Meta, str], None]  #: makes a block with its prefix visible to queries
+    publish: Callable[[Meta, str], None]  #: takes a block and its prefix, and makes it visible to queries
     scratch: Path
     new_ulid: Callable[[], str]
     room: MemoryLimits = field(default_factory=MemoryLimits)
 
     def receipt(self, source: ImportSource) -> Receipt | None:
-        """Return the result of an earlier import of the same samples under the same policy."""
+        """Return the receipt of an earlier import of the same source under the same policy, or None."""
         try:
             return msgspec.json.decode(self.bucket.get(self._receipt_key(self._name(source))), type=Receipt)
         except (ObjectNotFoundError, msgspec.DecodeError):
             return None
 
     def run(self, source: ImportSource, advance: Callable[[float], object]) -> Receipt:
-        """Import a source. ``advance`` is given parts of its size as the work goes on."""
+        """Import a source. ``advance`` is called with progress increments that add up to its ``size_bytes``."""
         name = self._name(source)
         admission = SampleAdmission(self.policy, source.labels)
         identity = BlockIdentity(name, self.tenant, COMPACTED, self.policy.now_ns, sources=(name,))
@@ -89,7 +89,7 @@ class Importer:
         self.publish(meta, prefix)
 
     def _name(self, source: ImportSource) -> str:
-        """Return a ULID for a source with all that decides which of its samples are stored."""
+        """Return a deterministic ULID from the source and all settings that affect which samples are stored."""
         limits, periods = self.policy.limits, self.policy.periods
         decisive = (
             _READER_VERSION,

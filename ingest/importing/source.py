@@ -1,4 +1,4 @@
-"""What every kind of file with samples offers to an import."""
+"""The interface that every import format implements."""
 
 from __future__ import annotations
 
@@ -11,36 +11,36 @@ from ingest.promql.series import Labels, Series
 
 
 class UnreadableSourceError(Exception):
-    """A source is damaged, or of an unknown kind. Names the file and the cause, without a point."""
+    """A source is corrupt or has an unknown format. The message names the file and the cause, with no full stop."""
 
 
 @dataclass(frozen=True, slots=True)
 class SampleBatch:
-    """The next samples of a source. A series may come again, and its samples in any order."""
+    """A batch of samples from a source. A series may appear in several batches, with samples in any order."""
 
     series: Series
-    read_bytes: int  #: of the source's size
-    left_out: Mapping[str, int] = field(default_factory=dict)  #: numbers of samples by the reason
-    histograms: Histograms | None = None  #: one for each sample, in the place of its float
+    read_bytes: int  #: this batch's share of the source's ``size_bytes``
+    left_out: Mapping[str, int] = field(default_factory=dict)  #: number of dropped samples by reason
+    histograms: Histograms | None = None  #: if set, one histogram per sample replaces the float values
 
 
 class ImportSource(Protocol):
-    """A block or a file. Whatever reads raises UnreadableSourceError and OSError."""
+    """A TSDB block or a file to import. Methods that read may raise UnreadableSourceError and OSError."""
 
     @property
     def name(self) -> str:
-        """Its name for people."""
+        """The name shown to the user."""
 
     @property
     def size_bytes(self) -> int:
-        """The size against which progress is shown."""
+        """The total size, for progress reporting."""
 
     @property
     def labels(self) -> Labels:
-        """Labels of all its series, which these do not have themselves."""
+        """External labels to add to every series of the source."""
 
     def fingerprint(self) -> bytes:
-        """Return bytes that differ between sources with different samples, wherever they lie."""
+        """Return an identifier of the source's samples that does not depend on its path."""
 
     def batches(self) -> Iterator[SampleBatch]:
-        """Yield all samples, some million at a time."""
+        """Yield all samples, in batches of roughly a million."""

@@ -1,4 +1,4 @@
-"""Sorts any number of samples into blocks with bounded memory: sorted runs on the disk, merged as compaction does."""
+"""Sorts samples into blocks in bounded memory: sorted runs are written to disk and merged by the compaction code."""
 
 from __future__ import annotations
 
@@ -20,49 +20,51 @@ from ingest.storage.metrics.block import write_samples
 from ingest.storage.metrics.samples import Samples, merged_by_kind
 from ingest.time_units import MS_PER_DAY, NS_PER_DAY, NS_PER_HOUR
 
-#: Largest block of a day, as in compaction: a question about one of its hours reads all of them.
+#: Maximum size of a daily block, as in compaction. A query for one of its hours reads the whole day.
 _DAY_BYTES: Final = 128 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class MemoryLimits:
-    """Bounds of memory."""
+    """Limits on the memory that an import uses."""
 
-    #: Floats that wait for a run, or their weight in histograms: some 80 bytes each while it is sorted.
+    #: Buffered floats per run, or the equivalent weight in histograms. Sorting takes about 80 bytes for each.
     samples: int = 1 << 21
     series: int = 100_000
-    runs: int = 32  #: that are merged at once
+    runs: int = 32  #: maximum runs merged at once
 
 
 class Staging:
-    """The samples of one source on their way into blocks, in a folder of its own."""
+    """Stages the samples of one source in a private folder, and turns them into blocks."""
 
-    def __init__(self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], room: MemoryLimits) -> None:
-        """``identity`` is that of all runs, but for the ULID."""
+    def __init__(
+        self, folder: Path, identity: BlockIdentity, new_ulid: Callable[[], str], limits: MemoryLimits
+    ) -> None:
+        """``identity`` is used for every run, each with a new ULID."""
         self._folder = folder
         self._identity = identity
         self._new_ulid = new_ulid
-        self._room = room
+        self._limits = limits
         self._waiting: list[Samples[Any]] = []
         self._runs: dict[int, list[BlockMeta]] = defaultdict(list)  # by day
 
     def add(self, samples: Samples[Any]) -> None:
-        """Take samples, which are in order."""
+        """Buffer sorted samples, and write a run if the buffer is full."""
         self._waiting.append(samples)
         series = sum(len(one.series) for one in self._waiting)
-        if sum(one.weight for one in self._waiting) >= self._room.samples or series >= self._room.series:
+        if sum(one.weight for one in self._waiting) >= self._limits.samples or series >= self._limits.series:
             self._write()
 
     def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
-        """Yield the blocks of each day with its share of the work. They are removed when the next day is asked for."""
+        """Yield each day's blocks and its share of all samples. The blocks are deleted when the iterator advances."""
         self._write()
         all_samples = sum(run.stats.samples for runs in self._runs.values() for run in runs)
         for _, runs in sorted(self._runs.items()):
             share = sum(run.stats.samples for run in runs) / all_samples
-            most = self._room.runs
+            most = self._limits.runs
             while len(runs) > most:
                 runs[:] = [*runs[most:], *self._merged(runs[:most], NS_PER_DAY, lambda _: "")]
-            # Compaction puts hours together, but never days: a small part of a day is left to it.
+            # Compaction merges hourly blocks but never daily ones, so write a partial day as hourly blocks.
             span_ns = max(run.max_time_ns for run in runs) - min(run.min_time_ns for run in runs)
             is_day = span_ns >= NS_PER_DAY // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
             blocks = self._merged(runs, NS_PER_DAY if is_day else NS_PER_HOUR, rule_for)

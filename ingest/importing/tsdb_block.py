@@ -1,4 +1,4 @@
-"""A TSDB block of Prometheus, Mimir or Thanos as the source of an import."""
+"""Imports a TSDB block written by Prometheus, Mimir or Thanos."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ class _Meta(msgspec.Struct):
 
 
 class TsdbBlock:
-    """See :class:`ingest.importing.source.ImportSource`."""
+    """An :class:`ingest.importing.source.ImportSource` for a TSDB block."""
 
     def __init__(self, folder: Path) -> None:
-        """Read the meta. Raises UnreadableSourceError and OSError."""
+        """Read ``meta.json``. Raises UnreadableSourceError and OSError."""
         self._folder = folder
         if not (folder / META).exists():
             raise UnreadableSourceError(f"{folder / META} is missing: the block was not copied or uploaded to its end")
@@ -58,7 +58,7 @@ class TsdbBlock:
             )
         self.name = str(folder)
         self.size_bytes = sum(path.stat().st_size for path in folder.glob("chunks/*"))
-        # Mimir notes its tenant and shards in names with underscores; Thanos what tells its Prometheus servers apart.
+        # Use Thanos' external labels, but not Mimir's tenant and shard labels, which start with two underscores.
         self.labels: Labels = tuple(one for one in (self._meta.thanos.labels or {}).items() if one[0][:2] != "__")
 
     @property
@@ -68,11 +68,11 @@ class TsdbBlock:
 
     @property
     def is_downsampled(self) -> bool:
-        """Whether the block holds aggregates in the place of samples."""
+        """Whether the block contains downsampled aggregates instead of raw samples."""
         return self._meta.thanos.downsample.resolution > 0
 
     def fingerprint(self) -> bytes:
-        """Return the ULID with the tombstones: nothing else of a block ever changes."""
+        """Return the ULID and the tombstones. Everything else in a block is immutable."""
         return repr((self._meta.ulid, sorted(read_tombstones(self._folder / "tombstones").items()))).encode()
 
     def batches(self) -> Iterator[SampleBatch]:
@@ -83,32 +83,32 @@ class TsdbBlock:
             chunks = Chunks(self._folder / "chunks", entries.chunks)
             for draft in chunks.histograms():
                 of_chunks = np.searchsorted(entries.offsets, draft.series, side="right") - 1
-                (offsets, times_ms, values), refused = checked(draft._replace(series=of_chunks), len(entries.labels))
-                kept = _undeleted(entries, offsets, times_ms, tombstones)
-                series = _left(Series(entries.labels, offsets, times_ms, np.zeros(len(kept))), kept)
-                left_out = {why.message.rstrip("."): count for why, count in refused}
-                yield SampleBatch(series, 0, {**left_out, DELETED: int((~kept).sum())}, values[kept])
+                (offsets, times_ms, values), rejected = checked(draft._replace(series=of_chunks), len(entries.labels))
+                mask = _undeleted(entries, offsets, times_ms, tombstones)
+                series = _left(Series(entries.labels, offsets, times_ms, np.zeros(len(mask))), mask)
+                left_out = {why.message.rstrip("."): count for why, count in rejected}
+                yield SampleBatch(series, 0, {**left_out, DELETED: int((~mask).sum())}, values[mask])
             offsets, times_ms, floats = chunks.floats()
             series = Series(entries.labels, offsets[entries.offsets], times_ms, floats)
-            kept = _undeleted(entries, series.offsets, times_ms, tombstones)
+            mask = _undeleted(entries, series.offsets, times_ms, tombstones)
             done += len(entries.labels)
             before, done_bytes = done_bytes, self.size_bytes * done // len(index)
-            yield SampleBatch(_left(series, kept), done_bytes - before, {DELETED: int((~kept).sum())})
+            yield SampleBatch(_left(series, mask), done_bytes - before, {DELETED: int((~mask).sum())})
 
 
 def _undeleted(
     entries: Entries, offsets: I64, times_ms: I64, tombstones: Mapping[int, Sequence[tuple[int, int]]]
 ) -> Flags:
-    """Return which samples of these series are not deleted."""
-    kept = np.ones(len(times_ms), np.bool_)
+    """Return a mask of the samples that no tombstone covers."""
+    mask = np.ones(len(times_ms), np.bool_)
     for row in np.flatnonzero(np.diff(offsets)).tolist() if tombstones else ():
         own = slice(offsets[row], offsets[row + 1])
         for first_ms, last_ms in tombstones.get(int(entries.references[row]), ()):
-            kept[own] &= (times_ms[own] < first_ms) | (times_ms[own] > last_ms)
-    return kept
+            mask[own] &= (times_ms[own] < first_ms) | (times_ms[own] > last_ms)
+    return mask
 
 
-def _left(series: Series, kept: Flags) -> Series:
-    """Return these of the samples, and the series that have any."""
-    rows, offsets = left_of(series.offsets, kept)
-    return Series([series.labels[row] for row in rows.tolist()], offsets, series.times_ms[kept], series.values[kept])
+def _left(series: Series, mask: Flags) -> Series:
+    """Return the samples that ``mask`` selects, dropping series that become empty."""
+    rows, offsets = left_of(series.offsets, mask)
+    return Series([series.labels[row] for row in rows.tolist()], offsets, series.times_ms[mask], series.values[mask])
