@@ -1,4 +1,4 @@
-"""What is known of agents: faults of their versions, and what they do not see."""
+"""Known bugs and limitations of profiling agents."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-#: Agents that sample only the process that starts them: what it forks sends nothing, and no push tells of it.
+#: Agents that sample only the process that starts them. Forked children send nothing, and no push reveals that.
 SEES_NO_FORKS: Final = frozenset({"com.grafana.pyroscope/python", "pyspy"})
 
-#: What makes such an agent see them.
+#: Advice for profiling forked children with those agents.
 IN_EACH_FORK: Final = (
     "Call pyroscope.configure in each of them: in post_fork for gunicorn, in the initializer of a process pool, at "
     "worker_process_init for Celery."
 )
 
-#: How agents are given a label.
+#: Example code that sets a label, per agent.
 LABEL_LINES: Final = {
     "com.grafana.pyroscope/python": 'pyroscope.configure(..., tags={{"{label}": "1.4.2"}})',
     "com.grafana.pyroscope/nodejs": 'Pyroscope.init({{ ..., tags: {{ {label}: "1.4.2" }} }})',
@@ -23,10 +23,10 @@ LABEL_LINES: Final = {
     "com.grafana.pyroscope/java": "PYROSCOPE_LABELS={label}=1.4.2",
 }
 
-#: Clients that send when somebody types a command.
+#: Clients that are run manually rather than continuously.
 BY_HAND: Final = frozenset({"", "Wget", "curl", "phlare"})
 
-#: Functions, without what they belong to, in which threads do nothing but wait.
+#: Unqualified names of functions in which a thread only waits.
 WAITING: Final = frozenset(
     {
         *("(idle)", "__poll", "_recv", "accept", "epoll_wait", "kevent", "park", "poll"),
@@ -37,11 +37,11 @@ WAITING: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A fault of an agent in all versions before the one that mended it."""
+    """A bug that affects all versions of an agent before ``fixed_in``."""
 
     client: str
     fixed_in: str
-    runtime_since: str  #: the version of the language from which on it shows; empty: all
+    runtime_since: str  #: first affected runtime version; empty if all are affected
     text: str
     advice: str
 
@@ -58,7 +58,7 @@ FAULTS: Final = (
 
 
 def faults_of(client: str, version: str, runtime: str) -> list[Fault]:
-    """Return the known faults of an agent; none for versions that are not known."""
+    """Return the known bugs of an agent version, or an empty list if the version is unknown."""
     if not version:
         return []
     return [

@@ -1,4 +1,4 @@
-"""Buffer for the results of pushes: bounded, in memory, at the price of a look into a dictionary."""
+"""A bounded in-memory buffer of push results. Recording one costs a dictionary lookup."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from ingest.inbox.types import Cause, LatestPush, PushStatus, Tally
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection
 from ingest.profiles.suspects import DEMO_CLIENT, Suspect
 
-#: Rows that wait to be written at most; what comes beyond is counted and forgotten.
+#: Maximum buffered rows. Further results are only counted as lost.
 MAX_WAITING = 2000
 
-#: How much of what senders choose is kept: labels of a series, and characters of each text.
+#: Limits on sender-controlled data: labels per series, and characters per string.
 MAX_LABELS = 16
 MAX_NAME_CHARS, MAX_VALUE_CHARS, MAX_AGENT_CHARS = 64, 96, 120
 
-#: What is left out of a profile by its own fault or by a limit. Zeros and what rules drop is meant to go.
+#: Drop reasons that mark a profile as clipped. Dropping zeros or relabelled samples is intended and does not.
 CLIPPING = frozenset(
     {
         "truncated_stacks",
@@ -30,27 +30,27 @@ CLIPPING = frozenset(
         "samples_with_unknown_location",
     }
 )
-#: Codes of refusals that are no fault of the sender.
-_OUR_FAULTS = frozenset(
+#: Error codes that are not the sender's fault.
+_SERVER_ERRORS = frozenset(
     {ConnectCode.UNAVAILABLE, ConnectCode.INTERNAL, ConnectCode.UNKNOWN, ConnectCode.DEADLINE_EXCEEDED}
 )
 _MEANT = Reason.DROPPED_BY_RELABEL_RULES
 
 Labels = tuple[tuple[str, str], ...]
 _LABELS = attrgetter("labels")
-#: Labels that say whose pushes they are; of a series with too many labels they are kept.
+#: Labels that identify the sender. They have priority when a series has too many labels.
 _NAMING = frozenset({"__name__", "service_name", "otel.scope.name", "otel.scope.version", "pyroscope_spy"})
-#: Characters of a few labels up to which nothing is clipped.
+#: A label set within ``MAX_LABELS`` is not truncated if its total length is at most this.
 _MAX_WHOLE_CHARS = 1024
-#: Labels of a series that are looked at.
-_MAX_LOOKED_AT = 256
+#: Maximum labels examined per series.
+_MAX_EXAMINED = 256
 
 
 class InboxBuffer:
-    """Collects what became of pushes until somebody takes it away. Thread-safe."""
+    """Aggregates push results until :meth:`take` drains them. Thread-safe."""
 
     def __init__(self, clock_ms: Callable[[], int], max_waiting: int = MAX_WAITING) -> None:
-        """With ``max_waiting`` 0 nothing is noted."""
+        """A ``max_waiting`` of 0 disables recording."""
         self._clock_ms = clock_ms
         self._max_waiting = max_waiting
         self._lock = threading.Lock()
@@ -66,12 +66,12 @@ class InboxBuffer:
         series: Sequence[RawSeries],
         result: PushResult,
     ) -> None:
-        """Add the result of each profile of a push."""
+        """Record the result of each profile in a push."""
         if not self._max_waiting:
             return
         labels = list(map(_clipped, map(_LABELS, series)))
         if result.request_rejection is not None:
-            self._refused(
+            self._add_rejection(
                 tenant, endpoint, user_agent, body_bytes, labels[0] if labels else (), result.request_rejection
             )
         for item in result.items:
@@ -79,18 +79,18 @@ class InboxBuffer:
             self._add(tenant, endpoint, user_agent, body_bytes, of_series, item)
 
     def note_unread(self, tenant: str, endpoint: str, user_agent: str, body_bytes: int, rejection: Rejection) -> None:
-        """Note a push that was refused before its profiles were read."""
+        """Record a push that was rejected before its profiles were parsed."""
         if self._max_waiting:
-            self._refused(tenant, endpoint, user_agent, body_bytes, (), rejection)
+            self._add_rejection(tenant, endpoint, user_agent, body_bytes, (), rejection)
 
     def take(self) -> tuple[dict[Cause, Tally], int]:
-        """Return the counts since the last time, and how many pushes were not noted for want of room."""
+        """Drain the buffer. Return its tallies, and the number of results lost because it was full."""
         with self._lock:
             taken, lost = self._waiting, self._lost
             self._waiting, self._lost = {}, 0
         return taken, lost
 
-    def _refused(
+    def _add_rejection(
         self, tenant: str, endpoint: str, user_agent: str, body_bytes: int, labels: Labels, rejection: Rejection
     ) -> None:
         item = ItemResult(0, 0, Outcome.REJECTED, rejection.reason, rejection.message)
@@ -113,7 +113,7 @@ class InboxBuffer:
             suspects = tuple(one for one in suspects if one is not Suspect.CLOCK_SKEW)
         cause = Cause(tenant, endpoint, user_agent, labels, verdict, reason, suspects, dropped)
         if len(item.profile_ids) > 1:
-            item = item._replace(profile_ids=())  # a profile of many series has as many
+            item = item._replace(profile_ids=())  # there is one id per series, so do not retain many
         now_ms = self._clock_ms()
         latest = LatestPush(now_ms, body_bytes, item)
         with self._lock:
@@ -134,15 +134,15 @@ def _verdict(item: ItemResult, dropped: Sequence[str]) -> PushStatus:
             return PushStatus.ACCEPTED if CLIPPING.isdisjoint(dropped) else PushStatus.CLIPPED
         case Outcome.EMPTY:
             return PushStatus.EMPTY
-        case Outcome.REJECTED if CONNECT_CODE[item.reason or Reason.UNKNOWN] not in _OUR_FAULTS:
+        case Outcome.REJECTED if CONNECT_CODE[item.reason or Reason.UNKNOWN] not in _SERVER_ERRORS:
             return PushStatus.REJECTED
         case _:
             return PushStatus.FAILED
 
 
 def _clipped(labels: Labels) -> Labels:
-    """Return the labels that are kept: those that name the source are among them."""
+    """Truncate the labels to the size limits, preferring those that identify the sender."""
     if len(labels) <= MAX_LABELS and len("".join(chain.from_iterable(labels))) <= _MAX_WHOLE_CHARS:
         return labels
-    looked_at = sorted(labels[:_MAX_LOOKED_AT], key=lambda pair: pair[0] not in _NAMING)
-    return tuple([(name[:MAX_NAME_CHARS], value[:MAX_VALUE_CHARS]) for name, value in looked_at[:MAX_LABELS]])
+    examined = sorted(labels[:_MAX_EXAMINED], key=lambda pair: pair[0] not in _NAMING)
+    return tuple([(name[:MAX_NAME_CHARS], value[:MAX_VALUE_CHARS]) for name, value in examined[:MAX_LABELS]])

@@ -1,21 +1,21 @@
-"""A row of the inbox as a document: what is kept of it, and what people are told.
+"""Encodes inbox rows as JSON documents, and explains them to users.
 
-The document of a row is JSON of these keys; a reader takes what it knows. ``v`` is 1.
+A document has the keys below, and readers ignore unknown keys. ``v`` is 1.
 
-| key | holds |
+| key | value |
 | --- | --- |
-| ``verdict``, ``reason`` | words; no reason when all went well |
-| ``message`` | a sentence for the sender, when refused or failed |
-| ``suspects`` | list of words, see :class:`~ingest.profiles.suspects.Suspect` |
-| ``dropped`` | object of counts: what was left out of the last profile |
-| ``limit`` | name of the limit that was hit, if one was |
+| ``verdict``, ``reason`` | enum values; the reason is empty on success |
+| ``message`` | the error message for the sender, if the push was rejected or failed |
+| ``suspects`` | list of :class:`~ingest.profiles.suspects.Suspect` values |
+| ``dropped`` | counts of what was dropped from the last profile, by reason |
+| ``limit`` | name of the limit that was hit, if any |
 | ``at_ms`` | time of the last push, Unix milliseconds |
-| ``door``, ``client``, ``version``, ``user_agent`` | how it came and who sent it |
+| ``door``, ``client``, ``version``, ``user_agent`` | the endpoint and the client |
 | ``service_name``, ``profile``, ``labels`` | name of the service and of the profile, and the labels of the series |
-| ``language`` | of the program, when it is known |
+| ``language`` | the program's language, if known |
 | ``body_bytes``, ``raw_bytes`` | size of the last request, and of the last profile uncompressed |
-| ``samples``, ``series`` | stored of the last profile |
-| ``skew_ms`` | by how much the profile's time was behind, negative ahead; absent when it was refused |
+| ``samples``, ``series`` | numbers stored from the last profile |
+| ``skew_ms`` | arrival time minus the profile's timestamp; absent if the profile was rejected |
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 
 VERSION = 1
-#: Bytes of a document at most; labels go first.
+#: Maximum size of a document. Labels are dropped first to make it fit.
 MAX_DOCUMENT_BYTES = 2048
-#: Characters of the sentence for the sender.
+#: Maximum length of the error message.
 MAX_MESSAGE_CHARS = 300
 
-#: The limit that a refusal or a loss tells of, as it is called in the settings of a tenant.
+#: The tenant setting that corresponds to each rejection or truncation reason.
 LIMIT_OF: dict[str, str] = {
     Reason.RATE_LIMITED: "ingestion_rate_bytes_per_second",
     Reason.NOT_IN_INGESTION_WINDOW: "reject_older_than",
@@ -56,7 +56,7 @@ LIMIT_OF: dict[str, str] = {
     "truncated_strings": "max_profile_symbol_value_length",
 }
 
-#: What people are told of each word, where the row has no sentence of its own.
+#: Explanations of suspects and drop reasons, which have no message in the document.
 WORDS: dict[str, str] = {
     Suspect.NO_SAMPLES: "The profile has no samples: the profiler was not running, or had nothing to report.",
     Suspect.ALL_ZERO: "All values are zero, so nothing was stored. Idle processes send such profiles.",
@@ -77,7 +77,7 @@ WORDS: dict[str, str] = {
 
 
 def row_key(cause: Cause) -> str:
-    """Return the name of a row within its tenant: 16 hexadecimal digits."""
+    """Return the key of a row within its tenant: 16 hexadecimal digits."""
     parts = (
         cause.endpoint,
         cause.user_agent,
@@ -91,7 +91,7 @@ def row_key(cause: Cause) -> str:
 
 
 def encode_document(cause: Cause, latest: LatestPush) -> bytes:
-    """Return the document of a row, at most MAX_DOCUMENT_BYTES."""
+    """Encode a row as a JSON document of at most MAX_DOCUMENT_BYTES."""
     item = latest.item
     labels = dict(sorted(cause.labels))
     client, version = _client(cause.user_agent, labels)
@@ -129,7 +129,7 @@ def encode_document(cause: Cause, latest: LatestPush) -> bytes:
 
 
 def decode_document(data: bytes) -> dict[str, Any] | None:
-    """Return the document, or None for one of a version that is not known."""
+    """Decode a document. Return None if it is invalid or has an unknown version."""
     try:
         found = msgspec.json.decode(data)
     except msgspec.DecodeError:
@@ -138,17 +138,17 @@ def decode_document(data: bytes) -> dict[str, Any] | None:
 
 
 def words_of(document: dict[str, Any]) -> list[str]:
-    """Return the sentences of a row for people, the most important first."""
+    """Return the messages that explain a row to the user, most important first."""
     words = [document["message"]] if document["message"] else []
     reason = document["reason"]
-    told = [reason] if not words and reason in WORDS and not document["suspects"] else []
-    told += document["suspects"]
-    told += [name for name in document["dropped"] if name in WORDS and name != reason and name != "zero_samples"]
-    return words + [WORDS[name] for name in told if name in WORDS]
+    keys = [reason] if not words and reason in WORDS and not document["suspects"] else []
+    keys += document["suspects"]
+    keys += [name for name in document["dropped"] if name in WORDS and name != reason and name != "zero_samples"]
+    return words + [WORDS[name] for name in keys if name in WORDS]
 
 
 def _client(user_agent: str, labels: dict[str, str]) -> tuple[str, str]:
-    """Return name and version of the client: from its SDK, else its user agent, else the agent's old name."""
+    """Return the client's name and version from the SDK labels, the user agent or ``pyroscope_spy``, in that order."""
     if name := labels.get("otel.scope.name"):
         return name, labels.get("otel.scope.version", "")
     if user_agent:
@@ -166,7 +166,7 @@ def _limit(cause: Cause) -> str:
 def _encode(document: dict[str, Any]) -> bytes:
     try:
         return msgspec.json.encode(document)
-    except UnicodeEncodeError:  # a lone surrogate stands for bytes that were no text
+    except UnicodeEncodeError:  # lone surrogates represent invalid UTF-8 bytes
         return msgspec.json.encode(_printable(document))
 
 

@@ -1,6 +1,7 @@
-"""Who sends profiles, and what is worth knowing about it although each push was accepted.
+"""Lists the agents that send profiles, with warnings about problems that do not cause rejected pushes.
 
-A quiet program looks like one whose agent sees nothing. So a note says what is known, and what it may mean.
+An idle program is indistinguishable from one whose agent sees nothing, so each note states the facts and their possible
+causes.
 """
 
 from __future__ import annotations
@@ -15,31 +16,31 @@ from ingest.inbox.types import PushStatus, Row
 from ingest.text.units import counted
 
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
-#: A sender that pushed this often has a rhythm, which it has lost after so many missing pushes and so much time.
-_LEAST_PROFILES, _MISSING_PROFILES, _SILENT_MS = 10, 10, 10 * _MINUTE_MS
-#: The same for agents that see no forks: where these do the work, only the start of the program is ever sent.
-_SILENT_START_MS = 2 * _MINUTE_MS
-#: Time in which the work of a service is looked at.
+#: A sender with this many profiles counts as regular. It has stopped after this many missed pushes and this long.
+_LEAST_PROFILES, _MISSING_PROFILES, _STOPPED_MS = 10, 10, 10 * _MINUTE_MS
+#: Shorter timeout for agents that miss forks: if children do the work, only the program's startup is ever sent.
+_STOPPED_AFTER_START_MS = 2 * _MINUTE_MS
+#: The period over which a service's activity is measured.
 RECENT_MS = 10 * _MINUTE_MS
-#: The least part of it over which a program can be called quiet, and its share of a processor then.
+#: A program counts as idle if it was observed for at least this long and used less than this share of a core.
 _LEAST_SPAN_MS, _QUIET_SHARE = 2 * _MINUTE_MS, 0.003
-#: Share of wall time in functions that wait from which on nothing else happened.
+#: A program counts as only waiting if at least this share of its wall time is in waiting functions.
 _ONLY_WAITING = 0.99
 _EXPECTED = "This is expected if the program is idle or has exited."
 
 
 class Topic(StrEnum):
-    """What a note is about."""
+    """The category of a note."""
 
-    FAULT = "fault"  #: of the agent's version
-    EMPTY = "empty"  #: nothing of what it sent had a value
-    SILENT = "silent"  #: it sent regularly, and does no longer
+    FAULT = "fault"  #: the agent version has a known bug
+    EMPTY = "empty"  #: all its profiles were empty
+    SILENT = "silent"  #: it sent regularly and then stopped
     QUIET = "quiet"  #: its profiles show no work
     SHARED = "shared"  #: several processes send gauges with the same labels
-    LABELS = "labels"  #: they lack a label that pages use
+    LABELS = "labels"  #: its profiles lack the release label
 
 
-#: What findings are called, the worst first.
+#: Titles of findings, most severe first.
 _TITLES = {
     Topic.FAULT: "Known fault of the agent",
     Topic.EMPTY: "Only empty profiles",
@@ -51,7 +52,7 @@ _TITLES = {
 
 
 class Note(NamedTuple):
-    """One thing that is known of a sender, and what to do if that is not as it should be."""
+    """An observation about a sender, with advice in case it is unexpected."""
 
     topic: Topic
     text: str
@@ -59,11 +60,11 @@ class Note(NamedTuple):
 
 
 class Work(NamedTuple):
-    """What the profiles of a service have from the last ``RECENT_MS``."""
+    """A service's activity during the last ``RECENT_MS``."""
 
     time_ns: float
-    waiting_ns: float | None = None  #: of wall time, in functions that wait; None for CPU time
-    missing_label: str = ""  #: the label of releases, when no profile has it
+    waiting_ns: float | None = None  #: wall time in waiting functions; None for CPU profiles
+    missing_label: str = ""  #: name of the release label, if no profile has it
 
 
 @dataclass(slots=True)
@@ -73,26 +74,26 @@ class Sender:
     service_name: str
     client: str
     version: str
-    runtime: str  #: version of the language
+    runtime: str  #: version of the language runtime
     first_ms: int
     last_ms: int
     profiles: int = 0
-    empty: int = 0  #: of them, those without a value
-    period_ms: float = 0.0  #: between two profiles of its most frequent kind; 0 when there are too few
+    empty: int = 0  #: number of profiles that were empty
+    period_ms: float = 0.0  #: interval of its most frequent profile type; 0 if there are too few profiles
     notes: list[Note] = field(default_factory=list)
 
 
 class SenderFinding(NamedTuple):
-    """Senders of whom the same is known."""
+    """A group of senders whose notes have the same topic and advice."""
 
     topic: Topic
     title: str
     advice: str
-    told: list[tuple[Sender, str]]  #: what is known of each
+    told: list[tuple[Sender, str]]  #: each sender with the text of its note
 
 
 def senders_of(rows: Iterable[Row]) -> list[Sender]:
-    """Return the agents of what was stored or empty, the last heard first."""
+    """Return the senders of stored or empty profiles, most recently seen first."""
     senders: dict[tuple[str, str, str], Sender] = {}
     for row in rows:
         document = row.document
@@ -113,19 +114,19 @@ def senders_of(rows: Iterable[Row]) -> list[Sender]:
 
 
 def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) -> list[Note]:
-    """Return what is worth knowing; ``is_latest``: nobody else sent a profile of the same service after it."""
+    """Return the notes for a sender. ``is_latest`` means that it sent the service's most recent profile."""
     notes = [
         Note(Topic.FAULT, fault.text, fault.advice)
         for fault in faults_of(sender.client, sender.version, sender.runtime)
     ]
     sees_no_forks = sender.client in SEES_NO_FORKS
-    silent_ms = now_ms - sender.last_ms
-    patience_ms = max(_SILENT_START_MS if sees_no_forks else _SILENT_MS, _MISSING_PROFILES * sender.period_ms)
+    since_last_ms = now_ms - sender.last_ms
+    patience_ms = max(_STOPPED_AFTER_START_MS if sees_no_forks else _STOPPED_MS, _MISSING_PROFILES * sender.period_ms)
     if sender.empty == sender.profiles >= _LEAST_PROFILES:
         notes.append(Note(Topic.EMPTY, f"All {sender.profiles} profiles were empty.", _if_busy(sender)))
-    elif is_latest and silent_ms > patience_ms and (sender.period_ms or sees_no_forks):
+    elif is_latest and since_last_ms > patience_ms and (sender.period_ms or sees_no_forks):
         before = f"{sender.profiles} in {_shown(sender.last_ms - sender.first_ms)}"
-        notes.append(Note(Topic.SILENT, f"No profile for {_shown(silent_ms)}, after {before}.", _if_busy(sender)))
+        notes.append(Note(Topic.SILENT, f"No profile for {_shown(since_last_ms)}, after {before}.", _if_busy(sender)))
     elif is_latest and work is not None:
         span_ms = sender.last_ms - max(sender.first_ms, now_ms - RECENT_MS)
         if span_ms >= _LEAST_SPAN_MS and (text := _quiet(work, span_ms)):
@@ -136,13 +137,13 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
 
 
 def shared_series_note(label: str, value: str) -> Note:
-    """Return the note for a service whose processes need ``label``, with such a ``value``, to be told apart."""
+    """Return the note for a service whose processes should be distinguished by ``label``, set to ``value``."""
     text = "Several processes send profiles with the same labels, so memory in use and other gauges may be too low."
     return Note(Topic.SHARED, text, f"Add the label `{label}` in the agent, with {value} as its value.")
 
 
 def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
-    """Return the notes on all senders by their advice, the worst first."""
+    """Group the senders' notes by topic and advice, most severe first."""
     found: dict[tuple[Topic, str], SenderFinding] = {}
     for sender in senders:
         for note in sender.notes:
@@ -152,7 +153,7 @@ def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
 
 
 def _quiet(work: Work, span_ms: int) -> str:
-    """Return what a program that does next to nothing did; nothing for all others."""
+    """Describe the activity of a nearly idle program. Return an empty string if it is not idle."""
     during = f"In the last {_shown(span_ms)}"
     if work.waiting_ns is None:
         share = work.time_ns / (span_ms * 1e6)
@@ -167,7 +168,7 @@ def _without_releases(sender: Sender, label: str) -> Note:
 
 
 def _if_busy(sender: Sender) -> str:
-    """Return what to do if the program is not as quiet as it looks."""
+    """Return the advice for a program that appears idle but may be busy."""
     if sender.client in SEES_NO_FORKS:
         return (
             f"{_EXPECTED} If it is busy, processes that it forked do the work, such as workers of gunicorn --preload, "

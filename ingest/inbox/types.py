@@ -1,8 +1,8 @@
-"""The push inbox: what became of the pushes of a tenant, row by row, for those who ask why there is no data.
+"""Types of the push inbox, which shows a tenant's push results to help diagnose missing data.
 
-Pushes of one source that fared alike are one row with a count, so that a row lasts as long as its cause and a busy
-sender cannot push out the others. Rows of trouble and rows of pushes that went well are bounded apart: a fleet that
-does well must not hide the one that does not.
+Pushes from one source with the same outcome share a row with a count, so a row lasts as long as its cause and a busy
+sender cannot evict the others. Problem rows and successful rows have separate limits, so that a healthy fleet cannot
+hide one failing sender.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from ingest.profiles.suspects import Suspect
 
 
 class PushStatus(StrEnum):
-    """Result of a profile."""
+    """The outcome of pushing one profile."""
 
-    ACCEPTED = "accepted"  #: stored as it came
-    CLIPPED = "clipped"  #: stored without a part of it
-    EMPTY = "empty"  #: taken, and nothing of it was left to store
-    REJECTED = "rejected"  #: refused; a part may be stored
-    FAILED = "failed"  #: not stored through no fault of the sender
+    ACCEPTED = "accepted"  #: stored unchanged
+    CLIPPED = "clipped"  #: stored with parts dropped or truncated
+    EMPTY = "empty"  #: accepted, but nothing was left to store
+    REJECTED = "rejected"  #: client error; part of it may have been stored
+    FAILED = "failed"  #: not stored because of a server error
 
 
 class Cause(NamedTuple):
-    """Common properties of the pushes in one row. A tuple, because one is made for each push."""
+    """The properties that all pushes in one row share. A tuple, because one is created for every push."""
 
     tenant: str
     endpoint: str
     user_agent: str
-    labels: tuple[tuple[str, str], ...]  #: of the series as sent, clipped
+    labels: tuple[tuple[str, str], ...]  #: series labels as sent, truncated
     verdict: PushStatus
     reason: Reason | None
     suspects: tuple[Suspect, ...]
-    dropped: tuple[str, ...]  #: names of what was left out
+    dropped: tuple[str, ...]  #: reasons for which data was dropped
 
     @property
     def is_trouble(self) -> bool:
-        """Return whether the row shows a problem."""
+        """Whether the row indicates a problem."""
         return self.verdict is not PushStatus.ACCEPTED or bool(self.suspects)
 
 
@@ -48,25 +48,25 @@ class LatestPush(NamedTuple):
     """The last push of a row."""
 
     at_ms: int
-    body_bytes: int  #: of the request as it came, with whatever else was in it; 0 when it is not known
+    body_bytes: int  #: size of the whole request body; 0 if unknown
     item: ItemResult
 
 
 @dataclass(slots=True)
 class Tally:
-    """Pushes of one cause since they were last written down."""
+    """The pushes with one cause since the last flush."""
 
     first_ms: int
     count: int
-    raw_bytes: int  #: of all of them, once decompressed
+    raw_bytes: int  #: total decompressed size
     latest: LatestPush
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One row of the inbox as it is kept."""
+    """One stored row of the inbox."""
 
-    sequence: int  #: grows with every change of any row of the tenant
+    sequence: int  #: per-tenant counter that increases with every change to a row
     count: int
     first_ms: int
     document: dict[str, Any]  #: see :mod:`ingest.inbox.documents`
@@ -74,10 +74,10 @@ class Row:
 
 @dataclass(frozen=True, slots=True, order=True)
 class HourCount:
-    """Number of profiles of one hour with the same result."""
+    """The number of profiles with the same outcome in one hour."""
 
-    hour_ms: int  #: when the hour began
+    hour_ms: int  #: start of the hour
     verdict: PushStatus
-    reason: str  #: empty for those that went well
+    reason: str  #: empty on success
     count: int
-    raw_bytes: int  #: of all of them, once decompressed
+    raw_bytes: int  #: total decompressed size
