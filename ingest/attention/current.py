@@ -1,4 +1,4 @@
-"""What is known without asking the profiles: how the server does, alerts that fire, pushes that are refused."""
+"""Findings that need no profile queries: server health, firing alerts and rejected pushes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)
 
 
 def of_server(verdict: HealthStatus) -> Iterator[Finding]:
-    """Yield what is wrong with the installation and what to do, in the words of its verdict."""
+    """Yield a finding, with advice, for each cause in the server's health status."""
     for number, cause in enumerate(verdict.causes):
         yield Finding(
             kind=FindingKind.SERVER,
@@ -36,7 +36,7 @@ def of_server(verdict: HealthStatus) -> Iterator[Finding]:
 
 
 def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Sparkline]) -> Iterator[Finding]:
-    """Yield the alerts that fire; ``charts`` are by their subjects."""
+    """Yield a finding for each firing alert. ``charts`` is keyed by :func:`alert_subject`."""
     for alert in alerts:
         if alert.state is not AlertState.FIRING:
             continue
@@ -55,12 +55,12 @@ def of_alerts(alerts: Iterable[Alert], tenant: str, charts: Mapping[str, Sparkli
 
 
 def alert_subject(alert: Alert) -> str:
-    """Return what tells an alert from others."""
+    """Return a key that identifies an alert by its labels."""
     return "\0".join(text for pair in alert.labels for text in pair)
 
 
 def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> Iterator[Finding]:
-    """Yield the senders whose profiles are refused, each with what it is told."""
+    """Yield a finding for each sender whose profiles are being rejected, with the rejection message."""
     by_sender: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in rows:
         service = row.document["service_name"]
@@ -68,13 +68,13 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
     for (service, client), sent in by_sender.items():
         taken_ms = max((row.document["at_ms"] for row in sent if row.document["verdict"] in _TAKEN), default=0)
         since_ms = max(now_ms - REFUSED_MINUTES * MS_PER_MINUTE, taken_ms - MENDED_MINUTES * MS_PER_MINUTE)
-        refused = [
+        rejected = [
             row for row in sent if row.document["verdict"] == PushStatus.REJECTED and row.document["at_ms"] > since_ms
         ]
-        count = sum(row.count for row in refused)
-        if not refused or count < REFUSED_PART * sum(row.count for row in sent):
+        count = sum(row.count for row in rejected)
+        if not rejected or count < REFUSED_PART * sum(row.count for row in sent):
             continue
-        most = max(refused, key=lambda row: (row.count, row.document["at_ms"]))
+        most = max(rejected, key=lambda row: (row.count, row.document["at_ms"]))
         reason, why = most.document["reason"], " ".join(words_of(most.document)[:1]).partition(SERIES_IS)[0]
         sender = service or f"an unnamed service, sent by {client or 'an unknown client'},"
         yield Finding(
@@ -82,13 +82,13 @@ def of_inbox(rows: Iterable[Row], hours: Sequence[HourCount], now_ms: int) -> It
             subject=f"{service}\0{client}\0{reason}",
             text=f"Profiles of {sender} are rejected: {why}",
             path=f"/inbox?{urlencode({'show': 'rejected', **({'service_name': service} if service else {})})}",
-            since_ms=min(row.first_ms for row in refused),
-            chart=_refusals(reason, hours, now_ms),
+            since_ms=min(row.first_ms for row in rejected),
+            chart=_rejection_chart(reason, hours, now_ms),
         )
 
 
-def _refusals(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline:
-    """Draw how many profiles of all senders were refused for a reason."""
+def _rejection_chart(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline:
+    """Chart the hourly number of profiles rejected for ``reason``, across all senders."""
     counts = {
         one.hour_ms: float(one.count) for one in hours if one.verdict is PushStatus.REJECTED and one.reason == reason
     }

@@ -1,4 +1,4 @@
-"""What is said: a sentence with a chart, since when, and the way to its explanation."""
+"""Findings: a message with a chart, a start time and a link to the page that explains it."""
 
 from __future__ import annotations
 
@@ -16,80 +16,80 @@ from ingest.querier.types import Selection
 
 
 class FindingKind(StrEnum):
-    """What a sentence is about, the worst first."""
+    """The kinds of finding, most severe first."""
 
-    SERVER = "server"  #: its own state
-    ALERT = "alert"  #: one that fires
-    RELEASE = "release"  #: one that got slower
-    MEMORY = "memory"  #: in use, and only growing
-    LOAD = "load"  #: more cores than is usual
-    REFUSED = "refused"  #: profiles of a sender
-    SILENT = "silent"  #: a sender
+    SERVER = "server"  #: the server is unhealthy
+    ALERT = "alert"  #: an alert is firing
+    RELEASE = "release"  #: a release got slower
+    MEMORY = "memory"  #: memory in use grows steadily
+    LOAD = "load"  #: CPU usage is unusually high
+    REFUSED = "refused"  #: a sender's profiles are rejected
+    SILENT = "silent"  #: a sender has stopped
 
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(FindingKind)}
 
-#: Values at equal distances until now; None where there is none.
+#: Evenly spaced values that end now. None marks a gap.
 Values = tuple[float | None, ...]
 
 
 class Sparkline(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A small line that begins at 0."""
+    """A small line chart whose y-axis starts at 0."""
 
-    label: str  #: what it shows, and of which time
+    label: str  #: the quantity and the time range
     values: Values
-    unit: str = ""  #: of pprof, or ``share``
-    usual: Values = ()  #: a line beside it, of as many values
+    unit: str = ""  #: a pprof unit, or ``share``
+    usual: Values = ()  #: a comparison line with the same number of values
 
 
 class Link(msgspec.Struct, frozen=True):
-    """A page of this site."""
+    """A link to a page of this site."""
 
     text: str
     path: str
 
 
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One sentence. Texts have names that programs sent, and are plain text."""
+    """One finding. Its strings are plain text and may contain untrusted names from profiles."""
 
     kind: FindingKind
-    subject: str  #: tells it from others of its kind
+    subject: str  #: distinguishes it from other findings of its kind
     text: str
-    path: str  #: its explanation
-    since_ms: int = 0  #: Unix milliseconds; 0 = nobody knows
+    path: str  #: the page that explains it
+    since_ms: int = 0  #: Unix milliseconds; 0 if unknown
     advice: str = ""
-    size: float = 1.0  #: how bad it is, beside others of its kind and beside itself before
+    size: float = 1.0  #: severity, comparable within one kind and over time
     chart: Sparkline | None = None
     more: tuple[Link, ...] = ()
 
     @property
     def id(self) -> str:
-        """Its name, the same as long as it is about the same."""
+        """A stable id derived from the kind and the subject."""
         return xxhash.xxh3_64_hexdigest(f"{self.kind}\0{self.subject}".encode("utf-8", "surrogatepass"))
 
 
 class Dismissal(msgspec.Struct, frozen=True):
-    """What somebody has seen."""
+    """Records that a user has dismissed a finding."""
 
-    finding: str  #: its id
+    finding: str  #: the finding's id
     size: float
     at_ms: int
 
     def hides(self, finding: Finding) -> bool:
-        """Whether a finding is still what was put aside: it neither came back nor got clearly worse."""
+        """Return whether the finding stays hidden: it has neither recurred nor become clearly worse."""
         is_the_same = finding.id == self.finding and finding.since_ms <= self.at_ms
         return is_the_same and finding.size < CLEARLY_WORSE * self.size
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
-    """Return findings in the order in which they are read."""
+    """Sort findings for display: by kind, then by severity, then newest first."""
     return sorted(findings, key=lambda one: (_RANKS[one.kind], -one.size, -one.since_ms, one.subject))
 
 
 def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str = "") -> str:
-    """Return the path of these profiles, or of a function in them with the lines of its source.
+    """Return the Explore page path for a selection or, with ``function``, for that function's sandwich view.
 
-    Without ``from_ms`` the range is that of the selection; without ``until_ms`` it goes on until now.
+    Without ``from_ms``, the selection's range is used. With ``from_ms`` but no ``until_ms``, the range ends now.
     """
     ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
     place = {"view": "sandwich", "fn": function} if function else {}
@@ -98,7 +98,7 @@ def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str =
 
 
 def difference(left: Selection, right: Selection) -> str:
-    """Return the path of the comparison of two selections of the same type."""
+    """Return the path of the diff page for two selections with the same profile type."""
     parameters: dict[str, object] = {"type": _type(right)}
     for side, sel in (("left", left), ("right", right)):
         ends = {"from": sel.start_ms, "until": sel.end_ms}

@@ -1,4 +1,4 @@
-"""What profiles add up to, hour by hour."""
+"""Hourly totals of a tenant's profiles."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
 
-#: A value for each hour, that of the last whole one at the end; NaN where nothing is known.
+#: One value per hour, ending with the last complete hour. NaN means unknown.
 Hours = NDArray[np.float64]
 
 
 @dataclass(frozen=True, slots=True)
 class HourlyProfiles:
-    """The profiles of a tenant until the end of an hour. Times are Unix milliseconds.
+    """Queries a tenant's profiles by hour, up to ``until_ms`` in Unix milliseconds.
 
-    Methods raise QueryRejectedError and UnavailableError.
+    Methods may raise QueryRejectedError and UnavailableError.
     """
 
     querier: Querier
@@ -34,13 +34,13 @@ class HourlyProfiles:
     until_ms: int
 
     def selection(self, one: ProfileType, matchers: tuple[Matcher, ...], first: int, last: int = 0) -> Selection:
-        """Return the profiles from so many hours ago until so many hours ago."""
+        """Select the profiles from ``first`` to ``last`` hours before ``until_ms``."""
         ends = self.until_ms - first * MS_PER_HOUR, self.until_ms - last * MS_PER_HOUR
         return Selection((self.tenant,), matchers, one, *ends)
 
     def recent(self, one: ProfileType, hours: int, group_by: tuple[str, ...]) -> dict[Labels, Hours]:
-        """Return cores, or what is in use, by the labels of a group; NaN for hours without profiles."""
-        # A point has what is before it, so the first one is that of the first hour.
+        """Return the hourly cores or gauge values by label group, with NaN for hours without profiles."""
+        # A point covers the hour that ends at it, so the range starts at the end of the first hour.
         selection = self.selection(one, (), hours - 1)
         found = {}
         for line in whole(self.querier.select_series(selection, MS_PER_HOUR, group_by, None, average=False)):
@@ -50,8 +50,9 @@ class HourlyProfiles:
         return found
 
     def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
-        """Return the cores of services from so many hours ago until so many hours ago, from sums that outlast the
-        profiles; NaN for hours whose sums are not complete.
+        """Return each service's hourly cores from ``first`` to ``last`` hours ago.
+
+        The values come from roll-ups, which are retained longer than profiles. Hours with incomplete roll-ups are NaN.
         """
         from_ms, until_ms = (self.until_ms - hours * MS_PER_HOUR for hours in (first, last))
         matchers = () if service is None else (Matcher(LABEL_SERVICE_NAME, "=", service),)
@@ -70,5 +71,5 @@ class HourlyProfiles:
 
 
 def drawn(hours: Hours) -> Values:
-    """Return hours as a chart has them."""
+    """Convert hourly values for a sparkline: four significant digits, and None for NaN."""
     return tuple(None if np.isnan(one) else float(f"{one:.4g}") for one in hours.tolist())

@@ -1,4 +1,4 @@
-"""Services that take more than they usually do at this hour of this weekday."""
+"""Detects services that use more CPU than is usual for the hour of the week."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from ingest.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24
-#: The standard deviation of normal noise, in median distances from 0.
+#: Converts a median absolute deviation to the standard deviation of normally distributed noise.
 _DEVIATION: Final = 1.4826
-#: Services whose weeks are read in an hour at most: those with the most cores beyond what is usual.
+#: Maximum services whose full history is read per check. Those furthest above their usual cores are chosen.
 _MOST_READ: Final = 50
 
 
 class UnusualLoad(NamedTuple):
-    """Cores, on average over the last hours."""
+    """The average cores over the last ``hours``, and the usual value for those hours."""
 
     hours: int
     cores: float
@@ -36,10 +36,10 @@ class UnusualLoad(NamedTuple):
 
 
 def unusual(cores: Hours) -> UnusualLoad | None:
-    """Return what is unusual about the last hours of a service; None if nothing is, or too little is known.
+    """Return a service's recent load if it is unusually high. Return None if it is not, or data is lacking.
 
-    ``cores`` are those of the week until now and of ``WEEKS`` before. An hour of the week usually has the median of the
-    earlier weeks; how much stretches of these weeks differ from that says how much more chance explains.
+    ``cores`` covers the current week and the ``WEEKS`` before it. The baseline for an hour of the week is the median of
+    the earlier weeks. Their deviation from that baseline determines how large an increase is significant.
     """
     weeks = np.log(np.maximum(cores, LEAST_CORES)).reshape(WEEKS + 1, HOURS_OF_WEEK)
     is_known = (~np.isnan(weeks[:-1])).sum(axis=0) >= LEAST_WEEKS
@@ -53,7 +53,7 @@ def unusual(cores: Hours) -> UnusualLoad | None:
         stretches = stretches[~np.isnan(stretches).any(axis=1)].mean(axis=1)
         if np.isnan(last).any() or len(stretches) < LEAST_WEEKS * HOURS_OF_WEEK // hours // 2:
             continue
-        # A week has a part in what is usual, and that is known no better than the weeks are alike.
+        # Correct the spread: each earlier week contributes to its own baseline, and the baseline is itself an estimate.
         spread = _DEVIATION * np.median(np.abs(stretches)) * math.sqrt((WEEKS + 1) / (WEEKS - 1))
         found = UnusualLoad(hours, float(cores[-hours:].mean()), float(np.exp(usual[-hours:]).mean()))
         is_more = last.mean() > max(math.log1p(MORE_THAN_USUAL), clear * spread)
@@ -63,18 +63,18 @@ def unusual(cores: Hours) -> UnusualLoad | None:
 
 
 def judge_load(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> Iterator[Finding]:
-    """Yield the services that take more than usual; ``cores`` has what each took in a day or more."""
+    """Yield a finding for each service with unusually high load. ``cores`` must cover at least the last day."""
     for service in _to_read(profiles, one, cores):
         weeks = profiles.earlier(one, (WEEKS + 1) * HOURS_OF_WEEK, 0, service).get(service)
         if weeks is None:
             continue
-        weeks[-_HOURS_OF_DAY:] = cores[service][-_HOURS_OF_DAY:]  # sums of the last hours are not complete yet
+        weeks[-_HOURS_OF_DAY:] = cores[service][-_HOURS_OF_DAY:]  # recent roll-ups are incomplete
         if (found := unusual(weeks)) is not None:
-            yield _told(profiles, one, service, weeks, found)
+            yield _finding(profiles, one, service, weeks, found)
 
 
 def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> list[str]:
-    """Return the services that took more in the last hours than in most weeks: all others need no closer look."""
+    """Preselect the services whose recent load clearly exceeds the median of earlier weeks."""
     hours = min(CLEAR_HOURS)
     ends = [(week * HOURS_OF_WEEK + hours, week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
     weeks = [profiles.earlier(one, first, last) for first, last in ends]
@@ -88,8 +88,8 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
     return sorted(more, key=lambda service: -more[service])[:_MOST_READ]
 
 
-def _told(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
-    """Return the sentence, with what changed since last week if profiles of then are still there to tell."""
+def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
+    """Build the finding, naming the functions that grew since last week if those profiles still exist."""
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
     before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
     now = profiles.selection(one, matchers, found.hours)

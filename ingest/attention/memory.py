@@ -1,4 +1,4 @@
-"""Processes whose memory only grows, which is neither their start nor their load."""
+"""Detects processes whose memory grows steadily for reasons other than warm-up or load."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from ingest.querier.types import whole
 from ingest.text.units import quantity
 from ingest.time_units import MS_PER_HOUR
 
-#: Part of the memory that is taken for noise, however smooth the line is.
+#: Noise floor of the fit, as a fraction of the mean memory.
 _LEAST_ERROR: Final = 1e-4
-#: Hours at each end of the growth whose functions are compared.
+#: Hours at the start and the end of the growth that are compared to find the allocating function.
 _ENDS: Final = 2
 
 
 class Growth(NamedTuple):
-    """Bytes in use, without what the load explains."""
+    """Growth of the bytes in use over ``hours``, adjusted for load."""
 
     hours: int
     before: float
@@ -44,10 +44,10 @@ class Growth(NamedTuple):
 
 
 def growth(memory: Hours, cores: Hours) -> Growth | None:
-    """Return by how much the memory of a process grew; None if it does not, or that cannot be told.
+    """Return the memory growth of a process, or None if there is no significant growth.
 
-    Memory in use follows the load, so both are fitted together: while the load only rises, nobody can say which of the
-    two the memory grows with, and the error of the fit is large. ``cores`` is all NaN where they are not known.
+    Memory follows load, so it is regressed on both time and cores. If the load only rises, the two effects cannot be
+    separated and the standard error is large. ``cores`` is all NaN if the CPU usage is unknown.
     """
     alive = np.flatnonzero(~np.isnan(memory))
     if not len(alive) or alive[-1] != len(memory) - 1:
@@ -58,7 +58,7 @@ def growth(memory: Hours, cores: Hours) -> Growth | None:
     if len(at) < (LEAST_HOURS if has_load else LEAST_HOURS_WITHOUT_LOAD):
         return None
     held = memory[at]
-    # A load that never changes explains nothing; the pseudo-inverse leaves it out.
+    # A constant load makes the matrix singular; the pseudo-inverse ignores that column.
     columns = [np.ones(len(at)), at - at.mean(), *([cores[at] - cores[at].mean()] if has_load else [])]
     given = np.column_stack(columns)
     inverse = np.linalg.pinv(given.T @ given)
@@ -72,7 +72,7 @@ def growth(memory: Hours, cores: Hours) -> Growth | None:
 
 
 def judge_memory(profiles: HourlyProfiles, one: ProfileType, cpu: Sequence[ProfileType]) -> Iterator[Finding]:
-    """Yield a sentence for each service with processes whose memory grows, about the one that grew most."""
+    """Yield a finding for each service with growing memory, describing the process that grew most."""
     hours = GROWTH_HOURS + WARM_UP_HOURS
     group_by = (LABEL_SERVICE_NAME, *INSTANCE_LABELS)
     held = profiles.recent(one, hours, group_by)
@@ -81,16 +81,16 @@ def judge_memory(profiles: HourlyProfiles, one: ProfileType, cpu: Sequence[Profi
         cores |= profiles.recent(of_cpu, hours, group_by)
     growing: dict[str, dict[Labels, Growth]] = defaultdict(dict)
     for labels, memory in held.items():
-        # Without profiles of CPU time in an hour the process did nothing; without any nobody knows.
+        # An hour without CPU profiles counts as idle. With no CPU profiles at all, the load is unknown.
         load = np.nan_to_num(cores[labels]) if labels in cores else np.full(hours, np.nan)
         if (found := growth(memory, load)) is not None:
             growing[label_value(labels, LABEL_SERVICE_NAME)][labels] = found
     for service, processes in growing.items():
         labels = max(processes, key=lambda labels: processes[labels].now - processes[labels].before)
-        yield _told(profiles, one, service, labels, processes, held[labels])
+        yield _finding(profiles, one, service, labels, processes, held[labels])
 
 
-def _told(
+def _finding(
     profiles: HourlyProfiles,
     one: ProfileType,
     service: str,
@@ -118,7 +118,7 @@ def _told(
 
 
 def _allocating(profiles: HourlyProfiles, one: ProfileType, matchers: tuple[Matcher, ...], hours: int) -> str:
-    """Return the function whose own memory grew most; nothing if none did."""
+    """Return the function whose self memory grew most, or an empty string if none grew."""
     grown: dict[str, int] = defaultdict(int)
     for sign, first, last in ((-1, hours, hours - _ENDS), (1, _ENDS, 0)):
         merged = whole(profiles.querier.merge_by_name(profiles.selection(one, matchers, first, last), None))

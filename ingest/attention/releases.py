@@ -1,4 +1,4 @@
-"""Releases that got slower: each is compared with the one before while it is young, by shares, so at equal load."""
+"""Detects slower releases by comparing each new release with its predecessor. Using shares cancels out the load."""
 
 from __future__ import annotations
 
@@ -20,26 +20,26 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_MINUTE
 
-#: Time before a release that it is compared with.
+#: Minimum time before a release that is included in the comparison.
 _BEFORE_MS: Final = 60 * MS_PER_MINUTE
-#: So long a slower release is told, unless another one follows.
-_KEPT_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
+#: How long a slower release is reported, unless a newer release follows.
+_REPORTED_MS: Final = 7 * 24 * 60 * MS_PER_MINUTE
 
-#: Draws an expression of PromQL until now.
+#: Takes a PromQL expression and a label, and returns a chart that ends now.
 Draw = Callable[[str, str], Sparkline | None]
 
 
 class ReleaseAssessment(msgspec.Struct, frozen=True):
-    """A release, and what there is to say of it."""
+    """The latest comparison result for a release."""
 
     service: str
     first_seen_ms: int
-    profiles: int  #: that it had when it was compared last
+    profiles: int  #: its number of profiles at the last comparison
     finding: Finding | None = None
 
 
 def slower(found: Comparison) -> Comparison | None:
-    """Return what grew by itself in a comparison, the most first; None if nothing did."""
+    """Reduce a comparison to the functions that caused growth, largest first. Return None if there are none."""
     grown = [one for one in found.findings if one.is_cause and one.points >= LEAST_POINTS]
     if found.verdict is ComparisonVerdict.UNSURE or not grown:
         return None
@@ -55,10 +55,10 @@ def judge_releases(
     now_ms: int,
     known: Mapping[str, ReleaseAssessment],
 ) -> dict[str, ReleaseAssessment]:
-    """Return the releases of a tenant, by service and value. Raises QueryRejectedError and UnavailableError.
+    """Assess a tenant's releases, keyed by service and version. Raises QueryRejectedError and UnavailableError.
 
-    One is compared again once it has twice as many profiles: the more there are, the surer the answer, and some come
-    late.
+    A release is compared again whenever its number of profiles has doubled, because more profiles give a more reliable
+    result and some arrive late.
     """
     start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)
@@ -66,7 +66,7 @@ def judge_releases(
         if not one.is_cpu_time:
             continue
         begun = whole(releases.of(Selection((tenant,), (), one, start_ms, now_ms), label))
-        # One that was rolled back may begin again: the last time counts.
+        # A release may restart after a rollback: use its latest start.
         for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():
             if now_ms - release.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE:
                 continue
@@ -86,12 +86,12 @@ def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tu
     for one in found.values():
         newest[one.service] = max(newest.get(one.service, 0), one.first_seen_ms)
     for key, one in found.items():
-        if one.first_seen_ms == newest[one.service] and now_ms - one.first_seen_ms < _KEPT_MS:
+        if one.first_seen_ms == newest[one.service] and now_ms - one.first_seen_ms < _REPORTED_MS:
             yield key, one
 
 
 def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
-    """Yield the profiles of the release before and of this one, over the same range."""
+    """Yield selections for the previous release and this one, over the same range."""
     start_ms = release.first_seen_ms - max(_BEFORE_MS, now_ms - release.first_seen_ms)
     for value in (release.before, release.value):
         matchers = Matcher(LABEL_SERVICE_NAME, "=", release.service_name), Matcher(label, "=", value)

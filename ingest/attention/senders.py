@@ -1,4 +1,4 @@
-"""Services that sent profiles hour by hour, and then none."""
+"""Detects services that sent profiles every hour and then stopped."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from ingest.attention.hours import Hours, drawn
 from ingest.attention.thresholds import SENT_HOURS
 from ingest.time_units import MS_PER_HOUR
 
-#: So many services that fall silent in the same hour are a sentence each; of more the reason is the same.
+#: If more services than this stop in the same hour, they share one finding, since the cause is probably the same.
 _MOST_ALONE: Final = 3
 
 
 def silent_hours(sent: Hours) -> int:
-    """Return for how many hours a service has sent nothing, if it did in each of many before; else 0."""
+    """Return the hours since a service's last profile, or 0 unless it sent in each of the ``SENT_HOURS`` before."""
     has_sent = ~np.isnan(sent)
     last = np.flatnonzero(has_sent)
     if not len(last):
@@ -31,24 +31,24 @@ def silent_hours(sent: Hours) -> int:
 def judge_senders(
     sent: Mapping[str, Hours], resting: Collection[str], last_push_ms: Mapping[str, int], until_ms: int
 ) -> Iterator[Finding]:
-    """Yield the services that fell silent. ``sent`` has NaN where there are no profiles.
+    """Yield findings for the services that stopped sending. ``sent`` is NaN for hours without profiles.
 
-    Those that rest had none at this hour a week ago either. Whoever still pushes, as ``last_push_ms`` tells, is idle:
-    its profiles have nothing to store.
+    ``resting`` services are skipped, because they had no profiles at this hour a week ago either. So are services that
+    still push according to ``last_push_ms``: they are idle and send empty profiles.
     """
-    silent: dict[int, list[str]] = defaultdict(list)
+    stopped: dict[int, list[str]] = defaultdict(list)
     for service, hours in sent.items():
         count = silent_hours(hours)
         since_ms = until_ms - count * MS_PER_HOUR
         if count and service not in resting and last_push_ms.get(service, 0) < since_ms:
-            silent[since_ms].append(service)
-    for since_ms, services in silent.items():
+            stopped[since_ms].append(service)
+    for since_ms, services in stopped.items():
         groups = [services] if len(services) > _MOST_ALONE else [[service] for service in services]
         for group in groups:
-            yield _told(sorted(group), since_ms, sent)
+            yield _finding(sorted(group), since_ms, sent)
 
 
-def _told(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> Finding:
+def _finding(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> Finding:
     first, more = services[0], len(services) - 1
     names = f"{first} and {more} more services" if more else first
     sum_of_all = np.nansum([sent[service] for service in services], axis=0)

@@ -1,4 +1,4 @@
-"""Looks at the profiles of a tenant again and again, and remembers what there is to say."""
+"""Periodically checks a tenant's profiles for findings, and tracks the state between checks."""
 
 from __future__ import annotations
 
@@ -23,31 +23,31 @@ from ingest.querier.service import Querier
 from ingest.querier.types import whole
 from ingest.time_units import MS_PER_HOUR
 
-#: So long after an hour its profiles have arrived.
+#: Time after the end of an hour by which its profiles have arrived.
 _LATE_MS: Final = 5 * 60_000
-#: Pause between two looks: at least so many times what the last one took.
-_PAUSES_A_LOOK: Final = 100
+#: The pause between checks is at least this many times the duration of the last check.
+_PAUSE_FACTOR: Final = 100
 
 
 class AttentionState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What is remembered of a tenant. Times are Unix milliseconds."""
+    """The stored findings and check times of a tenant. Times are Unix milliseconds."""
 
     judged_ms: int = 0
-    tried_ms: int = 0  #: when the last look began, also one that failed
+    tried_ms: int = 0  #: start of the last check, even if it failed
     took_ms: int = 0
-    problem: str = ""  #: why the last look failed
+    problem: str = ""  #: error message if the last check failed
     hourly: tuple[Finding, ...] = ()
     releases: dict[str, ReleaseAssessment] = {}
-    charts: dict[str, Sparkline] = {}  #: of alerts, by the subjects of their findings
+    charts: dict[str, Sparkline] = {}  #: alert charts, keyed by finding subject
 
     def is_due(self, last_push_ms: int, now_ms: int, pause_ms: int) -> bool:
-        """Whether it is time for another look: there are new profiles, or an hour is over."""
+        """Return whether to check again: the pause is over, and there are new profiles or an hour has ended."""
         is_new = last_push_ms > self.judged_ms - pause_ms or _last_hour(now_ms) > _last_hour(self.judged_ms)
-        return is_new and now_ms - self.tried_ms >= max(pause_ms, _PAUSES_A_LOOK * self.took_ms)
+        return is_new and now_ms - self.tried_ms >= max(pause_ms, _PAUSE_FACTOR * self.took_ms)
 
     @property
     def findings(self) -> list[Finding]:
-        """What there is to say."""
+        """All hourly and release findings."""
         return [*self.hourly, *(one.finding for one in self.releases.values() if one.finding is not None)]
 
 
@@ -58,7 +58,7 @@ def _last_hour(now_ms: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class AttentionWatch:
-    """Asks the profiles."""
+    """Runs the profile queries that produce findings."""
 
     querier: Querier
     history: History
@@ -68,12 +68,12 @@ class AttentionWatch:
     def look(
         self, tenant: str, release_label: str, state: AttentionState, last_push_ms: Mapping[str, int], now_ms: int
     ) -> AttentionState:
-        """Return what is known after a look. Raises QueryRejectedError and UnavailableError."""
+        """Run one check and return the new state. Raises QueryRejectedError and UnavailableError."""
         judged = state.releases
         if release_label:
             judged = judge_releases(self.querier, self.releases, self.draw, tenant, release_label, now_ms, judged)
         found = self._hourly(HourlyProfiles(self.querier, self.history, tenant, _last_hour(now_ms)), last_push_ms)
-        # What goes on began when it was first said.
+        # An ongoing finding retains its original start time.
         since_ms = {one.id: one.since_ms for one in state.hourly}
         hourly = [
             msgspec.structs.replace(one, since_ms=min(one.since_ms, since_ms.get(one.id, one.since_ms)))
@@ -95,11 +95,11 @@ class AttentionWatch:
             found += judge_load(profiles, one, {service: np.nan_to_num(line) for service, line in cores.items()})
             sent |= {service: np.fmax(line, sent.get(service, line)) for service, line in cores.items()}
             week_ago |= profiles.earlier(one, HOURS_OF_WEEK + 1, HOURS_OF_WEEK)
-        # Nobody rested in an hour of which nothing is known.
+        # If there is no data at all for that hour a week ago, no service counts as resting.
         resting = sent.keys() - week_ago.keys() if any(hour[0] > 0 for hour in week_ago.values()) else ()
         found += judge_senders(sent, resting, last_push_ms, profiles.until_ms)
         for one in types:
             if one.is_gauge and one.sample_unit == "bytes":
                 found += judge_memory(profiles, one, cpu)
-        # Two profilers may tell of the same.
+        # Two profilers may produce the same finding.
         return list({finding.id: finding for finding in found}.values())
