@@ -1,4 +1,4 @@
-"""Kernel of the block writer: bring the samples of rows into the order of the file."""
+"""The block writer's kernel, which sorts samples into file order."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def arrange_samples(
     out_span: U64,
     out_trace: U64,
 ) -> int:
-    """Write the samples of ``rows`` one row after the other, by ascending new node; return how many there are.
+    """Write the samples of ``rows`` row by row, sorted by mapped node, and return the number written.
 
-    Values of equal nodes (and equal spans and traces next to each other) are summed. ``out_offsets`` is
-    int64[len(rows) + 1]; the other outputs have room for all samples of these rows. ``span`` and ``out_span`` are both
-    empty or both full, and so are ``trace`` and ``out_trace``.
+    Adjacent samples with the same node, span and trace are summed. ``out_offsets`` is int64[len(rows) + 1]; the other
+    outputs must be large enough for all samples of these rows. ``span`` and ``out_span`` are either both empty or both
+    full-sized, and so are ``trace`` and ``out_trace``.
     """
     longest = np.int64(0)
     for i in range(len(rows)):

@@ -1,4 +1,4 @@
-"""Errors of reading a block."""
+"""Errors raised while reading a block."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from ingest.storage.files.errors import StorageError
 
 
 class BlockDamagedError(StorageError):
-    """A file of a block is missing, of another size, of an unknown version, or holds what no writer wrote.
+    """A block file is missing, has the wrong size or an unknown version, or is corrupt.
 
-    The block stays unreadable until the file is replaced; other parts are not affected.
+    The block is unreadable until the file is replaced. Other blocks and heads are not affected.
     """
 
     def __init__(self, block: str, file: str, why: str) -> None:
@@ -25,7 +25,7 @@ class BlockDamagedError(StorageError):
 
 @contextmanager
 def reading(block: str, path: str) -> Iterator[None]:
-    """Turn whatever goes wrong while a file of a block is read into BlockDamagedError."""
+    """Convert errors raised while reading a block file into BlockDamagedError."""
     try:
         yield
     except (pa.ArrowException, OSError, ValueError, KeyError, IndexError, TypeError) as error:

@@ -1,4 +1,4 @@
-"""``meta.json``: what a block is, written last. A block directory without it does not exist.
+"""``meta.json``, a block's metadata. It is written last, and a directory without it is not a block.
 
 The layout is documented in ``ingest/storage/docs/block.md``.
 """
@@ -15,24 +15,24 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.files.fs import escape_component
 
 META_FILE: Final = "meta.json"
-#: Its name in a block that an operator has set aside.
+#: The name of ``meta.json`` in a block that an operator has quarantined.
 QUARANTINE_FILE: Final = "meta.json.aside"
-#: Version 2 adds ``out_of_order``. A block in order is still written as version 1, which older readers know.
+#: Version 2 adds ``out_of_order``. In-order blocks are still written as version 1, for older readers.
 META_VERSION: Final = 1
 OUT_OF_ORDER_VERSION: Final = 2
 #: Version 3 adds ``retention_rule``, which only compacted blocks have.
 RULE_VERSION: Final = 3
-#: Version 4 is a block of series samples, which has a file of its own and none of the others.
+#: Version 4 is a metrics block. It has ``samples.parquet`` and none of the profile files.
 SAMPLES_VERSION: Final = 4
-#: Version 5 is one of these with ``retention_rule``.
+#: Version 5 is a metrics block with ``retention_rule``.
 RULED_SAMPLES_VERSION: Final = 5
-#: Version 6 is one of these, with that rule or not, that has a second file: of native histograms.
+#: Version 6 is a metrics block with a second file for native histograms. ``retention_rule`` is optional.
 HISTOGRAMS_VERSION: Final = 6
 _OF_SAMPLES: Final = (SAMPLES_VERSION, RULED_SAMPLES_VERSION, HISTOGRAMS_VERSION)
 _VERSIONS: Final = (META_VERSION, OUT_OF_ORDER_VERSION, RULE_VERSION, *_OF_SAMPLES)
-#: Owner of the blocks that compaction writes. They hold what all replicas had, each profile once.
+#: Owner of compacted blocks, which contain the deduplicated profiles of all replicas.
 COMPACTED: Final = "(compacted)"
-#: Version of the columns of each file, so that one file can change without the others.
+#: Schema version of each file, so that the files can change independently.
 FORMATS: Final[dict[str, int]] = {
     "profiles.parquet": 1,
     "series.parquet": 1,
@@ -41,9 +41,9 @@ FORMATS: Final[dict[str, int]] = {
     "functions.parquet": 1,
     "mappings.parquet": 1,
 }
-#: Those of a block whose samples have trace ids. A block without is written as before, which older readers know.
+#: Schema versions of a block with trace ids. Other blocks still use ``FORMATS``, for older readers.
 TRACES_FORMATS: Final[dict[str, int]] = {**FORMATS, "profiles.parquet": 2}
-#: Series of metrics are ordered by metric, job and labels; in format 1 by metric and labels.
+#: Format 2 sorts series by metric, job and labels; format 1 by metric and labels.
 SAMPLES_FORMATS: Final[dict[str, int]] = {"samples.parquet": 2}
 _SAMPLES_FORMATS_1: Final[dict[str, int]] = {"samples.parquet": 1}
 HISTOGRAMS_FORMATS: Final[dict[str, int]] = {**SAMPLES_FORMATS, "histograms.parquet": 1}
@@ -67,29 +67,29 @@ class BlockStats(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     series: _Count
     rows: _Count  #: one per profile and sample type
     profiles: _Count  #: distinct profile ids
-    samples: _Count  #: values other than 0
+    samples: _Count  #: non-zero values
 
 
 class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Everything about a block that can be known without opening its data files."""
+    """The metadata of a block, available without opening its data files."""
 
     version: int
     ulid: str
     tenant: str
     owner: str  #: id of the instance that wrote the block, or COMPACTED
-    created_at_ns: int  #: when the head was created, the earliest one after compaction
+    created_at_ns: int  #: creation time of the head; for a compacted block, of the earliest head
     min_time_ns: int  #: 0 in a block without rows
     max_time_ns: int  #: inclusive; -1 in a block without rows
-    level: _Count  #: 1 = written from a head; 2 and 3 = compacted, an hour and a day at most
-    sources: tuple[str, ...]  #: ULIDs of the level-1 blocks whose rows are here; of itself at level 1
+    level: _Count  #: 1 = written from a head; 2 and 3 = compacted, covering at most an hour and a day
+    sources: tuple[str, ...]  #: ULIDs of the level-1 blocks that it was built from; its own at level 1
     stats: BlockStats
     files: tuple[BlockFile, ...]
     formats: dict[str, int]
-    out_of_order: bool = False  #: of late profiles: it may overlap in time with other blocks of its owner
-    retention_rule: str = ""  #: selector of the rule that all its series have in common, see profiles/retention_rules
+    out_of_order: bool = False  #: has out-of-order profiles, so it may overlap other blocks of its owner
+    retention_rule: str = ""  #: selector of the retention rule that all its series share; see profiles/retention_rules
 
     def file(self, path: str) -> BlockFile:
-        """Return the entry of one file; raises KeyError when the block has none."""
+        """Return the entry for ``path``. Raises KeyError if the block has no such file."""
         for entry in self.files:
             if entry.path == path:
                 return entry
@@ -102,22 +102,22 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
     @property
     def is_of_samples(self) -> bool:
-        """Return whether the block holds metrics, and no profiles."""
+        """Whether this is a metrics block rather than a profile block."""
         return self.version in _OF_SAMPLES
 
     @property
     def is_by_job(self) -> bool:
-        """Return whether series of metrics are ordered by job."""
+        """Whether the series of a metrics block are sorted by job."""
         return self.formats in (SAMPLES_FORMATS, HISTOGRAMS_FORMATS)
 
     @property
     def folder(self) -> str:
-        """Folder in the bucket in which the block has its own."""
+        """The bucket prefix under which the block's directory is stored."""
         return metrics_folder(self.tenant) if self.is_of_samples else escape_component(self.tenant)
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all data files."""
+        """Total size of the data files."""
         return sum(entry.size_bytes for entry in self.files)
 
     def to_json(self) -> bytes:
@@ -128,7 +128,7 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
     @classmethod
     def from_json(cls, data: bytes, block: str) -> BlockMeta:
-        """Read ``meta.json`` of the block named ``block``; raises BlockDamagedError saying which field is wrong."""
+        """Parse the ``meta.json`` of block ``block``. Raises BlockDamagedError, naming the invalid field."""
         body = _parse(data, block)
         version = body.get("version")
         if version not in _VERSIONS:
@@ -144,13 +144,13 @@ class BlockMeta(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
         return meta
 
 
-# msgspec prepares a type at its first use, and crashes the process if another thread uses the type meanwhile. Creating
-# a decoder prepares it now, under the import lock.
+# msgspec initializes a type on first use, and crashes the process if another thread uses the type meanwhile. Creating a
+# decoder initializes it now, under the import lock.
 msgspec.json.Decoder(BlockMeta)
 
 
 def metrics_folder(tenant: str) -> str:
-    """Return the folder of a tenant's blocks of series samples in the bucket."""
+    """Return the bucket prefix of a tenant's metrics blocks."""
     return f"{escape_component(tenant)}/metrics"
 
 

@@ -1,4 +1,4 @@
-"""The open blocks of a process, bounded by the memory they take and shared fairly between tenants."""
+"""A per-process cache of open blocks, bounded by memory and shared fairly between tenants."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ingest.storage.block.reader import Block
 
-#: About what a block takes that has read nothing but its meta, and each source the meta names.
+#: Approximate memory use of a block that has loaded only its metadata, and of each source listed in it.
 META_BYTES = 4096
 SOURCE_BYTES = 80
 
@@ -18,17 +18,17 @@ class _Share:
 
     blocks: OrderedDict[str, Block] = field(default_factory=OrderedDict)
     with_symbols: OrderedDict[str, Block] = field(default_factory=OrderedDict)
-    sizes: dict[str, int] = field(default_factory=dict)  #: as of the last read of each block
+    sizes: dict[str, int] = field(default_factory=dict)  #: memory use of each block after its last read
     total: int = 0
 
     def measure(self, block: Block) -> None:
-        """Update the memory that the block takes now."""
+        """Update the recorded memory use of the block."""
         size = block.memory_bytes + META_BYTES + SOURCE_BYTES * len(block.meta.sources)
         self.total += size - self.sizes.get(block.part_id, 0)
         self.sizes[block.part_id] = size
 
     def shrink(self) -> None:
-        """Give up the symbols of one block or, when none has any, one block."""
+        """Evict the symbols of one block, or a whole block if none has symbols loaded."""
         if self.with_symbols:
             _, block = self.with_symbols.popitem(last=False)
             block.forget_symbols()
@@ -39,16 +39,17 @@ class _Share:
 
 
 class OpenBlocks:
-    """Keeps blocks open until they take more than ``max_bytes``. Not thread-safe.
+    """An LRU cache of open blocks, limited to ``max_bytes``. Not thread-safe.
 
-    The tenant whose blocks take most gives first. Symbols go before blocks: they are large and only merges need them,
-    while every question needs the series and rows of a block. Who is reading a block that goes can read on.
+    Eviction starts with the tenant that uses the most memory. Symbols are evicted before blocks: they are large and
+    only merges need them, while every query needs a block's series and rows. A reader can continue to use an evicted
+    block.
     """
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self._shares: dict[str, _Share] = {}
-        self.memory_bytes = 0  #: that the blocks took when they were last read
+        self.memory_bytes = 0  #: total of the blocks' sizes after their last read
 
     def get(self, tenant: str, part_id: str) -> Block | None:
         """Return the block if it is open."""
@@ -56,7 +57,7 @@ class OpenBlocks:
         return share.blocks.get(part_id) if share is not None else None
 
     def was_read(self, block: Block) -> None:
-        """Mark the block as the one that was read last, and make room for what it has loaded."""
+        """Mark the block as most recently used, and evict entries until the cache is within its limit again."""
         share = self._shares.setdefault(block.tenant, _Share())
         share.blocks[block.part_id] = block
         share.blocks.move_to_end(block.part_id)
@@ -77,7 +78,7 @@ class OpenBlocks:
                 del self._shares[tenant]
 
     def close(self, part_id: str) -> None:
-        """Let go of a block whose files are going."""
+        """Evict a block whose files are about to be deleted."""
         for share in self._shares.values():
             if share.blocks.pop(part_id, None) is not None:
                 share.with_symbols.pop(part_id, None)

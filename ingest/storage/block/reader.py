@@ -1,4 +1,4 @@
-"""Read a block directory: the part that answers for what is no longer in a head."""
+"""Reads a block directory, to serve queries for data that is no longer in a head."""
 
 from __future__ import annotations
 
@@ -34,26 +34,26 @@ from ingest.storage.parts.part import Rows, SeriesDigest, empty_rows
 from ingest.storage.parts.sample_sums import SampleRun, SpanTotals, merge_samples, totals_of_rows, totals_of_spans
 
 _SYMBOL_FILES: Final = (schema.STACKS, schema.LOCATIONS, schema.FUNCTIONS, schema.MAPPINGS)
-#: meta.json is a few KiB; what is much larger is not one.
+#: A valid meta.json is a few KiB; a much larger file is corrupt.
 _MAX_META_BYTES: Final = 16 * 1024 * 1024
-#: Answers that one block keeps: a flame graph of a service is some 30 kB.
-_MAX_ANSWER_BYTES: Final = 1 << 20
+#: Size of each block's result cache. A flame graph of one service is about 30 kB.
+_RESULT_CACHE_BYTES: Final = 1 << 20
 
 
 class BlockAttachment(Protocol):
-    """Data that a reader of another kind of block keeps in memory."""
+    """Data that the reader of another kind of block caches on a :class:`Block`."""
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes that it takes."""
+        """Memory use of the cached data."""
 
 
 class Block:
-    """A block on the local disk. A :class:`~ingest.storage.parts.part.Part`; any thread may read.
+    """A block on the local disk. Implements :class:`~ingest.storage.parts.part.Part`. Thread-safe.
 
-    Series, symbols and the row metadata of a row group are read on first use and kept until :meth:`forget`; samples are
-    read per row group and never kept. Every method that reads raises BlockDamagedError, naming the file, when what it
-    finds cannot be right.
+    Series, symbols and each row group's metadata are loaded on first use and cached until :meth:`forget`. Samples are
+    read per row group and never cached. Methods that read raise BlockDamagedError, naming the file, if the data is
+    invalid.
     """
 
     def __init__(self, directory: Path, meta: BlockMeta) -> None:
@@ -64,12 +64,12 @@ class Block:
         self._groups: GroupBounds | None = None
         self._rows: dict[int, RowColumns] = {}
         self._symbols: tuple[PartialSymbols, ...] = ()
-        self.answers = BlockResultCache(_MAX_ANSWER_BYTES)  #: for whoever asks the block
-        self.attached: BlockAttachment | None = None  #: kept for whoever reads it, until :meth:`forget`
+        self.answers = BlockResultCache(_RESULT_CACHE_BYTES)  #: query results, cached by callers
+        self.attached: BlockAttachment | None = None  #: set by callers; cleared by :meth:`forget`
 
     @classmethod
     def open(cls, directory: Path) -> Block:
-        """Open a block by its directory, whose name is its ULID; checks the meta and the size of every file."""
+        """Open the block in ``directory``, which is named by its ULID. Checks the metadata and all file sizes."""
         return cls(directory, read_meta(directory))
 
     @property
@@ -79,7 +79,6 @@ class Block:
 
     @property
     def tenant(self) -> str:
-        """Tenant that owns every row."""
         return self.meta.tenant
 
     @property
@@ -99,12 +98,12 @@ class Block:
 
     @property
     def sample_count(self) -> int:
-        """Samples of all rows."""
+        """Total number of samples in all rows."""
         return self.meta.stats.samples
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of its files."""
+        """Total size of the data files."""
         return self.meta.size_bytes
 
     @property
@@ -122,14 +121,14 @@ class Block:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes kept between reads."""
-        kept = self._series.memory_bytes if self._series is not None else 0
-        kept += sum(rows.memory_bytes for rows in list(self._rows.values()))
-        kept += attached.memory_bytes if (attached := self.attached) is not None else 0
-        return kept + sum(one.memory_bytes for one in self._symbols) + self.answers.memory_bytes
+        """Memory used by cached data."""
+        cached = self._series.memory_bytes if self._series is not None else 0
+        cached += sum(rows.memory_bytes for rows in list(self._rows.values()))
+        cached += attached.memory_bytes if (attached := self.attached) is not None else 0
+        return cached + sum(one.memory_bytes for one in self._symbols) + self.answers.memory_bytes
 
     def forget(self) -> None:
-        """Give back what is kept between reads; the next read loads it again."""
+        """Drop all cached data. The next read loads it again."""
         with self._lock:
             self._series, self._symbols = None, ()
             self._groups, self._rows = None, {}
@@ -137,7 +136,7 @@ class Block:
             self.answers.clear()
 
     def forget_symbols(self) -> None:
-        """Give back the symbols alone."""
+        """Drop only the cached symbols."""
         with self._lock:
             self._symbols = ()
 
@@ -154,12 +153,12 @@ class Block:
         columns = self._row_columns(matching)
         wanted = np.zeros(self.meta.stats.series, np.bool_)
         wanted[series] = True
-        keep = wanted[columns.series]
+        mask = wanted[columns.series]
         if start_ns > self.min_time_ns:
-            keep &= columns.time_ns >= start_ns
+            mask &= columns.time_ns >= start_ns
         if end_ns <= self.max_time_ns:
-            keep &= columns.time_ns < end_ns
-        index = np.flatnonzero(keep).astype(np.int64)
+            mask &= columns.time_ns < end_ns
+        index = np.flatnonzero(mask).astype(np.int64)
         numbers = [np.arange(*groups.starts[group : group + 2], dtype=np.int64) for group in matching]
         return Rows(
             np.concatenate([np.zeros(0, np.int64), *numbers])[index],
@@ -171,7 +170,7 @@ class Block:
         )
 
     def digests(self, series: I64) -> SeriesDigest:
-        """Summarise all rows of each of these series, without reading them."""
+        """Return the stored digest of each series' rows, without reading the rows."""
         return self.series.digests(series)
 
     def durations(self, row_index: I64) -> I64:
@@ -189,28 +188,30 @@ class Block:
         return found
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
-        """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
+        """Sum these rows' values per stack. See :meth:`ingest.storage.parts.part.Part.merge`."""
         merged = merge_samples(self, row_index, by_name, choice)
         if by_name or self.meta.level == 1:
             return merged
-        # Services of a compacted block have a stack each where they share one; merging makes it one again.
+        # A compacted block stores a stack once per service. Merging combines those duplicates.
         return merge_profiles((merged, empty_stack_profile()))
 
     def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
-        """Sum the values of these rows by function, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
+        """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
         return merge_functions(self, row_index, cells)
 
     def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
-        """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
+        """Sum the values of each row. See :meth:`ingest.storage.parts.part.Part.row_totals`."""
         return totals_of_rows(self, row_index, choice)
 
     def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
-        """Sum the values of each span, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
+        """Sum the values of each span. See :meth:`ingest.storage.parts.part.Part.span_totals`."""
         return totals_of_spans(self, row_index, choice)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Add the sums of each service and type of which all rows are asked for, as far as the block has them; return
-        the other rows. See :class:`~ingest.storage.parts.sample_sums.SampleSource`.
+        """Add precomputed sums to ``node_self``, and return the rows that they do not cover.
+
+        The sums of a service and profile type are used only if all of its rows are requested. See
+        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
         """
         if self.meta.level == 1 or np.any(row_index[1:] <= row_index[:-1]):
             return row_index
@@ -230,9 +231,7 @@ class Block:
         return row_index[left]
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, a run a row group; see
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
-        """
+        """Yield the samples of these rows, one run per row group."""
         starts = self._row_bounds().starts
         order = np.argsort(row_index, kind="stable")
         index = row_index[order]
@@ -248,14 +247,15 @@ class Block:
             yield SampleRun(at, offset, count, samples.node, samples.value, samples.span, samples.trace)
 
     def row_groups(self) -> RowGroups:
-        """Return the rows and samples of the block to read piece by piece: what compaction does.
+        """Return a reader that loads one row group at a time, for compaction.
 
-        The file is not mapped: what was read of many large blocks would count as memory of the process.
+        The file is not memory-mapped, because the pages read from many large blocks would count towards the process's
+        RSS.
         """
         return RowGroups(self.meta, self._open(schema.PROFILES, memory_map=False))
 
     def content(self) -> PartContent:
-        """Return everything in the block at once, rows in (series, time, id) order."""
+        """Load the whole block, with rows in (series, time, id) order."""
         every = range(len(self._row_bounds().starts) - 1)
         columns, symbols = self._row_columns(every), self.symbols()
         file = self._open(schema.PROFILES)
@@ -284,18 +284,16 @@ class Block:
         )
 
     def symbols(self) -> Symbols:
-        """Return the symbols of the block, node numbers being its stack ids."""
+        """Return the block's symbols. Node numbers equal the block's stack ids."""
         return self._symbols_for(1, self.node_count - 1, SymbolFiles.every).symbols
 
     @property
     def node_count(self) -> int:
-        """Stacks of the block, and the root."""
+        """Number of stacks in the block, plus one for the root."""
         return self.meta.file(schema.STACKS).rows + 1
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
-        """
+        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them."""
         used = np.flatnonzero(node_self[1:]) + 1
         if not len(used):
             return empty_symbols(), node_self[:1]
@@ -317,7 +315,7 @@ class Block:
             return found
 
     def symbol_bytes(self) -> int:
-        """Return about how many bytes :meth:`symbols` takes, going by the footers."""
+        """Estimate the memory size of :meth:`symbols` from the Parquet footers."""
         return decoded_bytes_of_files({path: self._open(path).metadata for path in _SYMBOL_FILES})
 
     def _row_bounds(self) -> GroupBounds:
@@ -329,7 +327,7 @@ class Block:
             return self._groups
 
     def _row_columns(self, groups: Sequence[int]) -> RowColumns:
-        """Return the metadata of the rows in these row groups, which ascend."""
+        """Return the row metadata of these row groups, which must be in ascending order."""
         with self._lock:
             missing = [group for group in groups if group not in self._rows]
             file = self._open(schema.PROFILES) if missing else None
@@ -351,7 +349,7 @@ class Block:
         return read_samples(self.meta, file, group, self._row_columns([group]).total, with_spans, with_traces)
 
     def _open(self, path: str, *, memory_map: bool = True) -> Any:
-        """Open one Parquet file, its footer checked against meta.json."""
+        """Open one Parquet file, and check its footer against meta.json."""
         entry = self.meta.file(path)
         with self._reading(path):
             full = self.directory / path
@@ -369,7 +367,7 @@ class Block:
 
 
 def read_meta(directory: Path) -> BlockMeta:
-    """Read and check the meta of the block in ``directory``; raises BlockDamagedError. Opens no data file."""
+    """Read and validate a block's metadata, without opening its data files. Raises BlockDamagedError."""
     block = directory.name
     try:
         with (directory / META_FILE).open("rb") as file:

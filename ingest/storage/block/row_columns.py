@@ -1,7 +1,7 @@
-"""Row metadata of a block, which is everything but the samples: read by row group, and only where a question needs it.
+"""A block's row metadata (every column except the samples), loaded per row group as queries need it.
 
-The footer of ``profiles.parquet`` tells the series and times of each row group. A compacted block has a service's rows
-in few of its many groups, and a question about one service reads no others.
+The footer of ``profiles.parquet`` has the series and time bounds of each row group. In a compacted block, a service's
+rows are in a few of the many groups, and a query for that service reads only those.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 from ingest.storage.block.row_groups import id_halves
 from ingest.storage.block.symbol_tables import column
 
-#: What the bounds of a column are when a footer does not tell.
+#: Default bounds for a column that has no statistics in the footer.
 _ANY_SERIES: Final = (0, 2**32 - 1)
 _ANY_TIME: Final = (-(2**63), 2**63 - 1)
 _COLUMNS: Final = ["series_index", "time_ns", "profile_id", "total_value"]
@@ -24,7 +24,7 @@ _COLUMNS: Final = ["series_index", "time_ns", "profile_id", "total_value"]
 
 @dataclass(frozen=True, slots=True)
 class RowColumns:
-    """Columns of equal length, ordered by series."""
+    """Row metadata as columns of equal length, sorted by series."""
 
     series: U32
     time_ns: I64
@@ -34,13 +34,12 @@ class RowColumns:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes of the columns."""
         return len(self.series) * 36
 
 
 @dataclass(frozen=True, slots=True)
 class GroupBounds:
-    """Rows of each row group. Bounds are inclusive and have one entry a group."""
+    """The row, series and time ranges of each row group. Series and time bounds are inclusive."""
 
     starts: I64  #: int64[groups+1], first row of each group, then the number of rows
     first_series: I64
@@ -58,7 +57,7 @@ class GroupBounds:
 
 
 def group_bounds(metadata: Any, rows: int) -> GroupBounds:
-    """Read the bounds of all groups from the footer; raises ValueError unless there are so many ``rows``, in order."""
+    """Read the bounds of all row groups from the footer. Raises ValueError if the row count is not ``rows``."""
     paths = [metadata.schema.column(number).path for number in range(metadata.num_columns)]
     series_at, time_at = paths.index("series_index"), paths.index("time_ns")
     groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]
@@ -76,7 +75,7 @@ def _range_of(chunk: Any, otherwise: tuple[int, int]) -> tuple[int, int]:
 
 
 def read_rows(file: Any, group: int, series: int) -> RowColumns:
-    """Read one row group; raises ValueError unless its rows are ordered and of the first ``series`` series."""
+    """Read one row group. Raises ValueError if its rows are unsorted or a series index is not below ``series``."""
     table = file.read_row_group(group, columns=_COLUMNS, use_threads=False)
     ids = id_halves(table["profile_id"])
     rows = RowColumns(
@@ -96,7 +95,7 @@ def read_rows(file: Any, group: int, series: int) -> RowColumns:
 
 
 def joined(groups: Sequence[RowColumns]) -> RowColumns:
-    """Return the rows of successive groups together; raises ValueError unless they are in order."""
+    """Concatenate the rows of successive row groups. Raises ValueError if they are not sorted by series."""
     if len(groups) == 1:
         return groups[0]
     rows = RowColumns(

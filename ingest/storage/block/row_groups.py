@@ -1,4 +1,4 @@
-"""``profiles.parquet`` read a row group at a time: for whoever goes through blocks that are larger than memory."""
+"""Reads ``profiles.parquet`` one row group at a time, for scanning blocks that are larger than memory."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ class RowGroupSamples:
     offsets: I64  #: int64[rows+1]
     node: U32
     value: I64
-    span: U64  #: empty when not asked for or not in the file
-    trace: U64  #: uint64[n, 2]; uint64[0, 2] when not asked for or not in the file
+    span: U64  #: empty if not requested or not in the file
+    trace: U64  #: uint64[n, 2]; uint64[0, 2] if not requested or not in the file
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class GroupRows:
 
 @dataclass(frozen=True, slots=True)
 class GroupExtent:
-    """Extent of one row group, from the footer."""
+    """The bounds and size of one row group, from the footer."""
 
     first_series: int
     last_series: int  #: inclusive
@@ -50,11 +50,11 @@ class GroupExtent:
     max_time_ns: int  #: inclusive
     rows: int
     samples: int
-    size_bytes: int  #: in the file
+    size_bytes: int  #: compressed
 
 
 class RowGroups:
-    """The rows and samples of one block. Keeps nothing but the footer; every method raises BlockDamagedError."""
+    """Reads a block's rows and samples by row group. Only the footer is cached. Methods raise BlockDamagedError."""
 
     def __init__(self, meta: BlockMeta, file: Any) -> None:
         self._meta = meta
@@ -97,7 +97,7 @@ class RowGroups:
 def read_samples(
     meta: BlockMeta, file: Any, group: int, totals: I64, with_spans: bool, with_traces: bool
 ) -> RowGroupSamples:
-    """Read the samples of one row group and check them: node numbers, and each row's sum against its total."""
+    """Read the samples of one row group. Validates the node numbers, and each row's sum against its total."""
     with reading(meta.ulid, schema.PROFILES):
         names = ["stack_ids", "values"]
         if with_spans and "span_ids" in file.schema_arrow.names:
@@ -110,7 +110,7 @@ def read_samples(
         value = flat["values"][1]
         if len(offsets) != len(totals) + 1 or any(not np.array_equal(offsets, other) for other, _ in flat.values()):
             raise ValueError(f"row group {group}: lists of unequal length")
-        nodes = meta.file(schema.STACKS).rows + 1  # the root is no row
+        nodes = meta.file(schema.STACKS).rows + 1  # the root has no row
         if len(node) and int(node.max()) >= nodes:
             raise ValueError(f"stack_id {int(node.max())} of {nodes}")
         every, sums = np.zeros(0, np.bool_), np.zeros(len(totals), np.int64)
@@ -122,7 +122,7 @@ def read_samples(
 
 
 def id_halves(ids: Any) -> U64:
-    """Return uint64[n, 2], the big-endian halves of a column of ids of 16 bytes."""
+    """Split a column of 16-byte ids into their big-endian halves, as uint64[n, 2]."""
     halves = [np.frombuffer(chunk.buffers()[1], ">u8")[2 * chunk.offset :][: 2 * len(chunk)] for chunk in ids.chunks]
     return np.concatenate([np.zeros(0, np.uint64), *halves]).astype(np.uint64).reshape(-1, 2)
 
@@ -139,7 +139,7 @@ def _extent(group: Any) -> GroupExtent:
 
 
 def _flat_lists(lists: Any) -> tuple[I64, Any]:
-    """Return offsets and values of a list column as arrays that kernels take, in the memory where they were decoded."""
+    """Return the offsets and values of a list column as numpy arrays for kernels, avoiding a copy where possible."""
     rows = whole(lists)
     offsets = np.array(rows.offsets, np.int64)
     flat = rows.flatten()

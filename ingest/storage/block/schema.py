@@ -1,6 +1,6 @@
-"""Columns of the Parquet files of a block and how each is encoded; the figures behind are in ``docs/block.md``.
+"""The columns and encodings of a block's Parquet files. ``docs/block.md`` has the measurements behind them.
 
-Every file is plain Parquet with standard types, so that any reader of Parquet can use a block without this program.
+Every file is plain Parquet with standard types, so any Parquet reader can open a block.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ STACKS: Final = "stacks.parquet"
 LOCATIONS: Final = "locations.parquet"
 FUNCTIONS: Final = "functions.parquet"
 MAPPINGS: Final = "mappings.parquet"
-#: Path of the column in ``profiles.parquet`` that says where samples are.
+#: Path of the column in ``profiles.parquet`` that has each sample's stack.
 STACK_IDS: Final = "stack_ids.list.element"
 
-#: zstd level 9 makes a block 2 % smaller than 6 in a quarter more time; level 3 makes it 13 % larger.
+#: Compared with level 6, zstd level 9 is 2 % smaller and 25 % slower, and level 3 is 13 % larger.
 COMPRESSION_LEVEL: Final = 6
 
 
@@ -66,12 +66,12 @@ SERIES_SCHEMA: Final = pa.schema(
 STACKS_SCHEMA: Final = pa.schema(
     [_field("stack_id", pa.uint32()), _field("parent_id", pa.uint32()), _field("location_id", pa.uint32())]
 )
-#: Further column of the stacks of a compacted block, see :mod:`ingest.storage.block.stack_totals`.
+#: An extra column in the stacks of a compacted block; see :mod:`ingest.storage.block.stack_totals`.
 TOTALS: Final = "totals"
 TOTALS_FIELD: Final = _list(TOTALS, pa.struct([_field("series", pa.uint32()), _field("value", pa.int64())]))
-#: Path of its column that says whose sums there are.
+#: Path of the nested column that identifies the series of each total.
 TOTALS_SERIES: Final = "totals.list.element.series"
-#: Columns within others that have statistics as all others do.
+#: Nested columns that get statistics. Top-level columns always do.
 WITH_STATISTICS: Final = (STACK_IDS, TOTALS_SERIES)
 _LINE: Final = pa.struct([_field("function_id", pa.uint32()), _field("line", pa.int64())])
 LOCATIONS_SCHEMA: Final = pa.schema(
@@ -105,15 +105,15 @@ MAPPINGS_SCHEMA: Final = pa.schema(
 )
 
 _DELTA: Final = "DELTA_BINARY_PACKED"
-#: Columns with an encoding of their own. Every other column is dictionary-encoded, which Parquet drops by itself
-#: when the dictionary grows too large.
+#: Columns with an explicit encoding. Other columns are dictionary-encoded; Parquet falls back to plain encoding if a
+#: dictionary grows too large.
 ENCODINGS: Final[dict[str, dict[str, str]]] = {
     PROFILES: {
         "series_index": _DELTA,
         "profile_id": "PLAIN",
         "time_ns": _DELTA,
         "total_value": _DELTA,
-        # Profiles repeat each other byte for byte; deltas packed in bits would hide that from zstd.
+        # Profiles often repeat byte for byte. Bit-packed deltas would hide that from zstd.
         STACK_IDS: "PLAIN",
     },
     SERIES: {"series_index": _DELTA, "fingerprint": "PLAIN", "digest_hi": "PLAIN", "digest_lo": "PLAIN"},
@@ -127,7 +127,7 @@ ENCODINGS: Final[dict[str, dict[str, str]]] = {
     FUNCTIONS: {"function_id": _DELTA},
     MAPPINGS: {},
 }
-#: Columns that are worth a dictionary.
+#: Columns that benefit from dictionary encoding.
 DICTIONARIES: Final[dict[str, list[str]]] = {
     PROFILES: ["duration_ns", "period", "values.list.element", "span_ids.list.element", "trace_ids.list.element"],
     SERIES: ["profile_type", "service_name", "labels.key_value.key", "labels.key_value.value"],

@@ -1,4 +1,4 @@
-"""The series of a block as columns: opening a block costs no step of Python for each of its series."""
+"""A block's series in columnar form, so that opening a block needs no Python loop over its series."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.block.symbol_tables import column
 from ingest.storage.parts.part import SeriesDigest
 
-#: What is read of the file.
+#: The columns that are read from ``series.parquet``.
 COLUMNS: Final = [
     "series_index", "fingerprint", "labels", "rows", "digest_hi", "digest_lo", "min_time_ns", "max_time_ns",
 ]  # fmt: skip
 
 
 class BlockSeries:
-    """A :class:`~ingest.storage.parts.series_table.Series`. P label pairs, those of one series side by side."""
+    """Implements :class:`~ingest.storage.parts.series_table.Series` for a block.
+
+    P is the total number of label pairs. The pairs of one series are contiguous.
+    """
 
     def __init__(self, table: Any) -> None:
-        """``table`` has the :data:`COLUMNS` of ``series.parquet``.
-
-        Raises ValueError when it cannot be one that was written.
-        """
+        """Build from the :data:`COLUMNS` of ``series.parquet``. Raises ValueError if the table is invalid."""
         self._fingerprints: U64 = column(table, "fingerprint", np.uint64)
         if not np.array_equal(column(table, "series_index", np.int64), np.arange(len(self._fingerprints))):
             raise ValueError("series_index does not count up")
@@ -39,7 +39,7 @@ class BlockSeries:
         self._offsets = np.array(labels.offsets, np.int64)
         first, end = self._offsets[[0, -1]].tolist()
         self._offsets -= first
-        self._names, self._name = _coded(labels.keys[first:end])  # distinct texts, and int64[P] into them
+        self._names, self._name = _coded(labels.keys[first:end])  # distinct strings, and int64[P] indexes into them
         self._values, self._value = _coded(labels.items[first:end])
         self._series = np.repeat(np.arange(len(self), dtype=np.int64), np.diff(self._offsets))  # int64[P]
         self._digests = SeriesDigest(
@@ -51,7 +51,7 @@ class BlockSeries:
             column(table, "max_time_ns", np.int64),
         )
         self._check_distinct()
-        #: Bytes that this takes; asked for after each read of the block.
+        #: Memory use, computed once because it is needed after every read of the block.
         self.memory_bytes = self._measured_bytes()
 
     def __len__(self) -> int:
@@ -74,15 +74,15 @@ class BlockSeries:
         return self._fingerprints
 
     def digests(self, series: I64) -> SeriesDigest:
-        """Return the digests that the block's writer noted of those of these series that have rows."""
+        """Return the stored digests of these series, skipping series without rows."""
         return self._digests.take(series[self._digests.count[series] > 0])
 
     def first_rows(self) -> I64:
-        """Return the first row of each series in a block, then the number of rows."""
+        """Return the index of each series' first row, followed by the total number of rows."""
         return np.concatenate((np.zeros(1, np.int64), np.cumsum(self._digests.count)))
 
     def kinds(self) -> I64:
-        """Return the first series of each run with service and profile type in common, then the number of series."""
+        """Return the index of the first series of each (service, profile type), followed by the number of series."""
         changes = np.zeros(len(self) + 1, np.bool_)
         changes[[0, -1]] = True
         for name in (LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE):
@@ -93,16 +93,16 @@ class BlockSeries:
         return np.flatnonzero(changes).astype(np.int64)
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the indexes of the series that satisfy every matcher, ascending; a missing label is an empty one."""
-        keep = np.ones(len(self), np.bool_)
+        """Return the ascending indexes of the series that match every matcher. A missing label counts as empty."""
+        mask = np.ones(len(self), np.bool_)
         for matcher in matchers:
             satisfies = np.full(len(self), matcher.matches(""), np.bool_)
             pairs = self._pairs_of(matcher.name)
             codes, place = np.unique(self._value[pairs], return_inverse=True)
             accepted = np.array([matcher.matches(self._values[code]) for code in codes.tolist()], np.bool_)
             satisfies[self._series[pairs]] = accepted[place]
-            keep &= satisfies
-        return np.flatnonzero(keep).astype(np.int64)
+            mask &= satisfies
+        return np.flatnonzero(mask).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
         """Return the sorted label names of these series, or of all."""
@@ -141,7 +141,7 @@ class BlockSeries:
 
 
 def _coded(texts: Any) -> tuple[list[str], I64]:
-    """Return the distinct texts, and int64[n], the place of each of ``texts`` among them."""
+    """Dictionary-encode ``texts``: return the distinct strings, and int64[n] indexes into them."""
     if texts.null_count:
         raise ValueError("a null in a required column")
     encoded = texts if pa.types.is_dictionary(texts.type) else texts.dictionary_encode()

@@ -1,4 +1,4 @@
-"""The series of a block in the bucket, by ``series.parquet`` alone: small, where the block may be large."""
+"""Lists the series of a block in the bucket. Only the small ``series.parquet`` is downloaded."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class ListedSeries:
 
 
 def listed_series(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeries]:
-    """Return the series of a block. Raises BlockDamagedError, and StorageError as the bucket does."""
+    """Yield the series of a block. Raises BlockDamagedError, or the bucket's StorageError."""
     content = bucket.get(block_key(prefix, ulid, schema.SERIES))
     try:
         table = pq.read_table(io.BytesIO(content), columns=["labels", "rows", "min_time_ns", "max_time_ns"])
@@ -40,7 +40,7 @@ def listed_series(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeri
 
 
 def is_any_deleted(deletions: Sequence[Deletion], series: Iterable[ListedSeries]) -> bool:
-    """Return whether rows of these series may be deleted, by their labels and their first and last time."""
+    """Return whether any deletion may cover rows of these series, judging by their labels and time ranges."""
     parsed = [(one, matchers_from_json(one.matchers)) for one in deletions]
     return any(
         one.overlaps(each.min_time_ns, each.max_time_ns) and select_labels(matchers, each.labels)

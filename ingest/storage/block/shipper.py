@@ -1,8 +1,8 @@
-"""Moving a finished block into the bucket: data files first, ``meta.json`` last, then the caller makes it visible.
+"""Uploads a finished block: first the data files, then ``meta.json``. The caller then makes it visible.
 
-A block exists in the bucket once its meta does, so whoever finds a meta finds every file it lists. A crash at any step
-leaves files without a meta, which nobody reads, and a second run goes on from there. Files of a failed upload are left
-in the bucket for that run; rejected: deleting them, which pays for the same bytes again at each attempt.
+A block exists in the bucket once its ``meta.json`` does, so every file that it lists is present. A crash leaves files
+without metadata, which readers ignore. These files are not deleted, so that a retry can resume without uploading the
+same bytes again.
 """
 
 from __future__ import annotations
@@ -17,11 +17,12 @@ from ingest.storage.files.bucket import Bucket, check_key
 from ingest.storage.files.errors import AccessDeniedError, BlockIncompleteError, InvalidKeyError, ObjectNotFoundError
 
 META_NAME: Final = "meta.json"
-#: Whether a file is in the bucket already is asked from this size on; below it the question costs as much as the put.
+#: Files of at least this size are checked for in the bucket first. For smaller ones, the check costs as much as the
+#: put.
 ASKED_BYTES: Final = 64 * 1024
 
-#: Answers to a question for an object that is not there. Who may not list a bucket is refused instead; then the object
-#: is put, which does no harm if it is there, and is refused as well if nothing is allowed.
+#: Errors that can mean that an object does not exist. Without list permission, S3 reports a missing object as access
+#: denied. The object is then uploaded: that is harmless if it exists, and fails if access really is denied.
 _ABSENT: Final = (ObjectNotFoundError, AccessDeniedError)
 
 #: The parsed meta.json.
@@ -30,7 +31,7 @@ Meta = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class UploadStats:
-    """Objects and bytes that one run put into the bucket; objects that were there already count as skipped."""
+    """The objects and bytes that one upload wrote. Objects that were already in the bucket count as skipped."""
 
     objects_put: int
     bytes_put: int
@@ -44,17 +45,16 @@ class _BlockFile:
 
 
 def block_key(prefix: str, block_id: str, path: str) -> str:
-    """Key of one file of a block: ``<prefix>/<block id>/<path>``. The prefix is the escaped tenant."""
+    """Return the key ``<prefix>/<block id>/<path>`` of a block file. The prefix is the escaped tenant."""
     return check_key(f"{prefix}/{block_id}/{path}")
 
 
 def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callable[[Meta], None]) -> UploadStats:
-    """Upload the block in ``block_dir``, whose name is the block's id, and call ``on_visible`` with its meta.
+    """Upload the block in ``block_dir``, which is named by its id, and call ``on_visible`` with its metadata.
 
-    Safe to repeat after an error or a crash at any point: ``on_visible`` is called by each run that reaches its end and
-    must bear repetition. A meta already in the bucket wins and no file is uploaded: the block was complete before.
-
-    Raises BlockIncompleteError before anything is uploaded, BucketError, and whatever ``on_visible`` raises.
+    Safe to retry after an error or crash at any point. Every successful run calls ``on_visible``, so it must be
+    idempotent. If the bucket already has the metadata, the block is complete: that metadata is used and nothing is
+    uploaded. Raises BlockIncompleteError (before uploading anything), BucketError, or any error of ``on_visible``.
     """
     block_id = block_dir.name
     meta_key = block_key(prefix, block_id, META_NAME)
@@ -79,7 +79,7 @@ def ship_block(block_dir: Path, bucket: Bucket, prefix: str, on_visible: Callabl
 
 
 def block_keys(bucket: Bucket, prefix: str, block_id: str) -> list[str]:
-    """Return the keys of a block in the bucket, by what its meta lists. Raises BucketError or BlockIncompleteError."""
+    """Return the keys of a block's objects, according to its metadata. Raises BucketError or BlockIncompleteError."""
     meta_key = block_key(prefix, block_id, META_NAME)
     files = _listed_files(_parse_meta(bucket.get(meta_key), meta_key), block_id)
     return [*(block_key(prefix, block_id, file.path) for file in files), meta_key]
@@ -119,9 +119,7 @@ def _parse_meta(content: bytes, where: str) -> Meta:
 
 
 def _listed_files(meta: Meta, block_id: str) -> list[_BlockFile]:
-    """Return the data files that the meta lists. Raises BlockIncompleteError when the list is not one of
-    plain files.
-    """
+    """Return the data files that the metadata lists. Raises BlockIncompleteError if the list is malformed."""
     try:
         files = [_BlockFile(check_key(row["path"]), int(row["size_bytes"])) for row in meta["files"]]
     except (KeyError, TypeError, ValueError, AttributeError, InvalidKeyError) as error:

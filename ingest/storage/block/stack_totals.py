@@ -1,7 +1,7 @@
-"""Sums over everything that a service has of a profile type in a compacted block, one a stack.
+"""Precomputed per-stack totals for each service and profile type in a compacted block.
 
-A question about a service over a month takes them in place of millions of samples. They are a column of
-``stacks.parquet`` and there only where they are few beside the samples.
+A month-long query for a service reads these instead of millions of samples. They are a column of ``stacks.parquet``,
+and are stored only where there are far fewer totals than samples.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from ingest.storage.block import schema
 from ingest.storage.block.symbol_tables import owned
 from ingest.storage.parts.sample_kernels import add_rows
 
-#: Samples that a sum must stand for, on average: sums then add a few percent to a block.
+#: Minimum average number of samples per total. With this, totals add only a few percent to a block.
 LEAST_SAMPLES: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
 class Totals:
-    """Columns of equal length."""
+    """Per-stack totals, as columns of equal length."""
 
     series: I64  #: the first series of the service and type
     stack: I64
@@ -31,15 +31,15 @@ class Totals:
 
 
 class TotalsWriter:
-    """Adds up the samples of a block while they are written, by series."""
+    """Accumulates the per-stack totals while a block's samples are written in series order."""
 
     def __init__(self, kinds: I64, node_count: int) -> None:
-        """``kinds`` is the first series of each service and type, ascending."""
+        """``kinds`` has the index of the first series of each (service, profile type), in ascending order."""
         self._kinds = kinds
         self._sums = np.zeros(node_count, np.int64)
         self._kind = 0
         self._samples = 0
-        self._touched = node_count, 0  # between which nodes there are sums: services have nodes side by side
+        self._touched = node_count, 0  # node range with non-zero sums; a service's nodes are contiguous
         self._found: list[Totals] = []
 
     def add(self, series: I64, offsets: I64, node: U32, value: I64) -> None:
@@ -58,7 +58,7 @@ class TotalsWriter:
                 self._samples += last - first
 
     def column(self) -> Any | None:
-        """Return the column for the stacks, or None when there is nothing to be gained by one."""
+        """Return the totals column for ``stacks.parquet``, or None if no totals are worth storing."""
         self._finish()
         if not self._found:
             return None
@@ -75,7 +75,10 @@ class TotalsWriter:
         )
 
     def _finish(self) -> None:
-        """Note the sums of a service and type, if they are worth it. The root has no row that they could stand in."""
+        """Record the totals of the current service and type, if they are worth storing.
+
+        They are skipped if the root has a value, because the root has no row to store it in.
+        """
         first, end = self._touched
         stack = first + np.flatnonzero(self._sums[first:end])
         if len(stack) and stack[0] and self._samples >= LEAST_SAMPLES * len(stack):
@@ -85,8 +88,9 @@ class TotalsWriter:
 
 
 def add_totals(file: Any, kinds: I64, node_self: I64) -> I64:
-    """Add the sums of these services and types, each named by its first series, to ``node_self``; return those of them
-    that there are sums of. ``file`` is the open ``stacks.parquet``.
+    """Add the stored totals of ``kinds`` to ``node_self``, and return the kinds that have totals.
+
+    A kind is a service and profile type, identified by its first series. ``file`` is the open ``stacks.parquet``.
     """
     paths = [file.schema.column(number).path for number in range(len(file.schema))]
     found = [np.zeros(0, np.int64)]

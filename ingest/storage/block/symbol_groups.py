@@ -1,7 +1,7 @@
-"""Row groups of the symbols of a compacted block, so that a question reads those of its services and no others.
+"""Splits a compacted block's symbols into row groups, so that a query reads only the symbols of its services.
 
-Services share no symbols there. A row group of stacks ends where nothing behind it refers to anything before, and the
-locations and functions are cut at the same places.
+In a compacted block, services share no symbols. A row group of stacks ends at a point that no later row refers back
+across. Locations and functions are split at the corresponding points.
 """
 
 from __future__ import annotations
@@ -17,16 +17,17 @@ from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
 from ingest.storage.block.symbol_tables import column, owned, symbols_of
 
-#: Rows of a row group of stacks: at least, where a service is smaller, and at most, where one is larger.
+#: Minimum and maximum rows per row group of stacks. Small services share a group, and large ones are split.
 LEAST_ROWS: Final = 4096
 MOST_ROWS: Final = 64 * 1024
-#: Rows of a row group of functions at least. Services have many names in common, which one group has once.
+#: Minimum rows per row group of functions. Services have many names in common, and a group stores each name once.
 LEAST_FUNCTIONS: Final = 16 * 1024
 
 
 def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
-    """Return by file the rows at which a row group begins, the first one left out. Symbols are numbered by first use
-    and nodes depth first, as they are written.
+    """Return, for each file, the first row of every row group except the first.
+
+    Symbols must be numbered by first use and nodes depth first, as the writer numbers them.
     """
     location = symbols.node_location[1:]
     if not len(location):
@@ -36,43 +37,42 @@ def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
     apart = 1 + np.flatnonzero((last_before < first_behind) & (symbols.node_parent[2:] == 0))
     stacks = _thinned(apart, LEAST_ROWS)
     locations = first_behind[stacks - 1].astype(np.int64)
-    # So many functions do the lines up to each one need.
+    # needed[i] is the number of functions that the first i lines need.
     needed = np.concatenate((np.zeros(1, np.int64), np.maximum.accumulate(symbols.line_function).astype(np.int64) + 1))
     functions = _thinned(needed[symbols.location_line_offsets[locations]], LEAST_FUNCTIONS)
     return {schema.STACKS: stacks.tolist(), schema.LOCATIONS: locations.tolist(), schema.FUNCTIONS: functions.tolist()}
 
 
 def _thinned(rows: I64, least: int) -> I64:
-    """Return a part of ``rows``, which ascend, so that neighbours are at least so many apart."""
-    kept = [0]
-    while (place := int(np.searchsorted(rows, kept[-1] + least))) < len(rows):
-        kept.append(int(rows[place]))
-    return np.array(kept[1:], np.int64)
+    """Return a subset of the ascending ``rows`` in which neighbours are at least ``least`` apart."""
+    selected = [0]
+    while (place := int(np.searchsorted(rows, selected[-1] + least))) < len(rows):
+        selected.append(int(rows[place]))
+    return np.array(selected[1:], np.int64)
 
 
 @dataclass(frozen=True, slots=True)
 class PartialSymbols:
-    """Symbols of successive stacks of a block and of the root."""
+    """The symbols of a contiguous range of a block's stacks, plus the root."""
 
     symbols: Symbols
-    before: int  #: stacks of the block that come before the first of these
+    before: int  #: number of the block's stacks before this range
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes of the symbols."""
         return sum(getattr(self.symbols, name).nbytes for name in Symbols.__slots__)
 
     def holds(self, first_stack: int, last_stack: int) -> bool:
-        """Return whether these stacks are among them."""
+        """Return whether the stacks from ``first_stack`` to ``last_stack`` are in this range."""
         return self.before < first_stack and last_stack < self.before + self.symbols.node_count
 
     def pick(self, stack_self: I64) -> I64:
-        """Return the part of a column with a value for the root and each stack of the block that is for these."""
+        """Return the entries for the root and this range, from a column that covers the root and all stacks."""
         return np.concatenate((stack_self[:1], stack_self[self.before + 1 : self.before + self.symbols.node_count]))
 
 
 class SymbolFiles:
-    """The open files of a block's symbols, read as far as some stacks need them. Methods raise BlockDamagedError."""
+    """Reads the symbols for a range of stacks from a block's open files. Methods raise BlockDamagedError."""
 
     def __init__(self, block: str, files: Mapping[str, Any]) -> None:
         self._block = block
@@ -84,10 +84,10 @@ class SymbolFiles:
         return self._of_groups(0, len(self._starts[schema.STACKS]) - 1)
 
     def of(self, first_stack: int, last_stack: int) -> PartialSymbols:
-        """Return at least these stacks with all that they need."""
+        """Return the symbols of at least this range of stacks, including their ancestors."""
         starts = self._starts[schema.STACKS]
         first, end = _covering(starts, first_stack - 1, last_stack - 1)
-        while first:  # a service that is larger than a row group may have ancestors in those before
+        while first:  # a service that spans row groups may have ancestors in earlier groups
             parents = column(self._read(schema.STACKS, first, first + 1, ["parent_id"]), "parent_id", np.int64)
             nearest = int(parents.min(initial=int(starts[first]) + 1, where=parents > 0))
             if nearest > starts[first]:
@@ -96,7 +96,7 @@ class SymbolFiles:
         return self._of_groups(first, end)
 
     def _of_groups(self, first: int, end: int) -> PartialSymbols:
-        """Return the stacks of these row groups with what they need."""
+        """Return the stacks in these row groups, with the locations, functions and mappings that they refer to."""
         tables = {schema.STACKS: self._read(schema.STACKS, first, end)}
         first_rows = {schema.STACKS: int(self._starts[schema.STACKS][first]), schema.MAPPINGS: 0}
         needed = column(tables[schema.STACKS], "location_id", np.int64)
@@ -108,7 +108,7 @@ class SymbolFiles:
         return PartialSymbols(symbols_of(tables, first_rows), first_rows[schema.STACKS])
 
     def _rows(self, path: str, needed: I64) -> tuple[Any, int]:
-        """Return the row groups that hold the rows that are needed, and the number of the first row."""
+        """Read the row groups that contain the ``needed`` rows. Return the table and the index of its first row."""
         starts = self._starts[path]
         first, end = _covering(starts, int(needed.min()), int(needed.max())) if len(needed) else (0, 0)
         return self._read(path, first, end), int(starts[first])
@@ -119,15 +119,13 @@ class SymbolFiles:
 
 
 def _starts(metadata: Any) -> I64:
-    """Return the first row of each row group, then the number of rows."""
+    """Return the first row of each row group, followed by the total number of rows."""
     rows = [metadata.row_group(group).num_rows for group in range(metadata.num_row_groups)]
     return np.cumsum([0, *rows]).astype(np.int64)
 
 
 def _covering(starts: I64, first_row: int, last_row: int) -> tuple[int, int]:
-    """Return the range of row groups that hold these rows as far as there are such; none when the last is before the
-    first.
-    """
+    """Return the half-open range of row groups that overlap these rows. It is empty if ``last_row < first_row``."""
     if last_row < first_row:
         return 0, 0
     first, end = np.searchsorted(starts[:-1], [first_row, last_row], side="right").tolist()

@@ -1,4 +1,4 @@
-"""Symbols as the four Parquet tables of a block, and back."""
+"""Converts between symbols and the four Parquet symbol tables of a block."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from numpy.typing import NDArray
 from ingest.profiles.stacks.columns import I64, U8, U32, Symbols
 from ingest.storage.block import schema
 
-#: Columns that are text, by file: read them as dictionaries.
+#: The string columns of each file, which are read as dictionaries.
 TEXTS: Final = {schema.FUNCTIONS: ("name", "system_name", "filename"), schema.MAPPINGS: ("filename", "build_id")}
 
 
 def symbol_tables(symbols: Symbols) -> dict[str, Any]:
-    """Return stacks, locations, functions and mappings by file name. The root is no row of the stacks."""
+    """Return the stacks, locations, functions and mappings tables by file name. The root has no row in the stacks."""
     nodes = np.arange(1, symbols.node_count, dtype=np.uint32)
     strings = pa.LargeStringArray.from_buffers(
         symbols.string_count,
@@ -80,9 +80,9 @@ def symbol_tables(symbols: Symbols) -> dict[str, Any]:
 
 
 def symbols_of(tables: dict[str, Any], first_rows: Mapping[str, int]) -> Symbols:
-    """Rebuild the symbols from :func:`symbol_tables`; raises ValueError when an index is outside its table.
+    """Rebuild symbols from the output of :func:`symbol_tables`. Raises ValueError if an index is out of range.
 
-    A table may be a part of the whole that begins at the row that ``first_rows`` names. The symbols count from 0 again.
+    Each table may be a slice that starts at the row given in ``first_rows``. The result is renumbered from 0.
     """
     stacks, locations = tables[schema.STACKS], tables[schema.LOCATIONS]
     functions, mappings = tables[schema.FUNCTIONS], tables[schema.MAPPINGS]
@@ -92,7 +92,7 @@ def symbols_of(tables: dict[str, Any], first_rows: Mapping[str, int]) -> Symbols
     offsets, data, indexes = _strings(texts)
     lines = locations["lines"].combine_chunks()
     parent = column(stacks, "parent_id", np.uint32)
-    # What refers to a row before the first becomes a number that is out of any table.
+    # A reference to a row before the slice wraps around to a huge index, which fails validation.
     first_stack, first_location, first_function = (
         np.uint32(first_rows[path]) for path in (schema.STACKS, schema.LOCATIONS, schema.FUNCTIONS)
     )
@@ -135,7 +135,7 @@ def symbols_of(tables: dict[str, Any], first_rows: Mapping[str, int]) -> Symbols
 
 
 def decoded_bytes(symbols: Symbols) -> int:
-    """Return about how many bytes :func:`symbol_tables` takes for these symbols."""
+    """Estimate the size in bytes of :func:`symbol_tables` for these symbols."""
     lengths = np.diff(symbols.string_offsets)
     texts = (symbols.function_name, symbols.function_system_name, symbols.function_filename)
     size = 8 * symbols.node_count + 21 * len(symbols.location_mapping) + 20 * len(symbols.function_name)
@@ -143,7 +143,7 @@ def decoded_bytes(symbols: Symbols) -> int:
 
 
 def decoded_bytes_of_files(footers: dict[str, Any]) -> int:
-    """Return about how many bytes the symbols of files with these footers take in memory."""
+    """Estimate the memory size of a block's symbols from the footers of its files."""
     rows = {path: footer.num_rows for path, footer in footers.items()}
     size = 8 * rows[schema.STACKS] + 21 * rows[schema.LOCATIONS] + 20 * rows[schema.FUNCTIONS]
     for path, footer in footers.items():
@@ -157,19 +157,19 @@ def decoded_bytes_of_files(footers: dict[str, Any]) -> int:
 
 
 def column(table: Any, name: str, dtype: Any) -> NDArray[Any]:
-    """Return a column without nulls as a writable array of its own."""
+    """Return a column as a new, writable numpy array. Raises ValueError if it has nulls."""
     return owned(table[name], dtype)
 
 
 def owned(values: Any, dtype: Any) -> NDArray[Any]:
-    """Return values without nulls as a writable array of its own."""
+    """Copy Arrow values to a new, writable numpy array. Raises ValueError if there are nulls."""
     if values.null_count:
         raise ValueError("a null in a required column")
     return np.array(values.to_numpy(zero_copy_only=False) if isinstance(values, pa.Array) else values.to_numpy(), dtype)
 
 
 def whole(values: Any) -> Any:
-    """Return a column as one array, which is only copied if it has to be."""
+    """Return a chunked column as a single array, copying only if necessary."""
     return values.chunk(0) if values.num_chunks == 1 else pa.concat_arrays(values.chunks)
 
 
@@ -180,9 +180,10 @@ def _offsets(lists: Any) -> I64:
 
 
 def _strings(columns: list[Any]) -> tuple[I64, U8, list[U32]]:
-    """Number the distinct texts of these columns, the empty one 0; return offsets, bytes and each column's numbers.
+    """Build one string table for these columns. Return its offsets and bytes, and each column's indexes into it.
 
-    Works on the dictionaries of the columns: a text that thousands of rows share is handled once.
+    The empty string has index 0. This works on the columns' dictionaries, so a string that thousands of rows share is
+    processed once.
     """
     dictionaries = [pa.array([""], pa.large_string())]
     references = []

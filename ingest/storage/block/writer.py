@@ -1,4 +1,4 @@
-"""Write the content of a part as a block directory that appears whole or not at all."""
+"""Atomically writes the content of a part as a block directory."""
 
 from __future__ import annotations
 
@@ -40,44 +40,44 @@ from ingest.storage.files.fs import DISK, TMP_SUFFIX, Files, fsync_file, rename_
 from ingest.storage.parts.content import Content
 from ingest.storage.parts.part import ordered_rows, series_digests
 
-#: Samples of a row group, the unit of reading; ``docs/block.md`` has the figures.
+#: Samples per row group, which is the unit of reading. See ``docs/block.md`` for measurements.
 ROW_GROUP_SAMPLES: Final = 256 * 1024
-#: Rows of a row group at most: rows with few samples must not make one group of the whole file.
+#: Maximum rows per row group, so that rows with few samples do not all end up in one group.
 ROW_GROUP_ROWS: Final = 64 * 1024
-#: In a compacted block, what a service has of a profile type begins a row group when it or what is before it in the
-#: group has this many samples or rows: a question reads little else.
+#: In a compacted block, a (service, profile type) starts a new row group if either it or the current group has this
+#: many samples or rows. A query for one service then reads little unrelated data.
 APART_SAMPLES: Final = 32 * 1024
 APART_ROWS: Final = 4096
-#: Bytes that are written to a file at once: Parquet's writer hands over each header and page alone.
+#: Size of the write buffer. Without one, the Parquet writer writes each header and page separately.
 _WRITE_BYTES: Final = 256 * 1024
 _FOOTER_TAIL_BYTES: Final = 8  # length of the footer (4) and the magic "PAR1" (4)
 
 
 @dataclass(frozen=True, slots=True)
 class BlockIdentity:
-    """Properties of a block that do not follow from its content."""
+    """The properties of a block that cannot be derived from its content."""
 
     ulid: str
     tenant: str
     owner: str
     created_at_ns: int
-    level: int = 1  #: 1 orders series by profile type, what is above by service
+    level: int = 1  #: level 1 sorts series by profile type, higher levels by service
     sources: tuple[str, ...] = ()  #: empty = the block itself
     out_of_order: bool = False
     retention_rule: str = ""
 
 
 def write_block(content: Content, identity: BlockIdentity, blocks: Path, files: Files = DISK) -> BlockMeta:
-    """Write ``content`` as directory ``blocks / ulid`` and return its meta; raises as :func:`put_block` does."""
+    """Write ``content`` to the directory ``blocks / ulid`` and return its metadata. Raises like :func:`put_block`."""
     return put_block(identity.ulid, blocks, files, lambda directory: _write_files(content, identity, directory))
 
 
 def put_block(ulid: str, blocks: Path, files: Files, write: Callable[[Path], BlockMeta]) -> BlockMeta:
-    """Have ``write`` fill directory ``blocks / ulid`` and return its meta.
+    """Call ``write`` to fill the directory ``blocks / ulid``, and return the block's metadata.
 
-    All files are on the disk before the directory gets its name; until then it is called ``<ulid>.tmp``, and what a
-    crash leaves of it is void. Raises FileExistsError when there is a block of this ULID, and OSError when the disk
-    fails or is full; the temporary directory is then gone.
+    The directory is named ``<ulid>.tmp`` until all files are fsynced, so what a crash leaves is never read as a block.
+    Raises FileExistsError if the block exists, and OSError if the disk fails or is full. The temporary directory is
+    removed on error.
     """
     final = blocks / ulid
     if final.exists():
@@ -89,7 +89,7 @@ def put_block(ulid: str, blocks: Path, files: Files, write: Callable[[Path], Blo
         meta = write(temporary)
         for entry in meta.files:
             fsync_file(temporary / entry.path, files)
-        write_file_durably(temporary / META_FILE, meta.to_json(), files)  # and the names of all files with it
+        write_file_durably(temporary / META_FILE, meta.to_json(), files)  # also fsyncs the directory
         rename_durably(temporary, final, files)
     except BaseException:
         shutil.rmtree(temporary, ignore_errors=True)
@@ -138,19 +138,19 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
 
 
 def _version(identity: BlockIdentity) -> int:
-    """Return the smallest version that has all fields of the block, for the sake of older readers."""
+    """Return the lowest metadata version that can describe the block, so that older readers can open it."""
     if identity.retention_rule:
         return RULE_VERSION
     return OUT_OF_ORDER_VERSION if identity.out_of_order else META_VERSION
 
 
 def _type_first(labels: Labels) -> tuple[str, str, Labels]:
-    """Order series by profile type, then service, then labels: what a query reads together lies together."""
+    """Sort key: profile type, service, labels. Series that a query reads together become adjacent."""
     return label_value(labels, LABEL_PROFILE_TYPE), label_value(labels, LABEL_PRIVATE_SERVICE_NAME), labels
 
 
 def service_first(labels: Labels) -> tuple[str, str, Labels]:
-    """Order series by service, then profile type, then labels: a service shares its symbols with no other."""
+    """Sort key: service, profile type, labels. Used in compacted blocks, where each service has its own symbols."""
     return label_value(labels, LABEL_PRIVATE_SERVICE_NAME), label_value(labels, LABEL_PROFILE_TYPE), labels
 
 
@@ -159,14 +159,14 @@ def _series_order(content: Content, key: Callable[[Labels], tuple[str, str, Labe
 
 
 def _kinds(content: Content, series_order: I64) -> I64:
-    """Return the first series of each service and profile type, then the number of series."""
+    """Return the index of the first series of each (service, profile type), followed by the number of series."""
     kinds = [service_first(content.series[index])[:2] for index in series_order.tolist()]
     begins = [at for at, kind in enumerate(kinds) if at == 0 or kinds[at - 1] != kind]
     return np.array([*begins, len(kinds)], np.int64)
 
 
 def _cuts(content: Content, series_order: I64, row_series: I64, row_order: I64) -> list[int]:
-    """Return the places in the order of the rows where a new row group begins whatever the one before has."""
+    """Return the positions in the sorted rows at which a new row group must start."""
     begins = _kinds(content, series_order)
     places = np.searchsorted(row_series[row_order], begins)
     samples = np.concatenate((np.zeros(1, np.int64), np.cumsum(content.sample_counts[row_order])))[places]
@@ -210,7 +210,7 @@ def _write_profiles(
 
 
 def _row_groups(counts: I64, row_order: I64, cuts: list[int]) -> Iterator[I64]:
-    """Cut the rows into groups of about ROW_GROUP_SAMPLES samples, and at ``cuts`` in any case."""
+    """Split the rows into groups of about ROW_GROUP_SAMPLES samples, and always at ``cuts``."""
     ends = np.cumsum(counts[row_order])
     for start, last in pairwise([0, *cuts, len(row_order)]):
         while start < last:
@@ -232,10 +232,13 @@ def _profiles_table(
 ) -> tuple[list[Any], int]:
     """Return the columns of one row group, and its number of samples."""
     picked = content.picked(rows)
-    room = int((picked.offsets[picked.rows + 1] - picked.offsets[picked.rows]).sum())
+    capacity = int((picked.offsets[picked.rows + 1] - picked.offsets[picked.rows]).sum())
     offsets = np.empty(len(rows) + 1, np.int64)
-    node, value = np.empty(room, np.uint32), np.empty(room, np.int64)
-    span, trace = np.empty(room if with_spans else 0, np.uint64), np.empty((room if with_traces else 0, 2), np.uint64)
+    node, value = np.empty(capacity, np.uint32), np.empty(capacity, np.int64)
+    span, trace = (
+        np.empty(capacity if with_spans else 0, np.uint64),
+        np.empty((capacity if with_traces else 0, 2), np.uint64),
+    )
     spans, traces = picked.span if with_spans else span, picked.trace if with_traces else trace
     used = arrange_samples(
         picked.rows, picked.offsets, picked.node, picked.value, spans, traces, node_map, offsets, node, value, span,
@@ -267,7 +270,7 @@ def _profiles_table(
 
 
 def _binary16(halves: U64) -> Any:
-    """Return ids of 16 bytes from their halves, uint64[n, 2], as a column."""
+    """Build a column of 16-byte ids from their halves, uint64[n, 2]."""
     content = pa.py_buffer(halves.astype(">u8").tobytes())
     return pa.FixedSizeBinaryArray.from_buffers(pa.binary(16), len(halves), [None, content])
 
@@ -281,7 +284,7 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
     labels = [content.series[index] for index in order.tolist()]
 
     def spread(column: Any, missing: int = 0) -> Any:
-        """Give series without rows a value too."""
+        """Expand a column to all series, using ``missing`` for series without rows."""
         full = np.full(len(order), missing, column.dtype)
         full[digest.series] = column
         return full
@@ -305,7 +308,7 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
 
 @contextmanager
 def _parquet_writer(path: Path, table_schema: Any) -> Iterator[Any]:
-    """Open a writer with the encodings of the file named like ``path``."""
+    """Open a Parquet writer with the encodings for the file name of ``path``."""
     with (
         pa.output_stream(str(path), compression=None, buffer_size=_WRITE_BYTES) as sink,
         pq.ParquetWriter(sink, table_schema, **_writer_options(path.name, table_schema)) as writer,
@@ -315,7 +318,7 @@ def _parquet_writer(path: Path, table_schema: Any) -> Iterator[Any]:
 
 @cache
 def _writer_options(file: str, table_schema: Any) -> dict[str, Any]:
-    """Return the options for writing a file with these columns. There are few such schemas, and many small blocks."""
+    """Return the Parquet writer options for a file. Cached, because many small blocks share a few schemas."""
     names = set(_leaves(table_schema))
     return {
         "compression": "zstd",
@@ -350,7 +353,7 @@ def _add_leaves(path: str, of: Any, paths: list[str]) -> None:
 
 
 def file_entry(directory: Path, path: str, rows: int) -> BlockFile:
-    """Return the entry of a file in the meta of a block."""
+    """Return the ``meta.json`` entry for a data file."""
     file = directory / path
     return BlockFile(path, file.stat().st_size, rows, footer_checksum(file))
 

@@ -1,7 +1,7 @@
-"""Object stores: where blocks live once they left their ingester.
+"""The object store interface, and its implementation on a local directory.
 
-A key is written once with one content: whoever puts a key again must put the same bytes, so a repeated put does no harm
-and no reader ever sees two versions. A put is atomic: an object exists whole or not at all.
+Objects are immutable: a caller that puts a key again must put the same bytes, so puts are idempotent and readers never
+see two versions. A put is atomic.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from typing import Final, Protocol
 from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
 from ingest.storage.files.fs import TMP_SUFFIX, fsync_dir
 
-#: Errors that the same call will meet again until somebody changes something.
+#: Errors that a retry will not fix.
 _PERMANENT: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENAMETOOLONG, errno.ENOTDIR, errno.EISDIR, errno.EEXIST}
 )
 
-#: A path through a file, or a folder, is no object either.
+#: A path that leads through a file, or that names a directory, also counts as a missing object.
 _MISSING: Final = (FileNotFoundError, NotADirectoryError, IsADirectoryError)
 
-#: How often a put makes its folder again that deletes keep removing; each attempt loses a race of microseconds.
+#: How often a put recreates a directory that concurrent deletes remove. The race window is microseconds long.
 _FOLDER_ATTEMPTS: Final = 32
 
 _COPY_BYTES: Final = 1 << 20
@@ -37,34 +37,36 @@ class Bucket(Protocol):
     """An object store. Keys are ``/``-separated, see ``check_key``. All methods raise BucketError."""
 
     def put(self, key: str, source: bytes | Path) -> int:
-        """Store bytes, or the content of a local file, and return how many bytes it has. Durable on return."""
+        """Store bytes or the content of a local file, and return its size in bytes. The object is durable on return."""
 
     def get(self, key: str) -> bytes:
         """Return the whole object. Raises ObjectNotFoundError."""
 
     def read(self, key: str, start: int, size: int) -> bytes:
-        """Return ``size`` bytes of the object from ``start`` on, which have to be there. Raises ObjectNotFoundError."""
+        """Return ``size`` bytes from offset ``start``. The range must exist. Raises ObjectNotFoundError."""
 
     def download(self, key: str, target: Path) -> None:
-        """Write the object to a local file, whose parent exists. Not flushed, partial after an error. May raise
-        ObjectNotFoundError."""
+        """Write the object to a local file, whose parent directory must exist.
+
+        The file is not fsynced, and may be incomplete after an error. Raises ObjectNotFoundError.
+        """
 
     def exists(self, key: str) -> bool: ...
 
     def size(self, key: str) -> int:
-        """Return the bytes of the object. Raises ObjectNotFoundError."""
+        """Return the object's size in bytes. Raises ObjectNotFoundError."""
 
     def list(self, prefix: str) -> Iterator[str]:
-        """Yield the keys that begin with ``prefix``, any text, in ascending order."""
+        """Yield the keys that start with ``prefix``, in ascending order. The prefix need not end at a ``/``."""
 
     def delete(self, key: str) -> None:
-        """Remove the object; a missing one is no error."""
+        """Delete the object, if it exists."""
 
 
 def check_key(key: str) -> str:
-    """Return ``key``; raises InvalidKeyError unless it is a relative path without empty or dotted components.
+    """Return ``key`` if it is a valid relative path; otherwise raise InvalidKeyError.
 
-    Components that begin with a dot are refused altogether: they would be special, hidden, or an unfinished upload.
+    No component may be empty or start with a dot: such names are special, hidden or unfinished uploads.
     """
     if any(not part or part.startswith(".") for part in key.split("/")) or "\0" in key or "\\" in key:
         raise InvalidKeyError(key)
@@ -72,7 +74,7 @@ def check_key(key: str) -> str:
 
 
 class LocalBucket:
-    """A folder. Safe for several processes; on a shared mount as safe as its rename is."""
+    """A bucket in a local directory. Several processes may share it; on a network mount, rename must be atomic."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -134,12 +136,15 @@ class LocalBucket:
                 path.unlink()
             except FileNotFoundError:
                 return
-            with suppress(FileNotFoundError):  # another delete has removed the folder as empty
+            with suppress(FileNotFoundError):  # a concurrent delete removed the empty directory
                 fsync_dir(path.parent)
             self._remove_empty(path.parent)
 
     def remove_stale_uploads(self, now_ns: int, min_age_ns: int) -> int:
-        """Remove what interrupted puts left behind and return the count. Younger ones may still be under way."""
+        """Delete the temporary files of interrupted puts and return their number.
+
+        Files younger than ``min_age_ns`` are skipped, because their put may still be running.
+        """
         removed = 0
         with _reporting(""):
             for path in self._root.rglob(f".*{TMP_SUFFIX}"):
@@ -153,7 +158,7 @@ class LocalBucket:
         return self._root / check_key(key)
 
     def _fill_tmp(self, folder: Path, source: bytes | Path) -> Path:
-        """Write the source, flushed, to a hidden file next to its place. Raises OSError; then nothing is left."""
+        """Write the source to a hidden file in ``folder`` and fsync it. On OSError the file is removed."""
         fd, name = self._create_tmp(folder)
         tmp = Path(name)
         try:
@@ -167,7 +172,7 @@ class LocalBucket:
                 os.fsync(sink.fileno())
             tmp.chmod(0o644)
         except FileNotFoundError as error:
-            # Not the object is missing but the local file that should become it.
+            # The local source file is missing, which must not be reported as a missing object.
             tmp.unlink(missing_ok=True)
             raise BucketError(f"cannot read {source!s}", transient=False) from error
         except OSError:
@@ -177,7 +182,7 @@ class LocalBucket:
         return tmp
 
     def _create_tmp(self, folder: Path) -> tuple[int, str]:
-        # A delete may remove the folder as empty between any two of these calls, also inside mkdir.
+        # A concurrent delete may remove the empty directory between any two of these calls, or during mkdir.
         attempts_left = _FOLDER_ATTEMPTS
         while True:
             try:
@@ -189,7 +194,7 @@ class LocalBucket:
                     raise
 
     def _make_folders(self, folder: Path) -> None:
-        """Create the folder with its parents and flush their names, without which the object could vanish with them."""
+        """Create the directory and its parents, and fsync their entries so that a crash cannot lose the object."""
         missing = []
         place = folder
         while not place.is_dir():
@@ -207,7 +212,7 @@ class LocalBucket:
 
 
 def _walk(folder: Path) -> Iterator[tuple[Path, str]]:
-    """Yield (parent, name) of the files below ``folder`` that are objects. A missing folder holds none."""
+    """Yield (parent, name) for each object below ``folder``, or nothing if it does not exist."""
     for parent, _, names in os.walk(folder):
         for name in names:
             if not name.startswith("."):

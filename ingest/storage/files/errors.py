@@ -4,40 +4,40 @@
 
     StorageError
     ├── WalError
-    │   ├── WalFullError         the disk has no room: the ingester turns read-only, the writer stays usable
-    │   └── WalWriteError       the disk failed: what was not yet synced may be lost
-    ├── BucketError         transient or not
-    │   ├── ObjectNotFoundError        no object has this key
-    │   ├── AccessDeniedError   the credentials do not allow it, or not to learn that there is no such object
-    │   └── InvalidKeyError      the key could leave its place in the bucket
-    └── BlockIncompleteError     the files of a local block are not the ones its meta.json lists
+    │   ├── WalFullError         the disk is full: the ingester becomes read-only, the writer stays usable
+    │   └── WalWriteError        the disk failed: unsynced records may be lost
+    ├── BucketError              transient or permanent
+    │   ├── ObjectNotFoundError  no object has this key
+    │   ├── AccessDeniedError    the credentials lack permission (S3 may also report a missing object this way)
+    │   └── InvalidKeyError      the key could escape its prefix
+    └── BlockIncompleteError     the files of a local block do not match its meta.json
 
-Damage found in files is no error: it is reported as a value and reading goes on.
+Corruption in the WAL does not raise: it is reported as a value, and reading continues.
 """
 
 from __future__ import annotations
 
 
 class StorageError(Exception):
-    """Root of what the storage engine raises on purpose."""
+    """Base class of the storage engine's errors."""
 
 
 class WalError(StorageError):
-    """The write-ahead log did not take records. Nothing that was appended since the last sync may be acknowledged."""
+    """A WAL write failed. No record appended since the last sync may be acknowledged."""
 
 
 class WalFullError(WalError):
-    """No room on the disk (ENOSPC or EDQUOT). Records that were synced before are whole; a later append may succeed."""
+    """The disk is full (ENOSPC or EDQUOT). Records that were already synced are intact; a later append may succeed."""
 
 
 class WalWriteError(WalError):
-    """A write or a flush failed. The segment is left behind and the next append begins another one."""
+    """A write or fsync failed. The segment is abandoned, and the next append starts a new one."""
 
 
 class BucketError(StorageError):
-    """An object-store operation failed.
+    """An object store operation failed.
 
-    ``transient`` says whether the same call may succeed later: a timeout is transient, refused access is not.
+    ``transient`` is true if a retry may succeed: for a timeout, but not for denied access.
     """
 
     def __init__(self, message: str, *, transient: bool) -> None:
@@ -56,7 +56,7 @@ class ObjectNotFoundError(BucketError):
 class AccessDeniedError(BucketError):
     """The credentials do not allow the operation.
 
-    Also how S3 answers a question for an object that does not exist to somebody who may not list the bucket.
+    S3 also returns this for a missing object if the caller may not list the bucket.
     """
 
     def __init__(self, message: str) -> None:
@@ -72,4 +72,4 @@ class InvalidKeyError(BucketError):
 
 
 class BlockIncompleteError(StorageError):
-    """A local block lacks a file that its meta.json lists, or a file has another size, or the meta cannot be read."""
+    """A local block's meta.json is unreadable, or a file that it lists is missing or has the wrong size."""

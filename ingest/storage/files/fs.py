@@ -1,7 +1,7 @@
-"""Durable files: what must hold after a crash is written through here.
+"""File operations for data that must survive a crash.
 
-A file or directory gets its final name only when its content is on the disk, so a name without a temporary suffix means
-whole content. ``Files`` is the seam at which tests make the disk fail; production code passes ``DISK``.
+A file or directory gets its final name only after its content is on disk, so a name without the temporary suffix
+implies complete content. Tests inject disk failures through ``Files``; production code passes ``DISK``.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from typing import Final, Protocol
 
 Buffer = bytes | bytearray | memoryview
 
-#: Suffix of a file or directory that is being written. What still carries it after a crash is removed at start.
+#: Suffix of a file or directory that is being written. Leftovers from a crash are removed at startup.
 TMP_SUFFIX: Final = ".tmp"
 
-#: Longest output of ``escape_component``: NAME_MAX is 255 on the file systems in use, suffixes need some of it.
+#: Maximum length of an escaped component. NAME_MAX is 255 on common file systems, and suffixes need some of that.
 MAX_COMPONENT_BYTES: Final = 200
 
-#: Linux refuses a writev of more buffers than this (UIO_MAXIOV in linux/uio.h).
+#: Linux rejects a writev with more buffers than this (UIO_MAXIOV in linux/uio.h).
 _MAX_WRITEV_BUFFERS: Final = 1024
 
 _EMPTY: Final = "%empty"
@@ -36,7 +36,7 @@ _HASHED: Final = re.compile(r"(?:[a-z0-9_-]|%[0-9a-f]{2})*%~[0-9a-f]{32}")
 
 
 class Files(Protocol):
-    """The calls of ``os`` that the engine makes on files it must not lose. All raise OSError."""
+    """The ``os`` calls that the engine uses for durable files. All methods raise OSError."""
 
     def open(self, path: Path, flags: int) -> int:
         """Open with O_CLOEXEC and mode 0o644."""
@@ -44,10 +44,10 @@ class Files(Protocol):
     def close(self, fd: int) -> None: ...
 
     def size(self, fd: int) -> int:
-        """Bytes of the open file."""
+        """Return the file's size in bytes."""
 
     def writev(self, fd: int, buffers: Sequence[Buffer]) -> int:
-        """Write and return how many bytes were taken, which may be fewer than given."""
+        """Write the buffers and return the number of bytes written. The write may be short."""
 
     def pread(self, fd: int, count: int, offset: int) -> bytes:
         """Read up to ``count`` bytes; fewer at the end of the file."""
@@ -65,11 +65,11 @@ class Files(Protocol):
     def unlink(self, path: Path) -> None: ...
 
     def free_bytes(self, path: Path) -> int:
-        """Bytes that an unprivileged process may still write to the file system of ``path``, which must exist."""
+        """Return the bytes available to unprivileged processes on the file system of ``path``, which must exist."""
 
 
 class OsFiles:
-    """``Files`` on the operating system."""
+    """The real implementation of ``Files``."""
 
     def open(self, path: Path, flags: int) -> int:
         return os.open(path, flags | os.O_CLOEXEC, 0o644)
@@ -110,14 +110,14 @@ DISK: Final[Files] = OsFiles()
 
 
 def is_full(error: OSError) -> bool:
-    """Return whether the error means that there is no room: the disk is full or the quota is used up."""
+    """Return whether the error means that the disk is full or the quota is exhausted."""
     return error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
 def write_all(files: Files, fd: int, buffers: Sequence[Buffer]) -> None:
-    """Write all buffers in order, going on after short writes.
+    """Write all buffers in order, continuing after short writes.
 
-    Raises OSError; then an unknown number of leading bytes was written.
+    After an OSError, an unknown number of leading bytes has been written.
     """
     pending = [view for view in (memoryview(buffer).cast("B") for buffer in buffers) if len(view)]
     start = 0
@@ -133,11 +133,10 @@ def write_all(files: Files, fd: int, buffers: Sequence[Buffer]) -> None:
 
 
 def write_file_durably(path: Path, data: Buffer | Iterable[Buffer], files: Files = DISK) -> None:
-    """Put ``data`` at ``path``, replacing what is there: after a crash the old or the new content is found, whole.
+    """Atomically replace ``path`` with ``data``: after a crash it has either the old or the new content.
 
-    Pieces of an iterable are written as they come, so content larger than memory can be streamed.
-
-    The parent must exist. Raises OSError; then ``path`` is as it was, unless only the flush of the parent failed.
+    An iterable is streamed, so the content may be larger than memory. The parent directory must exist. After an
+    OSError, ``path`` is unchanged, unless only the fsync of the parent failed.
     """
     buffers = [data] if isinstance(data, (bytes, bytearray, memoryview)) else data
     tmp = path.with_name(path.name + TMP_SUFFIX)
@@ -157,13 +156,13 @@ def write_file_durably(path: Path, data: Buffer | Iterable[Buffer], files: Files
 
 
 def rename_durably(source: Path, target: Path, files: Files = DISK) -> None:
-    """Give a file or directory whose content is already flushed its final name and flush the parent of both."""
+    """Rename an already fsynced file or directory within its parent directory, and fsync the parent."""
     files.replace(source, target)
     fsync_dir(target.parent, files)
 
 
 def fsync_dir(directory: Path, files: Files = DISK) -> None:
-    """Flush the names in a directory: without it a created, renamed or deleted file may come back after power loss."""
+    """Fsync a directory, so that creations, renames and deletions in it survive a power loss."""
     fd = files.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         files.sync(fd)
@@ -172,7 +171,7 @@ def fsync_dir(directory: Path, files: Files = DISK) -> None:
 
 
 def fsync_file(path: Path, files: Files = DISK) -> None:
-    """Flush a file that something else wrote, for example a Parquet writer."""
+    """Fsync a file that was written by other code, such as a Parquet writer."""
     fd = files.open(path, os.O_RDONLY)
     try:
         files.sync(fd)
@@ -181,9 +180,9 @@ def fsync_file(path: Path, files: Files = DISK) -> None:
 
 
 def remove_leftovers(directory: Path, suffix: str = TMP_SUFFIX, files: Files = DISK) -> tuple[str, ...]:
-    """Remove files and directories whose name ends with ``suffix``; return their names. A missing directory has none.
+    """Remove the files and directories whose name ends with ``suffix``, and return their names.
 
-    Call it at start only: while something writes, its unfinished files carry the suffix too.
+    Call this only at startup, because files that are being written have the same suffix. ``directory`` need not exist.
     """
     if not directory.is_dir():
         return ()
@@ -202,7 +201,7 @@ def remove_leftovers(directory: Path, suffix: str = TMP_SUFFIX, files: Files = D
 
 
 def directory_bytes(directory: Path) -> int:
-    """Sum of the sizes of the files below ``directory``; files that vanish meanwhile count 0."""
+    """Return the total size of the files below ``directory``. Files deleted during the scan count as 0."""
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:
@@ -212,18 +211,18 @@ def directory_bytes(directory: Path) -> int:
 
 
 def free_bytes(path: Path) -> int:
-    """Bytes that an unprivileged process may still write to the file system of ``path``, which must exist."""
+    """Return the bytes available to unprivileged processes on the file system of ``path``, which must exist."""
     status = os.statvfs(path)
     return status.f_bavail * status.f_frsize
 
 
 def escape_component(text: str) -> str:
-    """Map any text to one path component of at most ``MAX_COMPONENT_BYTES`` characters; different texts differ.
+    """Map a string to a unique path component of at most ``MAX_COMPONENT_BYTES`` characters.
 
-    Lower-case ASCII letters, digits, ``_`` and ``-`` stay, every other byte of the UTF-8 form becomes ``%xx``. Capitals
-    are escaped so that two tenants never share a folder on a file system that ignores case; dots, so that no result is
-    ``.`` or ``..``, is hidden or ends with a suffix that has a meaning. A long text keeps its beginning and gets a
-    128-bit hash of the whole.
+    Every UTF-8 byte except lower-case ASCII letters, digits, ``_`` and ``-`` becomes ``%xx``. Capitals are escaped so
+    that two tenants never share a directory on a case-insensitive file system. Dots are escaped so that no result is
+    ``.`` or ``..``, is hidden, or ends with a meaningful suffix. A long string is truncated and gets a 128-bit hash of
+    the full string.
     """
     if not text:
         return _EMPTY
@@ -232,14 +231,14 @@ def escape_component(text: str) -> str:
     escaped = "".join(pieces)
     if len(escaped) <= MAX_COMPONENT_BYTES:
         return escaped
-    room = MAX_COMPONENT_BYTES - len(_HASH_MARK) - _HASH_CHARS
-    return _leading(pieces, room) + _HASH_MARK + blake2b(raw, digest_size=_HASH_CHARS // 2).hexdigest()
+    budget = MAX_COMPONENT_BYTES - len(_HASH_MARK) - _HASH_CHARS
+    return _leading(pieces, budget) + _HASH_MARK + blake2b(raw, digest_size=_HASH_CHARS // 2).hexdigest()
 
 
 def unescape_component(component: str) -> str | None:
-    """Return the text that ``escape_component`` was given, or None when the component holds a hash instead of its end.
+    """Reverse ``escape_component``. Return None if the component was truncated and hashed.
 
-    Raises ValueError for what ``escape_component`` never returns.
+    Raises ValueError for a string that ``escape_component`` cannot produce.
     """
     if component == _EMPTY:
         return ""
@@ -254,12 +253,12 @@ def unescape_component(component: str) -> str | None:
     raise ValueError(f"not an escaped path component: {component!r}")
 
 
-def _leading(pieces: Iterable[str], room: int) -> str:
-    """Join as many whole pieces as fit into ``room`` characters."""
-    kept: list[str] = []
+def _leading(pieces: Iterable[str], budget: int) -> str:
+    """Join as many whole pieces as fit into ``budget`` characters."""
+    fitting: list[str] = []
     for piece in pieces:
-        room -= len(piece)
-        if room < 0:
+        budget -= len(piece)
+        if budget < 0:
             break
-        kept.append(piece)
-    return "".join(kept)
+        fitting.append(piece)
+    return "".join(fitting)

@@ -1,4 +1,4 @@
-"""An object of a bucket as a file that is read in parts: for files of which a reader needs little."""
+"""A file interface to a bucket object that uses range requests, for readers that need only a small part of it."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ SMALL_BYTES: Final = 1 << 20
 
 
 def open_object(bucket: Bucket, key: str, size_bytes: int) -> io.IOBase:
-    """Return an object as a file; one that is small is fetched at once. Raises BucketError."""
+    """Open an object as a file. Small objects are downloaded immediately. Raises BucketError."""
     return io.BytesIO(bucket.get(key)) if size_bytes <= SMALL_BYTES else ObjectFile(bucket, key, size_bytes)
 
 
 class ObjectFile(io.RawIOBase):
-    """Reads ask the bucket at once, and raise its errors."""
+    """An unbuffered, read-only file. Each read is a range request to the bucket, and may raise BucketError."""
 
     def __init__(self, bucket: Bucket, key: str, size_bytes: int) -> None:
         self._bucket = bucket
@@ -27,24 +27,20 @@ class ObjectFile(io.RawIOBase):
         self._at = 0
 
     def readable(self) -> bool:
-        """Return True."""
         return True
 
     def seekable(self) -> bool:
-        """Return True."""
         return True
 
     def tell(self) -> int:
-        """Return the position of the next read."""
         return self._at
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        """Set where the next read begins."""
         self._at = offset + {os.SEEK_SET: 0, os.SEEK_CUR: self._at, os.SEEK_END: self._size_bytes}[whence]
         return self._at
 
     def readinto(self, buffer: Any) -> int:
-        """Fill ``buffer`` as far as there is something; return how far."""
+        """Read into ``buffer`` and return the number of bytes read, which is 0 at the end of the object."""
         wanted = min(len(buffer), self._size_bytes - self._at)
         if wanted <= 0:
             return 0

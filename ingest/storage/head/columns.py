@@ -1,7 +1,7 @@
-"""Growing columns of a head: a row table that doubles, and sample chunks that are never copied.
+"""The growing columns of a head: a row table that doubles in size, and sample chunks that are never copied.
 
-One writer appends. A reader that took the arrays together with the count of rows may keep using them: entries below the
-count never change, growth makes a new table and leaves the old one alone, and chunks never move.
+There is a single writer. A reader that took the arrays together with the row count can use them without a lock: entries
+below the count never change, growing allocates a new table, and chunks never move.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from ingest.profiles.record.record_columns import SampleColumns
 from ingest.profiles.stacks.columns import I64, U32, U64, no_traces
 from ingest.storage.head.head_kernels import COLUMNS, append_groups
 
-#: Samples of a full-sized chunk: 3 MiB of nodes and values.
+#: Capacity of a full-sized chunk: 3 MiB of nodes and values.
 CHUNK_SAMPLES = 256 * 1024
-#: Samples of the first chunk, so that the head of a tenant that sends little stays little: an ingester has thousands.
-#: Each chunk is as large as all before it together, up to the full size.
+#: Capacity of the first chunk. It is small because an ingester may have thousands of heads for small tenants. Each new
+#: chunk doubles the total capacity, until chunks reach the full size.
 FIRST_CHUNK_SAMPLES = 256
 _FIRST_ROWS = 8
 
@@ -28,7 +28,7 @@ _NO_TRACES = no_traces()
 
 @dataclass(slots=True)
 class Chunk:
-    """Room for the samples of many rows; the samples of a row lie in one chunk, side by side."""
+    """Preallocated sample arrays for many rows. The samples of a row are contiguous within one chunk."""
 
     node: U32  #: uint32[capacity]
     value: I64  #: int64[capacity]
@@ -38,7 +38,7 @@ class Chunk:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes of the arrays, spare room included."""
+        """Size of the arrays, including unused capacity."""
         return self.node.nbytes + self.value.nbytes + self.span.nbytes + self.trace.nbytes
 
 
@@ -50,16 +50,15 @@ class HeadColumns:
         self.row_count = 0
         self.chunks: list[Chunk] = []
         self.memory_bytes = self.table.nbytes
-        self._sample_room = 0
-        self._filling = -1  # index of the chunk that takes what is not too large for it
+        self._sample_capacity = 0
+        self._filling = -1  # index of the chunk that is currently being filled
 
     def append(self, node_map: U32, samples: SampleColumns, is_fresh: NDArray[np.bool_], series: I64) -> None:
-        """Append each fresh group as one row per sample type that has a value other than zero.
+        """Append one row per fresh group and sample type that has a non-zero value.
 
-        ``node_map`` leads from the nodes of the push to those of the head; ``series`` has one for each sample type of
-        each group.
+        ``node_map`` maps the push's nodes to the head's nodes. ``series`` has one entry per group and sample type.
         """
-        self._make_row_room(len(series))
+        self._reserve_rows(len(series))
         index = self._chunk_for(int(np.count_nonzero(samples.values)))
         chunk = self.chunks[index]
         if len(samples.spans) and not len(chunk.span):
@@ -73,7 +72,7 @@ class HeadColumns:
             chunk.span, chunk.trace, chunk.used,
         )  # fmt: skip
 
-    def _make_row_room(self, wanted: int) -> None:
+    def _reserve_rows(self, wanted: int) -> None:
         capacity = self.table.shape[1]
         if self.row_count + wanted <= capacity:
             return
@@ -83,12 +82,12 @@ class HeadColumns:
         self.table = larger
 
     def _chunk_for(self, wanted: int) -> int:
-        """Return the index of a chunk with room for ``wanted`` samples; what is too large for one gets its own."""
+        """Return the index of a chunk with space for ``wanted`` samples. An oversized push gets its own chunk."""
         if self._filling >= 0:
             chunk = self.chunks[self._filling]
             if len(chunk.node) - chunk.used >= wanted:
                 return self._filling
-        capacity = min(max(self._sample_room, FIRST_CHUNK_SAMPLES), CHUNK_SAMPLES)
+        capacity = min(max(self._sample_capacity, FIRST_CHUNK_SAMPLES), CHUNK_SAMPLES)
         own = wanted > capacity
         chunk = Chunk(
             np.empty(wanted if own else capacity, np.uint32),
@@ -98,7 +97,7 @@ class HeadColumns:
         )
         self.chunks.append(chunk)
         self.memory_bytes += chunk.memory_bytes
-        self._sample_room += len(chunk.node)
+        self._sample_capacity += len(chunk.node)
         index = len(self.chunks) - 1
         if not own or self._filling < 0:
             self._filling = index

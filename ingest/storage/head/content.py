@@ -1,6 +1,6 @@
-"""The content of a head for the writer of its block: rows as they lie, samples gathered for some rows at a time.
+"""A head's content as the block writer reads it: rows in place, and samples gathered for a few rows at a time.
 
-A copy of all samples would double the memory of a head for as long as its block takes to write.
+Copying all samples at once would double the head's memory while its block is written.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from ingest.storage.parts.series_table import SeriesTable
 
 @dataclass(frozen=True, slots=True)
 class HeadContent:
-    """Everything in a view of a head. A :class:`~ingest.storage.parts.content.Content`; R rows."""
+    """The :class:`~ingest.storage.parts.content.Content` of a head snapshot. R is the number of rows."""
 
     series: tuple[Labels, ...]
     fingerprints: U64
@@ -72,7 +72,7 @@ class HeadContent:
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], samples of each row."""
+        """int64[R], the number of samples in each row."""
         return self._column(COUNT)
 
     def has_spans(self) -> bool:
@@ -84,16 +84,16 @@ class HeadContent:
         return any(bool(chunk.trace.any()) for chunk in self.chunks)
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """bool[nodes], whether a sample is at the node."""
+        """Return bool[nodes]: whether any sample refers to each node."""
         used = np.zeros(self.symbols.node_count, np.bool_)
         for number, rows in by_chunk(self.table, np.arange(self.table.shape[1], dtype=np.int64)):
-            # Rows of a chunk lie one behind the other from its beginning, so the last one ends where all do.
+            # Rows fill a chunk contiguously from the start, so the last row marks the end of the used range.
             last = rows[-1]
             used[self.chunks[number].node[: self.table[OFFSET, last] + self.table[COUNT, last]]] = True
         return used
 
     def picked(self, rows: I64) -> PickedSamples:
-        """Return a copy of the samples of these rows, one row behind the other."""
+        """Return a copy of the samples of these rows, concatenated in row order."""
         count = self.table[COUNT, rows]
         offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(count)))
         samples = int(offsets[-1])
@@ -114,7 +114,7 @@ class HeadContent:
 
 
 def head_content(series: SeriesTable, symbols: Symbols, table: I64, chunks: tuple[Chunk, ...]) -> HeadContent:
-    """Return the content of a head whose rows are those of ``table``; series without rows are left out."""
+    """Return the content for the rows in ``table``. Series without rows are omitted."""
     with_rows, row_series = np.unique(table[SERIES], return_inverse=True)
     return HeadContent(
         series=tuple(series.labels(index) for index in with_rows.tolist()),
@@ -127,7 +127,7 @@ def head_content(series: SeriesTable, symbols: Symbols, table: I64, chunks: tupl
 
 
 def by_chunk(table: I64, rows: I64) -> list[tuple[int, I64]]:
-    """Group rows by the chunk that holds their samples: chunk number, and ascending positions in ``rows``."""
+    """Group rows by the chunk that contains their samples. Return (chunk number, ascending positions in ``rows``)."""
     if len(rows) == 0:
         return []
     of_row = table[CHUNK, rows]

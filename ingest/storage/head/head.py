@@ -1,4 +1,4 @@
-"""The head: the profiles of one tenant that are not yet in a block, readable from the moment they are appended."""
+"""The head: one tenant's profiles that are not in a block yet. They can be queried as soon as they are appended."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ingest.storage.head.states import HeadState, HeadTransition, HeadTransition
 from ingest.storage.head.view import HeadView
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
 
-#: Bytes of an identity beside its slot in the set.
+#: Size of one profile id, excluding its slot in the set.
 _IDENTITY_BYTES = sys.getsizeof(bytes(16))
 
 
@@ -28,16 +28,16 @@ class AppendOutcome(StrEnum):
     """Result of adding one group of a push."""
 
     STORED = "stored"
-    DUPLICATE = "duplicate"  #: the head already holds a profile of this identity; nothing changed
-    PARTLY = "partly"  #: what came too late of it was left out
+    DUPLICATE = "duplicate"  #: the head already has a profile with this id; nothing changed
+    PARTLY = "partly"  #: the samples that arrived too late were dropped
 
 
 class Head:
-    """Profiles of one tenant in memory.
+    """One tenant's profiles in memory.
 
-    One thread appends at a time; any thread reads what :meth:`snapshot` returns. It is taken under the lock (some
-    microseconds) and read without it; an append holds the lock for its whole length, so no view ever shows half a push.
-    ``hash_seed`` should be unpredictable; it never influences a result.
+    One thread appends at a time, and any thread may read a :meth:`snapshot`. Taking a snapshot holds the lock for a few
+    microseconds; reading it needs no lock. An append holds the lock throughout, so a snapshot never contains half a
+    push. ``hash_seed`` should be unpredictable; it does not affect results.
     """
 
     def __init__(self, part_id: str, tenant: str, owner: str, created_at_ns: int, *, hash_seed: int = 0) -> None:
@@ -49,7 +49,7 @@ class Head:
         self._state = HeadState.OPEN
         self._story = [HeadTransition(created_at_ns, HeadState.OPEN, "created")]
         self._hash_seed = hash_seed
-        self._symbols: SymbolStore | None = None  # made for the first push, in its size
+        self._symbols: SymbolStore | None = None  # created on the first push, and sized for it
         self._index = SeriesIndex()
         self._columns = HeadColumns()
         self._identities: set[bytes] = set()
@@ -60,16 +60,15 @@ class Head:
 
     @property
     def state(self) -> HeadState:
-        """The state now."""
         return self._state
 
     @property
     def story(self) -> tuple[HeadTransition, ...]:
-        """Every move so far, the first being the creation."""
+        """All state transitions so far, starting with the creation."""
         return tuple(self._story)
 
     def advance(self, to: HeadState, at_ns: int, why: str) -> None:
-        """Move to ``to``; EVICTED gives the memory back. Raises IllegalTransition when the state does not allow it."""
+        """Change the state to ``to``. EVICTED frees the memory. Raises HeadTransitionError if that is not allowed."""
         with self._lock:
             self._state = step(self._state, to, self._story)
             self._story.append(HeadTransition(at_ns, to, why))
@@ -81,11 +80,11 @@ class Head:
                 self._min_time_ns, self._max_time_ns = 0, -1
 
     def append(self, push: PushRecord | PackedPush) -> tuple[AppendOutcome, ...]:
-        """Append the groups of a push; return one outcome per group, in their order.
+        """Append the groups of a push and return one outcome per group, in order.
 
-        A group whose identity is already here changes nothing, so replaying a log twice is harmless. Raises
-        IllegalTransition unless the head is OPEN and SymbolStoreFullError when no symbols fit any more; then no group
-        counts as appended.
+        A group whose profile id is already stored is skipped, so replaying the WAL twice is harmless. Raises
+        HeadTransitionError unless the head is OPEN, and SymbolStoreFullError if the symbols do not fit. In both cases
+        no group is appended.
         """
         packed = push.packed() if isinstance(push, PushRecord) else push
         with self._lock:
@@ -105,7 +104,7 @@ class Head:
             return tuple([AppendOutcome.STORED if is_new else AppendOutcome.DUPLICATE for is_new in fresh])
 
     def snapshot(self) -> HeadView:
-        """Return the head as it is now, for reading without a lock."""
+        """Return an immutable view of the current content, which can be read without a lock."""
         with self._lock:
             columns = self._columns
             return HeadView(
@@ -122,17 +121,17 @@ class Head:
 
     @property
     def row_count(self) -> int:
-        """Rows: one per profile and sample type."""
+        """Number of rows: one per profile and sample type."""
         return self._columns.row_count
 
     @property
     def profile_count(self) -> int:
-        """Distinct profile identities."""
+        """Number of distinct profile ids."""
         return len(self._identities)
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes the head occupies, within a fifth."""
+        """Estimated memory use, accurate to 20 %."""
         identities = sys.getsizeof(self._identities) + len(self._identities) * _IDENTITY_BYTES
         symbols = self._symbols
         parts = self._columns.memory_bytes + self._index.memory_bytes + identities + self._kinds_bytes
@@ -149,7 +148,7 @@ class Head:
         return self._index.table()
 
     def _fresh(self, profile_ids: Sequence[bytes]) -> list[bool]:
-        """Return for each group whether its identity is new, also among the groups before it."""
+        """Return for each group whether its id is in neither the head nor an earlier group of the push."""
         here: set[bytes] = set()
         fresh = []
         for profile_id in profile_ids:
@@ -158,7 +157,7 @@ class Head:
         return fresh
 
     def _series_ids(self, kind: Kind) -> I64:
-        """Return int64[K], the series of each sample type of a group."""
+        """Return int64[K], the series index for each sample type of a group."""
         known = self._series_of_kind.get(kind)
         if known is not None:
             return known
@@ -181,6 +180,6 @@ class Head:
 
 
 def _labels_bytes(labels: Labels) -> int:
-    """Bytes of labels that share nothing with others."""
+    """Return the memory size of the labels, assuming that none of their strings is shared."""
     pairs = sum(sys.getsizeof(pair) + sys.getsizeof(pair[0]) + sys.getsizeof(pair[1]) for pair in labels)
     return sys.getsizeof(labels) + pairs

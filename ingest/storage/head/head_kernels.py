@@ -1,7 +1,7 @@
-"""Kernels of a head: append the samples of a push and gather them back.
+"""Kernels that append the samples of a push to a head, and read them back.
 
-The row table is int64[COLUMNS, capacity], one row of the matrix per column, so that each column is contiguous and a
-kernel takes one argument instead of ten. Unsigned ids are kept as their bit patterns.
+The row table is int64[COLUMNS, capacity] with one matrix row per column, so each column is contiguous and a kernel
+takes one argument instead of ten. Unsigned ids are stored as their bit patterns.
 """
 
 from __future__ import annotations
@@ -35,12 +35,11 @@ def append_groups(
     chunk_trace: U64,
     offset: int,
 ) -> tuple[int, int]:
-    """Append one row per fresh group and sample type that has a value; return the row count and the chunk's fill
-    after it.
+    """Append one row per fresh group and sample type that has a value. Return the new row count and chunk offset.
 
-    ``samples`` are the :class:`~ingest.profiles.record.record_columns.SampleColumns` of all groups, ``series`` has one
-    entry for each of their sample types. The caller made room: a row per sample type in ``table``, an entry per value
-    that is not zero in the chunk. ``chunk_span`` and ``chunk_trace`` are empty while no sample of the chunk has any.
+    ``samples`` is the :class:`~ingest.profiles.record.record_columns.SampleColumns` of all groups, and ``series`` has
+    one entry per group and sample type. The caller must reserve one row per sample type in ``table``, and one chunk
+    entry per non-zero value. ``chunk_span`` and ``chunk_trace`` are empty if no sample in the chunk has those ids.
     """
     values, spans, traces, words, sample_node, group_counts, profile_ids = samples
     groups = len(is_fresh)
@@ -103,8 +102,10 @@ def gather_rows(
     out_span: U64,
     out_trace: U64,
 ) -> None:
-    """Copy these rows of one chunk to ``target``, their places in flat columns. ``out_span`` and ``out_trace`` may
-    be empty."""
+    """Copy rows of one chunk to the output columns, at the offsets in ``target``.
+
+    ``out_span`` and ``out_trace`` may be empty.
+    """
     for i in range(len(offset)):
         to = target[i]
         for j in range(offset[i], offset[i] + count[i]):

@@ -1,6 +1,6 @@
-"""States of a head and the moves between them. See ``ingest/storage/docs/states.md`` for the diagram.
+"""The states of a head and their transitions. See ``ingest/storage/docs/states.md`` for the diagram.
 
-A head stays readable in every state but EVICTED: it may only go when the block that replaces it is visible to queries.
+A head is readable in every state except EVICTED. It may be evicted only once queries can see its block.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from enum import StrEnum
 
 
 class HeadState(StrEnum):
-    """State of a head on its way to object storage."""
+    """Lifecycle state of a head, from creation to upload and eviction."""
 
-    OPEN = "open"  #: takes appends
-    SEALED = "sealed"  #: takes none; its content is final
+    OPEN = "open"  #: accepts appends
+    SEALED = "sealed"  #: accepts no appends; its content is final
     WRITTEN = "written"  #: its block is complete on the local disk
     UPLOADED = "uploaded"  #: its block is in the bucket and in the catalogue
-    EVICTED = "evicted"  #: its memory is given back; the block answers
+    EVICTED = "evicted"  #: its memory is freed; queries read the block
 
 
-#: From each state the states that may follow. UPLOADED is reached from WRITTEN alone: a bucket never gets a block that
-#: the local disk does not hold complete. An empty head has nothing to write and goes from SEALED to EVICTED at once.
+#: The allowed transitions from each state. UPLOADED follows only WRITTEN, so only complete local blocks are uploaded.
+#: An empty head has nothing to write and goes directly from SEALED to EVICTED.
 ALLOWED: dict[HeadState, frozenset[HeadState]] = {
     HeadState.OPEN: frozenset({HeadState.SEALED}),
     HeadState.SEALED: frozenset({HeadState.WRITTEN, HeadState.EVICTED}),
@@ -33,7 +33,7 @@ ALLOWED: dict[HeadState, frozenset[HeadState]] = {
 
 @dataclass(frozen=True, slots=True)
 class HeadTransition:
-    """One entry of a head's story."""
+    """One entry in a head's state history."""
 
     at_ns: int
     to: HeadState
@@ -41,18 +41,18 @@ class HeadTransition:
 
 
 class HeadTransitionError(Exception):
-    """A head was asked for a move that its state does not allow; a fault of the caller, told with the head's story."""
+    """The caller requested an illegal state transition, which is a bug. The message includes the head's history."""
 
     def __init__(self, state: HeadState, to: HeadState, story: Sequence[HeadTransition]) -> None:
-        told = ", then ".join(f"{move.to} at {move.at_ns} ns ({move.why})" for move in story) or "nothing"
-        super().__init__(f"a head that is {state} cannot become {to}; what happened before: {told}")
+        history = ", then ".join(f"{move.to} at {move.at_ns} ns ({move.why})" for move in story) or "nothing"
+        super().__init__(f"a head that is {state} cannot become {to}; what happened before: {history}")
         self.state = state
         self.to = to
         self.story = tuple(story)
 
 
 def step(state: HeadState, to: HeadState, story: Sequence[HeadTransition] = ()) -> HeadState:
-    """Return ``to`` when ``state`` allows it, else raise :class:`HeadTransitionError` telling ``story``."""
+    """Return ``to`` if the transition is allowed; otherwise raise :class:`HeadTransitionError` with ``story``."""
     if to not in ALLOWED[state]:
         raise HeadTransitionError(state, to, story)
     return to

@@ -1,4 +1,4 @@
-"""A head as it was at one instant: the part that readers get."""
+"""An immutable snapshot of a head, for readers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ingest.storage.parts.series_table import SeriesTable
 
 @dataclass(frozen=True, slots=True)
 class HeadView:
-    """The rows a head held when the view was taken, complete and unchanging while the head grows. A :class:`Part`."""
+    """The rows that a head had when the snapshot was taken; later appends do not affect it. A :class:`Part`."""
 
     part_id: str
     tenant: str
@@ -40,29 +40,28 @@ class HeadView:
     max_time_ns: int  #: inclusive; -1 without rows
     series: SeriesTable
     symbol_columns: Symbols
-    table: I64  #: int64[COLUMNS, R], a row of the matrix per column
+    table: I64  #: int64[COLUMNS, R], one matrix row per column
     chunks: tuple[Chunk, ...]
 
     @property
     def sample_count(self) -> int:
-        """Samples of all rows."""
+        """Total number of samples in all rows."""
         return int(self.table[COUNT].sum())
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of rows, samples and symbols, room for more included."""
+        """Size of the rows, samples and symbols, including unused capacity."""
         symbols: int = sum(getattr(self.symbol_columns, name).nbytes for name in Symbols.__slots__)
         return int(self.table.nbytes) + symbols + sum(chunk.memory_bytes for chunk in self.chunks)
 
     @property
     def row_count(self) -> int:
-        """Rows in the view."""
         return len(self.table[SERIES])
 
     def select_series(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the indexes of the series that satisfy all matchers and have rows, ascending.
+        """Return the ascending indexes of the series that match all matchers and have rows.
 
-        A profile names all its sample types; one that never had a value has a series here and none in a block.
+        A sample type that a profile declares but that never had a value has a series in the head, but none in a block.
         """
         with_rows = np.zeros(len(self.series), np.bool_)
         with_rows[self.table[SERIES]] = True
@@ -75,12 +74,12 @@ class HeadView:
             return empty_rows()
         wanted = np.zeros(len(self.series), np.bool_)
         wanted[series] = True
-        keep = wanted[self.table[SERIES]]
+        mask = wanted[self.table[SERIES]]
         if start_ns > self.min_time_ns:
-            keep &= self.table[TIME] >= start_ns
+            mask &= self.table[TIME] >= start_ns
         if end_ns <= self.max_time_ns:
-            keep &= self.table[TIME] < end_ns
-        index = np.flatnonzero(keep).astype(np.int64)
+            mask &= self.table[TIME] < end_ns
+        index = np.flatnonzero(mask).astype(np.int64)
         ids = self.table.view(np.uint64)
         return ordered_rows(
             row_index=index,
@@ -97,48 +96,44 @@ class HeadView:
         return found
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
-        """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
+        """Sum these rows' values per stack. See :meth:`ingest.storage.parts.part.Part.merge`."""
         return merge_samples(self, row_index, by_name, choice)
 
     def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
-        """Sum the values of these rows by function, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
+        """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
         return merge_functions(self, row_index, cells)
 
     def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
-        """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
+        """Sum the values of each row. See :meth:`ingest.storage.parts.part.Part.row_totals`."""
         return totals_of_rows(self, row_index, choice)
 
     def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
-        """Sum the values of each span, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
+        """Sum the values of each span. See :meth:`ingest.storage.parts.part.Part.span_totals`."""
         return totals_of_spans(self, row_index, choice)
 
     def digests(self, series: I64) -> SeriesDigest:
-        """Summarise all rows of each of these series, as :func:`ingest.storage.parts.part.series_digests` does."""
+        """Return a digest of each series' rows. See :func:`ingest.storage.parts.part.series_digests`."""
         return series_digests(self.rows(series, self.min_time_ns, self.max_time_ns + 1))
 
     @property
     def node_count(self) -> int:
-        """Every node of a sample is below."""
+        """Number of stack nodes: an exclusive upper bound for the node numbers in samples."""
         return self.symbol_columns.node_count
 
     def symbols(self) -> Symbols:
-        """Return the symbols whose nodes samples are numbers in."""
+        """Return the symbols that the samples' node numbers refer to."""
         return self.symbol_columns
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
-        """
+        """Return all symbols and ``node_self`` unchanged, because a head's symbols are always in memory."""
         return self.symbol_columns, node_self
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Return all rows, for nothing is known without their samples."""
+        """Return ``row_index`` unchanged, because a head has no precomputed sums."""
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
-        """Return the samples of these rows, a run a chunk; see
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
-        """
+        """Yield the samples of these rows, one run per chunk."""
         for number, at in by_chunk(self.table, row_index):
             chunk, picked = self.chunks[number], row_index[at]
             yield SampleRun(
@@ -147,5 +142,5 @@ class HeadView:
             )  # fmt: skip
 
     def content(self) -> HeadContent:
-        """Return everything in the view, rows in the order they were appended; series without rows left out."""
+        """Return the whole content, with rows in append order. Series without rows are omitted."""
         return head_content(self.series, self.symbol_columns, self.table, self.chunks)

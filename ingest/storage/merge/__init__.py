@@ -1,1 +1,1 @@
-"""Merging blocks into larger ones that contain each profile or sample once."""
+"""Compaction: merges blocks into larger ones and deduplicates their profiles and samples."""

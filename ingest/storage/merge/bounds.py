@@ -1,4 +1,4 @@
-"""Limits on the memory of a merge, and the blocks that are refused because of them before they are read."""
+"""Memory limits for compaction, and the check that rejects oversized blocks before they are read."""
 
 from __future__ import annotations
 
@@ -17,35 +17,36 @@ _TRACE_BYTES: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Limits of one output. A larger one is divided, by service and then by time."""
+    """Limits for one output block. An output that would exceed them is split by service, then by time."""
 
-    output_bytes: int = 512 * MIB  #: of its files, about
-    rows: int = 384 * 1024  #: distinct ones
-    rows_read: int = 576 * 1024  #: of all replicas, before their duplicates are dropped
-    series: int = 100_000  #: of all sources together
-    nodes: int = 1024 * 1024  #: of the stack tree, counted once for each service
-    symbol_bytes: int = 48 * MIB  #: of one block, source or output, decoded
-    shared_bytes: int = 128 * MIB  #: of the tables in which the symbols of all sources are merged
-    samples_bytes: int = 32 * MIB  #: of one row group, decoded
+    output_bytes: int = 512 * MIB  #: approximate size of its files
+    rows: int = 384 * 1024  #: after deduplication
+    rows_read: int = 576 * 1024  #: from all replicas, before deduplication
+    series: int = 100_000  #: in all sources together
+    nodes: int = 1024 * 1024  #: stack tree nodes, counted separately for each service
+    symbol_bytes: int = 48 * MIB  #: decoded symbols of one source or output block
+    shared_bytes: int = 128 * MIB  #: the tables that merge the symbols of all sources
+    samples_bytes: int = 32 * MIB  #: decoded samples of one row group
 
 
-#: Keeps a process below 512 MiB with everything it has loaded, whatever the sources hold.
+#: With these limits, the whole process stays below 512 MiB for any input.
 BOUNDS: Final = Bounds()
 MEMORY_BYTES: Final = 512 * MIB
-#: What a row takes while it is merged: it is there twice, in some columns three times.
+#: Memory per row during compaction. Each row exists twice, and some columns three times.
 _ROW_BYTES: Final = 300
 
 
 def bounds_within(memory_bytes: int) -> Bounds:
-    """Return bounds that keep a process below ``memory_bytes``, at least MEMORY_BYTES. More is for more rows."""
+    """Return the limits for a process with ``memory_bytes``, which must be at least MEMORY_BYTES.
+
+    The extra memory is spent on more rows per output.
+    """
     rows = BOUNDS.rows + (memory_bytes - MEMORY_BYTES) // _ROW_BYTES
     return replace(BOUNDS, output_bytes=memory_bytes, rows=rows, rows_read=rows * 3 // 2)
 
 
 def check_size(block: Block, groups: RowGroups, bounds: Bounds) -> None:
-    """Raise CompactionTooLargeError when a block has a piece that is too large to be read, going by its meta and
-    footers.
-    """
+    """Raise CompactionTooLargeError if the block's metadata or footers show that part of it is too large to read."""
 
     def check(size: int, most: int, what: str) -> None:
         if size > most:

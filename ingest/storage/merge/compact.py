@@ -1,4 +1,4 @@
-"""Merge blocks of one tenant into blocks that hold every profile once: an hour of time each, or a day."""
+"""Compacts one tenant's profile blocks into deduplicated blocks that each cover an hour or a day."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from ingest.storage.merge.stacks import stacks_of
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
-#: Level of a block by the length of the windows that it was cut at.
+#: Compaction level for each window length.
 LEVELS: Final = {NS_PER_HOUR: 2, NS_PER_DAY: 3}
 
 
@@ -41,19 +41,20 @@ def compact(
     files: Files = DISK,
     bounds: Bounds = BOUNDS,
 ) -> tuple[BlockMeta, ...]:
-    """Merge ``blocks``, all of one tenant, into new ones in ``folder``; return their metas, none without rows.
+    """Compact one tenant's ``blocks`` into new blocks in ``folder``, and return their metadata (empty if no rows
+    remain).
 
-    No output reaches over the end of a window of ``window_ns`` (HOUR_NS or DAY_NS, counted from 1970), and each is
-    named by ``new_ulid``. Series for which ``rule_for`` returns different retention rules do not share a block. What is
-    returned was read again and holds what the sources do, without ``deletions``, and without the rows of ingesters'
-    blocks that have the sorted keys ``duplicates``.
+    Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and is named by ``new_ulid``.
+    Series with different retention rules (``rule_for``) go to different blocks. Rows covered by ``deletions`` are
+    dropped, and so are rows of level-1 blocks whose keys are in the sorted ``duplicates``. The outputs are read back
+    and verified against the sources.
 
-    Raises BlockDamagedError for a damaged source, CompactionTooLargeError for one that does not fit into memory,
-    CompactionMismatchError, and OSError when the disk fails or is full. Nothing is left in ``folder`` then.
+    Raises BlockDamagedError for a damaged source, CompactionTooLargeError for one that does not fit in memory,
+    CompactionMismatchError, or OSError if the disk fails or is full. After an error, all outputs are removed.
     """
     if len({block.tenant for block in blocks}) > 1:
         raise ValueError("blocks of several tenants")
-    ordered = sorted(blocks, key=lambda block: block.part_id)  # so that equal sources make equal blocks
+    ordered = sorted(blocks, key=lambda block: block.part_id)  # makes the output deterministic
     sources, series = open_sources(ordered, rule_for, deletions, bounds, duplicates)
     job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
     starts = [window * window_ns for window in reversed(windows_of(sources, window_ns))]
@@ -71,7 +72,7 @@ def compact(
 
 
 class _Job:
-    """One call of :func:`compact`."""
+    """The state of one :func:`compact` call."""
 
     def __init__(
         self,
@@ -91,7 +92,7 @@ class _Job:
         self.written: list[BlockMeta] = []
 
     def write(self, piece: Piece) -> tuple[Piece, ...]:
-        """Write a piece as a block; when it is too large, return the parts to write instead."""
+        """Write a piece as a block. If it is too large, return the two halves to write instead."""
         try:
             rows, read = rows_of(self._sources, self._series, piece, self._bounds)
             if len(rows):
@@ -105,14 +106,12 @@ class _Job:
             return halves
         self._read += read
         if len(rows):
-            del rows  # more than what the content keeps of them
+            del rows  # free memory: the content has copied the columns that it needs
             self.written.append(write_block(content, self._identity(piece), self._folder, self._files))
         return ()
 
     def verify(self) -> None:
-        """Raise CompactionMismatchError unless every row of the sources was read once and all distinct ones were
-        written.
-        """
+        """Raise CompactionMismatchError unless every source row was read once and every distinct row was written."""
         for source, read in zip(self._sources, self._read.tolist(), strict=True):
             if read != source.block.meta.stats.rows:
                 raise CompactionMismatchError(
@@ -122,9 +121,7 @@ class _Job:
         try:
             for meta in self.written:
                 found.add_block(Block.open(self._folder / meta.ulid))
-        except (
-            BlockDamagedError
-        ) as error:  # an output: whoever catches BlockDamagedError would look for a damaged source
+        except BlockDamagedError as error:  # an output is damaged, but callers take BlockDamagedError to mean a source
             raise CompactionMismatchError(str(error)) from error
         if found != self._expected:
             raise CompactionMismatchError(
@@ -145,9 +142,9 @@ class _Job:
 
 
 class SeriesChecksums:
-    """Number, identities and values of the rows of each series, as sums modulo 2^64.
+    """Per-series checksums of rows: the count, and the sums of ids and totals modulo 2^64.
 
-    Identities are cryptographic hashes: equal sums over equal numbers of them mean equal sets.
+    Ids are cryptographic hashes, so equal sums and counts imply equal sets.
     """
 
     def __init__(self, series: Sequence[Labels]) -> None:
@@ -155,12 +152,11 @@ class SeriesChecksums:
         self._sums = np.zeros((4, len(series)), np.uint64)
 
     def add(self, series: I64, id_hi: U64, id_lo: U64, total: I64) -> None:
-        """Add these rows."""
         for sums, column in zip(self._sums, (np.ones(len(series)), id_hi, id_lo, total), strict=True):
             np.add.at(sums, series, column.astype(np.uint64))
 
     def add_block(self, block: Block) -> None:
-        """Add all rows of a block, each of which has the sum of its samples, or BlockDamagedError is raised."""
+        """Add all rows of a block. Raises BlockDamagedError if a row's samples do not add up to its total."""
         numbers = np.array([self._numbers[labels] for labels in block.series.all_labels()], np.int64)
         block.forget()
         groups = block.row_groups()

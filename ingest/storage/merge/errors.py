@@ -1,4 +1,4 @@
-"""Errors of merging blocks, besides BlockDamagedError and OSError."""
+"""Compaction errors, in addition to BlockDamagedError and OSError."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from ingest.storage.files.errors import StorageError
 
 
 class CompactionTooLargeError(StorageError):
-    """A block cannot be merged within the memory that compaction may use. It stays as it is."""
+    """A block cannot be compacted within the memory limit. It is left unchanged."""
 
     def __init__(self, block: str, why: str) -> None:
         super().__init__(f"block {block} cannot be compacted: {why}")
@@ -15,4 +15,4 @@ class CompactionTooLargeError(StorageError):
 
 
 class CompactionMismatchError(StorageError):
-    """The output does not hold the same profiles as the sources. It was deleted, and the sources stay."""
+    """The output does not contain the same profiles as the sources. It is discarded, and the sources are retained."""

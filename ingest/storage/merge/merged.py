@@ -1,4 +1,4 @@
-"""The content of an output for the writer of blocks: rows in memory, samples read from the sources as wanted."""
+"""The content of a compaction output for the block writer. Rows are in memory; samples are read on demand."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ from ingest.storage.merge.sources import AllSeries, Source
 from ingest.storage.merge.stacks import Stacks
 from ingest.storage.parts.content import PickedSamples
 
-#: Samples kept for the next rows: a row group of every series that a service has in a few blocks.
-_KEPT_BYTES: Final = 48 * 1024 * 1024
+#: Size of the row group cache: enough for one row group per series of a service, from a few blocks.
+_CACHE_BYTES: Final = 48 * 1024 * 1024
 
 
 class MergedContent:
-    """The given rows of the sources as one part, a :class:`~ingest.storage.parts.content.Content`. Holds none."""
+    """Presents selected rows of the source blocks as one :class:`~ingest.storage.parts.content.Content`.
+
+    It copies the columns that it needs and holds no reference to ``rows``.
+    """
 
     def __init__(self, sources: Sequence[Source], every: AllSeries, rows: Rows, stacks: Stacks) -> None:
         present, row_series = np.unique(rows["series"], return_inverse=True)
@@ -54,18 +57,18 @@ class MergedContent:
         return self._stacks.has_traces
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """bool[nodes], all of them: the symbols were made for these rows."""
+        """Return bool[nodes], all true, because the symbols were built for exactly these rows."""
         return np.ones(self.symbols.node_count, np.bool_)
 
     def picked(self, rows: I64) -> PickedSamples:
-        """Return the samples of these rows, one row behind the other."""
+        """Return the samples of these rows, concatenated in row order."""
         count = self.sample_counts[rows]
         offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(count)))
         samples = int(offsets[-1])
         node, value = np.empty(samples, np.uint32), np.empty(samples, np.int64)
         span = np.empty(samples if self.has_spans() else 0, np.uint64)
         trace = np.empty((samples if self.has_traces() else 0, 2), np.uint64)
-        order = np.argsort(rows)  # by source and row group, as all rows are
+        order = np.argsort(rows)  # row numbers are sorted by source and row group
         picked = self._places[rows[order]]
         for source, group, part in runs(picked):
             found, at = self._samples.of(source, group), order[part]
@@ -79,29 +82,29 @@ class MergedContent:
 
 
 class _RecentSamples:
-    """Row groups of the sources, the last used ones kept, with the nodes that all sources share."""
+    """An LRU cache of the sources' row groups, with nodes mapped to the shared symbols."""
 
     def __init__(self, sources: Sequence[Source], stacks: Stacks) -> None:
         self._sources = sources
         self._stacks = stacks
-        self._kept: OrderedDict[tuple[int, int], RowGroupSamples] = OrderedDict()
-        self._kept_bytes = 0
+        self._cache: OrderedDict[tuple[int, int], RowGroupSamples] = OrderedDict()
+        self._cached_bytes = 0
 
     def of(self, source: int, group: int) -> RowGroupSamples:
-        """Return the samples of a row group. Those of rows that are not in the output are at any node."""
-        known = self._kept.get((source, group))
+        """Return the samples of a row group. Rows that are not in the output have arbitrary node numbers."""
+        known = self._cache.get((source, group))
         if known is not None:
-            self._kept.move_to_end((source, group))
+            self._cache.move_to_end((source, group))
             return known
         read = self._sources[source].groups.samples(group, self._stacks.has_spans, self._stacks.has_traces)
         map_ = self._stacks.node_maps[source]
         shared = np.zeros(int(max(read.node.max(initial=0), map_.old.max(initial=0))) + 1, np.uint32)
         shared[map_.old] = map_.new
         samples = replace(read, node=shared[read.node])
-        self._kept[source, group] = samples
-        self._kept_bytes += _bytes_of(samples)
-        while self._kept_bytes > _KEPT_BYTES and len(self._kept) > 1:
-            self._kept_bytes -= _bytes_of(self._kept.popitem(last=False)[1])
+        self._cache[source, group] = samples
+        self._cached_bytes += _bytes_of(samples)
+        while self._cached_bytes > _CACHE_BYTES and len(self._cache) > 1:
+            self._cached_bytes -= _bytes_of(self._cache.popitem(last=False)[1])
         return samples
 
 

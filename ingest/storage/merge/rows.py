@@ -1,4 +1,4 @@
-"""The distinct rows of a piece of the sources: some services in some span of time."""
+"""Collects and deduplicates the source rows of one piece: a range of services and a range of time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ingest.storage.merge.duplicates import contains, row_keys
 from ingest.storage.merge.errors import CompactionTooLargeError
 from ingest.storage.merge.sources import AllSeries, Source
 
-#: A row and where its samples are: in row ``place`` of a row group of a source.
+#: A row's metadata and the location of its samples: row ``place`` of row group ``group`` in block ``source``.
 ROW: Final = np.dtype(
     [
         ("series", np.int32),
@@ -35,7 +35,7 @@ Rows = NDArray[np.void]
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """Range of services (by number) and of times for one output, if it is not too large; both without their ends."""
+    """The half-open ranges of service numbers and time for one output block."""
 
     first_service: int
     end_service: int
@@ -43,7 +43,7 @@ class Piece:
     end_ns: int
 
     def halves(self) -> tuple[Piece, Piece] | None:
-        """Divide between services, else by time; None when nothing is left to divide."""
+        """Split the piece by service, or by time if it has only one service. Return None if it cannot be split."""
         if self.end_service - self.first_service > 1:
             service = (self.first_service + self.end_service) // 2
             return replace(self, end_service=service), replace(self, first_service=service)
@@ -54,7 +54,7 @@ class Piece:
 
 
 def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
-    """Return the numbers of the windows in which there are rows, ascending; window n begins at ``n * window_ns``."""
+    """Return the ascending numbers of the windows that contain rows. Window n starts at ``n * window_ns``."""
     found: set[int] = set()
     for source in sources:
         for group, extent in enumerate(source.groups.extents):
@@ -67,11 +67,10 @@ def windows_of(sources: Sequence[Source], window_ns: int) -> list[int]:
 
 
 def rows_of(sources: Sequence[Source], series: AllSeries, piece: Piece, bounds: Bounds) -> tuple[Rows, I64]:
-    """Return the distinct rows of a piece, ordered by source, group and place, and how many rows each source has in it,
-    deleted ones included.
+    """Return the deduplicated rows of a piece, and the number of rows read from each source, including deleted ones.
 
-    Of rows with the same series and identity the one of the first source counts. Raises CompactionTooLargeError when
-    the piece must be divided.
+    The rows are sorted by source, row group and position. Among rows with the same series and profile id, the first
+    source wins. Raises CompactionTooLargeError if the piece must be split.
     """
     held: list[Rows] = [np.zeros(0, ROW)]
     read = np.zeros(len(sources), np.int64)
@@ -104,8 +103,8 @@ def _rows_of_source(source: Source, number: int, series: AllSeries, piece: Piece
         if not wanted[extent.first_series : extent.last_series + 1].any():
             continue
         columns = source.groups.rows(group)
-        keep = wanted[columns.series] & (columns.time_ns >= piece.start_ns) & (columns.time_ns < piece.end_ns)
-        place = np.flatnonzero(keep)
+        mask = wanted[columns.series] & (columns.time_ns >= piece.start_ns) & (columns.time_ns < piece.end_ns)
+        place = np.flatnonzero(mask)
         rows: Rows = np.empty(len(place), ROW)
         rows["series"], rows["source"] = source.series[columns.series[place]], number
         rows["group"], rows["place"] = group, place
@@ -128,26 +127,27 @@ def _without_duplicates(rows: Rows, source: Source, series: AllSeries) -> Rows:
 
 
 def _distinct(held: list[Rows]) -> Rows:
-    """Return the rows without those whose series and identity an earlier one has. Takes them out of ``held``, so that
-    few are in memory twice.
+    """Deduplicate rows by series and profile id; the first occurrence wins.
+
+    The arrays in ``held`` are released one by one, so that few rows are in memory twice.
     """
     columns = [np.concatenate([rows[name] for rows in held]) for name in ("id_lo", "id_hi", "series")]
-    order = np.lexsort(columns)  # stable: the earliest of equals stays first
+    order = np.lexsort(columns)  # stable, so the first occurrence stays first
     first = np.zeros(len(order), np.bool_)
     first[:1] = True
     for column in columns:
         in_order = column[order]
         first[1:] |= in_order[1:] != in_order[:-1]
-    keep = np.zeros(len(order), np.bool_)
-    keep[order[first]] = True
+    mask = np.zeros(len(order), np.bool_)
+    mask[order[first]] = True
     del columns, order
-    distinct: Rows = np.empty(np.count_nonzero(keep), ROW)
+    distinct: Rows = np.empty(np.count_nonzero(mask), ROW)
     read = written = 0
     for number, rows in enumerate(held):
         held[number] = distinct[:0]
-        kept = rows[keep[read : read + len(rows)]]
-        distinct[written : written + len(kept)] = kept
-        read, written = read + len(rows), written + len(kept)
+        selected = rows[mask[read : read + len(rows)]]
+        distinct[written : written + len(selected)] = selected
+        read, written = read + len(rows), written + len(selected)
     return distinct
 
 
@@ -159,7 +159,7 @@ def _check_rows(count: int, source: Source, bounds: Bounds) -> None:
 
 
 def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:
-    """Estimate the bytes of a file of these rows: each has its share of the row group that it comes from."""
+    """Estimate the file size of these rows from their share of each source row group."""
     size = 0.0
     for number, group, part in runs(rows):
         extent = sources[number].groups.extents[group]
@@ -168,7 +168,7 @@ def _output_bytes(rows: Rows, sources: Sequence[Source]) -> int:
 
 
 def runs(rows: Rows) -> Iterator[tuple[int, int, slice]]:
-    """Return source, row group and place of each run of rows whose samples are in one row group."""
+    """Yield (source, row group, slice) for each run of consecutive rows from the same row group."""
     source: Any = rows["source"]
     group: Any = rows["group"]
     starts = np.flatnonzero(np.concatenate(([True], (source[1:] != source[:-1]) | (group[1:] != group[:-1]))))

@@ -1,4 +1,4 @@
-"""Merge blocks of one tenant's metrics into blocks that hold every sample once: an hour of time each, or a day."""
+"""Compacts one tenant's metrics blocks into deduplicated blocks that each cover an hour or a day."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, u
 from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_MS
 
-#: Floats of all sources that are merged at once, or their weight in histograms, some 80 bytes each. A series
-#: of one source may have more.
+#: Float samples (or the equivalent weight in histograms) merged at a time across all sources, at about 80 bytes each. A
+#: single series may exceed this.
 AT_ONCE: Final = 1 << 20
 
 
@@ -39,10 +39,10 @@ def compact_metrics(
     deletions: Sequence[Deletion] = (),
     files: Files = DISK,
 ) -> tuple[BlockMeta, ...]:
-    """Merge ``blocks`` as :func:`ingest.storage.merge.compact.compact` does those of profiles, and raise the same.
+    """The metrics counterpart of :func:`ingest.storage.merge.compact.compact`. It raises the same errors.
 
-    Series are read in the same order from all blocks, so memory holds a row group of each source, whatever their size.
-    What is begun is left in ``folder`` when this raises.
+    All blocks are read in the same series order, so only one row group per source is in memory, whatever their size.
+    After an error, partial outputs are left in ``folder``.
     """
     outputs: dict[tuple[int, str], SamplesFile] = {}
     opened = [SampleBlock(block) for block in blocks]
@@ -65,7 +65,7 @@ def compact_metrics(
 
 
 def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMeta:
-    """Make a block of written files and read it again. Raises CompactionMismatchError."""
+    """Move the written files into a block, and verify it by reading it back. Raises CompactionMismatchError."""
 
     def move(directory: Path) -> BlockMeta:
         for file in meta.files:
@@ -76,7 +76,7 @@ def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMet
     written.rmdir()
     try:
         SampleBlock(Block.open(folder / meta.ulid)).check()
-    except BlockDamagedError as error:  # whoever catches BlockDamagedError would look for a damaged source
+    except BlockDamagedError as error:  # callers take BlockDamagedError to mean a damaged source
         raise CompactionMismatchError(str(error)) from error
     return meta
 
@@ -84,7 +84,7 @@ def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMet
 def _divided(
     samples: Samples[Any], window_ms: int, rule_for: Callable[[Labels], str]
 ) -> Iterator[tuple[tuple[int, str], Samples[Any]]]:
-    """Yield the samples of each window and retention rule, with the number of the one and the name of the other."""
+    """Split samples by window and retention rule. Yields ((window number, rule), samples)."""
     rules = np.array([rule_for(labels_of(one)) for one in samples.series])
     for rule in np.unique(rules).tolist():
         some = samples.of(np.flatnonzero(rules == rule))
@@ -96,7 +96,7 @@ def _divided(
 
 
 def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[Any]]:
-    """Yield the series in one file of all blocks in their order, some at a time, with the samples of all blocks."""
+    """Merge ``file`` of all blocks in series order, yielding batches of series with their samples from every block."""
     share = AT_ONCE // len(blocks)
     readers = [_Reader(block.in_order(file)) for block in blocks if file in block.files]
     while readers := [reader for reader in readers if reader.has_more()]:
@@ -108,15 +108,15 @@ def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[
 
 
 class _Reader:
-    """The next series of one block."""
+    """A cursor over the series of one block."""
 
     def __init__(self, groups: Iterator[Samples[Any]]) -> None:
         self._groups = groups
         self._next: Samples[Any]
-        self._places: list[Place] = []  # by which they are ordered
+        self._places: list[Place] = []  # sort keys of the buffered series
 
     def has_more(self) -> bool:
-        """Return whether there is a series left, reading on if need be."""
+        """Return whether any series is left, reading the next row group if needed."""
         if not self._places:
             group = next(self._groups, None)
             if group is None:
@@ -125,12 +125,14 @@ class _Reader:
         return True
 
     def reach(self, samples: int) -> Place:
-        """Return the last of the series that have so many samples together, or the first."""
+        """Return the sort key of the last buffered series that fits in a budget of ``samples``, or else of
+        the first.
+        """
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]
 
     def take(self, last: Place, places: dict[bytes, Place]) -> Samples[Any]:
-        """Return the series up to this one, and note their places."""
+        """Consume and return the series up to and including ``last``. Their sort keys are added to ``places``."""
         count = bisect_right(self._places, last)
         taken = self._next.between(0, count)
         places.update(zip(taken.series, self._places, strict=False))

@@ -1,7 +1,8 @@
-"""Kernels that give each service stacks, locations and functions of its own, out of those that all share.
+"""Kernels that give each service its own copy of the shared stacks, locations and functions.
 
-``starts`` (int64[services+1]) divides an array into the segments of services. ``stamps`` are zeros, one for each row of
-the table that is referred to; a row that service s has seen carries s + 1, so that nothing is cleared between services.
+``starts`` (int64[services+1]) splits an array into one segment per service. ``stamps`` has one entry per row of the
+referenced table, initially zero. Service s marks a row as seen by writing s + 1, so the array needs no clearing between
+services.
 """
 
 from __future__ import annotations
@@ -14,10 +15,9 @@ from ingest.profiles.stacks.columns import I64, U32, U64
 
 @kernel
 def used_nodes(service: I64, place: I64, offsets: I64, node: U32, stamps: U32, keys: U64) -> int:
-    """Write ``service << 32 | node`` for the samples of these rows into ``keys``; return how many there are.
+    """Write ``service << 32 | node`` for the samples of these rows into ``keys``, and return the number written.
 
-    Most repetitions are left out: all but those between which another service was seen at the node. ``keys`` has room
-    for as many as there are samples.
+    A key is repeated only if another service used the node in between. ``keys`` must have one entry per sample.
     """
     count = 0
     for i in range(len(place)):
@@ -32,7 +32,7 @@ def used_nodes(service: I64, place: I64, offsets: I64, node: U32, stamps: U32, k
 
 @kernel
 def with_ancestors(parents: U32, starts: I64, nodes: U32) -> tuple[U32, I64]:
-    """Add to the nodes of each service their ancestors, without the root; return them ascending, and their starts."""
+    """Return each service's nodes plus their ancestors, ascending and without the root, and the new ``starts``."""
     stamps = np.zeros(len(parents), np.uint32)
     members = np.empty(2 * len(nodes) + 16, np.uint32)
     member_starts = np.zeros(len(starts), np.int64)
@@ -54,7 +54,7 @@ def with_ancestors(parents: U32, starts: I64, nodes: U32) -> tuple[U32, I64]:
 
 @kernel
 def parents_of(parents: U32, starts: I64, members: U32) -> U32:
-    """Return the parent of each member as its number among them, from 1; 0 is the root."""
+    """Return each member's parent as a 1-based index into ``members``; 0 is the root."""
     places = np.zeros(len(parents), np.uint32)
     found = np.empty(len(members), np.uint32)
     for service in range(len(starts) - 1):
@@ -66,9 +66,9 @@ def parents_of(parents: U32, starts: I64, members: U32) -> U32:
 
 @kernel
 def number_by_service(starts: I64, references: U32, stamps: U32) -> tuple[U32, U32, I64]:
-    """Number what ``references`` name anew for each service, by first use.
+    """Renumber the referenced rows separately for each service, in order of first use.
 
-    Returns the new number of each reference, the old row of each new one, and where the new ones of a service start.
+    Returns the new number of each reference, the old row of each new row, and each service's first new row.
     """
     numbers = np.empty(len(stamps), np.uint32)
     found = np.empty(len(references), np.uint32)
@@ -90,9 +90,10 @@ def number_by_service(starts: I64, references: U32, stamps: U32) -> tuple[U32, U
 
 @kernel
 def place_samples(service: I64, offsets: I64, node: U32, starts: I64, members: U32, places: U32) -> None:
-    """Replace the shared node of each sample by the one of its row's service, as :func:`parents_of` numbers them.
+    """Replace each sample's shared node with its service's own node, numbered as in :func:`parents_of`.
 
-    Rows of a service should lie together: its members are entered into ``places`` (one for each shared node) each time.
+    Rows should be grouped by service, because the scratch array ``places`` (one entry per shared node) is refilled
+    whenever the service changes.
     """
     current = np.int64(-1)
     for i in range(len(service)):

@@ -1,4 +1,4 @@
-"""Symbols in which each service has stacks, locations and functions of its own, side by side."""
+"""Builds symbols in which each service has its own contiguous range of stacks, locations and functions."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from ingest.storage.merge.service_kernels import number_by_service, parents_of, 
 
 @dataclass(frozen=True, slots=True)
 class ServiceSymbols:
-    """Symbols by service, and how the nodes of the symbols that they were made from are found in them."""
+    """Per-service symbols, with the mapping from the shared symbols that they were built from."""
 
     symbols: Symbols
     starts: I64  #: int64[services+1], first member of each service
-    members: U32  #: old node of each new one but the root, ascending for each service
+    members: U32  #: the shared node for each new node except the root; ascending within a service
     old_nodes: int
 
     def place(self, service: I64, offsets: I64, node: U32) -> None:
-        """Replace in ``node`` the old node of each sample by the new one; row i lies from ``offsets[i]`` on."""
+        """Replace the shared nodes in ``node`` with per-service nodes, in place. Row i starts at ``offsets[i]``."""
         place_samples(service, offsets, node, self.starts, self.members, np.zeros(self.old_nodes, np.uint32))
 
 
 def by_service(shared: Symbols, keys: U64, services: int) -> ServiceSymbols:
-    """Divide ``shared`` between services. ``keys`` are ``service << 32 | node`` of each node in use, ascending."""
+    """Split ``shared`` by service. ``keys`` has the sorted ``service << 32 | node`` of every node in use."""
     shared = writable(shared)
     node_starts = np.searchsorted(keys, np.arange(services + 1, dtype=np.uint64) << np.uint64(32)).astype(np.int64)
     members, starts = with_ancestors(shared.node_parent, node_starts, keys.astype(np.uint32))

@@ -1,4 +1,4 @@
-"""The blocks that are merged, with one numbering of all their series."""
+"""The source blocks of a compaction, and a common numbering of their series."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ingest.storage.parts.deletions import DeletedSeries, Deletion, deleted_seri
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """One block."""
+    """One opened source block."""
 
     block: Block
     groups: RowGroups
@@ -37,17 +37,16 @@ class AllSeries:
 
     labels: tuple[Labels, ...]
     fingerprints: U64
-    service: I64  #: int64[series], number of the service; ascending. One with series of two rules has two numbers
-    rules: tuple[str, ...]  #: by number of the service: selector of its retention rule, empty without one
+    service: I64  #: int64[series], ascending service number; a service has one number per retention rule
+    rules: tuple[str, ...]  #: retention rule selector by service number; empty if none applies
     deleted: tuple[DeletedSeries, ...]
 
     @property
     def services(self) -> int:
-        """Number of services."""
         return len(self.rules)
 
     def shares(self) -> list[tuple[int, int]]:
-        """Return first and end of each run of services with the same retention rule."""
+        """Return the half-open range of service numbers for each retention rule."""
         starts = [at for at, rule in enumerate(self.rules) if at == 0 or self.rules[at - 1] != rule]
         return list(pairwise([*starts, self.services]))
 
@@ -94,7 +93,7 @@ def open_sources(
 
 
 def _add_series(block: Block, fingerprints: dict[Labels, int]) -> list[Labels]:
-    """Add the series of a block to those known, and return their labels."""
+    """Add a block's series to ``fingerprints``, and return their labels."""
     labels = block.series.all_labels()
     for one, fingerprint in zip(labels, block.series.fingerprints().tolist(), strict=True):
         if fingerprints.setdefault(one, fingerprint) != fingerprint:

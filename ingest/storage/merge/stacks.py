@@ -1,4 +1,4 @@
-"""Find out which stacks the rows of an output lead to, and merge the symbols of all sources for them."""
+"""Finds the stacks that an output's rows use, and merges their symbols from all sources."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LOW32 = np.uint64(0xFFFFFFFF)
 
 @dataclass(frozen=True, slots=True)
 class NodeMap:
-    """The nodes of a source that are in use, ascending, and their numbers in the symbols that all sources share."""
+    """Maps a source's used nodes (``old``, ascending) to their numbers in the shared symbols (``new``)."""
 
     old: U32
     new: U32
@@ -37,7 +37,7 @@ class Stacks:
     """Stacks and symbols of the samples in an output."""
 
     symbols: ServiceSymbols
-    node_maps: dict[int, NodeMap]  #: by number of the source
+    node_maps: dict[int, NodeMap]  #: keyed by source number
     sample_counts: I64  #: int64[rows]
     has_spans: bool
     has_traces: bool
@@ -47,14 +47,16 @@ class Stacks:
 class _Seen:
     """Stacks of the samples in some rows of one source."""
 
-    keys: U64  #: ``service << 32 | node``, ascending, each once
+    keys: U64  #: ``service << 32 | node``, sorted and unique
     sample_counts: I64
     has_spans: bool
     has_traces: bool
 
 
 def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: Bounds) -> Stacks:
-    """Read the stacks of the samples of ``rows``. Raises CompactionTooLargeError when the piece must be divided."""
+    """Collect the stacks that the samples of ``rows`` use. Raises CompactionTooLargeError if the piece must
+    be split.
+    """
     service = series.service[rows["series"]]
     store = SymbolStore()
     node_maps: dict[int, NodeMap] = {}
@@ -63,7 +65,7 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
     mapped = 0
     for number in np.unique(rows["source"]).tolist():
         first, end = np.searchsorted(rows["source"], [number, number + 1]).tolist()
-        seen.append(_look(sources[number], service[first:end], rows[first:end], bounds))
+        seen.append(_scan(sources[number], service[first:end], rows[first:end], bounds))
         keys = seen[-1].keys
         node_maps[number] = _merge_symbols(sources[number], store, np.unique(keys & _LOW32).astype(np.uint32))
         new = node_maps[number].new[np.searchsorted(node_maps[number].old, keys & _LOW32)]
@@ -83,25 +85,25 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
 
 
 def _merge_symbols(source: Source, store: SymbolStore, nodes: U32) -> NodeMap:
-    """Add the symbols of these nodes of a source to the symbols that all share."""
+    """Merge the symbols of these source nodes into the shared ``store``."""
     needed, needed_node = _needed_symbols(source, nodes)
     return NodeMap(nodes, store.merge(needed)[needed_node[nodes]])
 
 
 def _needed_symbols(source: Source, nodes: U32) -> tuple[Symbols, U32]:
-    """Return the symbols that these nodes of a source need, and the new node of each old one."""
+    """Return the subset of a source's symbols that these nodes need, and the map from old to new nodes."""
     arrow = pa.default_memory_pool()
-    arrow.release_unused()  # it keeps what it needed for rows and for the output before
+    arrow.release_unused()  # the pool still holds memory from the rows and the previous output
     symbols = source.block.symbols()
     source.block.forget()
-    arrow.release_unused()  # reading took several times as much as the symbols do
+    arrow.release_unused()  # decoding took several times the size of the symbols
     used = np.zeros(symbols.node_count, np.bool_)
     used[nodes] = True
     return subset(symbols, used)
 
 
-def _look(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
-    """Go through the samples of these rows, a row group at a time."""
+def _scan(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
+    """Scan the samples of these rows, one row group at a time, and collect the nodes that they use."""
     stamps = np.zeros(source.block.meta.file(schema.STACKS).rows + 1, np.uint32)
     counts = np.zeros(len(rows), np.int64)
     has_spans = has_traces = False
@@ -125,7 +127,7 @@ def _look(source: Source, service: I64, rows: Rows, bounds: Bounds) -> _Seen:
 
 
 def _any_marked(marked: NDArray[np.bool_], offsets: I64, place: I64) -> bool:
-    """Return whether a sample of the rows at ``place`` is marked; no marks at all mean none."""
+    """Return whether any sample in the rows ``place`` is marked. An empty ``marked`` array marks nothing."""
     rows = np.zeros(len(offsets) - 1, np.bool_)
     rows[np.searchsorted(offsets, np.flatnonzero(marked), side="right") - 1] = True
     return bool(rows[place].any())

@@ -1,9 +1,7 @@
-"""A block of series samples: a Parquet file of floats with a row for each series, beside the meta that every block has,
-and another one of native histograms if it has any.
+"""Metrics blocks: ``meta.json``, a Parquet file of floats, and optionally a Parquet file of native histograms.
 
-Rows are ordered by metric, job and labels: the bounds of a row group tell which metrics are in it, and what a question
-about one job reads lies together.
-``ingest/storage/docs/block.md`` has the columns.
+Each file has one row per series, sorted by metric, job and labels. So the bounds of a row group show which metrics it
+contains, and the series of one job are adjacent. ``ingest/storage/docs/block.md`` describes the columns.
 """
 
 from __future__ import annotations
@@ -43,7 +41,7 @@ from ingest.time_units import NS_PER_MS
 SAMPLES: Final = "samples.parquet"
 HISTOGRAMS: Final = "histograms.parquet"
 _COLUMNS: Final[dict[str, Columns]] = {SAMPLES: FLOAT_COLUMNS, HISTOGRAMS: HISTOGRAM_COLUMNS}
-#: Floats of a row group, the unit of reading, or their weight in histograms. The largest have nearly twice as many.
+#: Float samples (or the equivalent weight in histograms) per row group. A group may have up to twice as many.
 ROW_GROUP_SAMPLES: Final = 1 << 16
 _COMPRESSION_LEVEL: Final = 6
 _EVER: Final = -(2**62), 2**62
@@ -52,7 +50,7 @@ _EVER: Final = -(2**62), 2**62
 def write_samples(
     samples: Samples[Any] | Sequence[Samples[Any]], identity: BlockIdentity, blocks: Path, files: Files = DISK
 ) -> BlockMeta:
-    """Write samples, in order and equal ones once, as directory ``blocks / ulid``; raises as ``put_block`` does."""
+    """Write sorted, deduplicated samples as the block ``blocks / ulid``. Raises like ``put_block``."""
 
     def write(directory: Path) -> BlockMeta:
         file = SamplesFile(directory / SAMPLES)
@@ -65,22 +63,22 @@ def write_samples(
 
 
 class SamplesFile:
-    """The files of a block while they are written. The series of each kind come in the order of :func:`place_of`."""
+    """Writes the files of a metrics block. Series of each kind must be added in :func:`place_of` order."""
 
     def __init__(self, path: Path) -> None:
-        """``path`` is that of the floats; histograms lie beside them."""
+        """``path`` is the file for floats. Histograms are written to the same directory."""
         self._folder = path.parent
         self._files = {SAMPLES: _File(path, FLOAT_COLUMNS)}
 
     def add(self, samples: Samples[Any]) -> None:
-        """Add series, each with all its samples of one kind, and none that was added with that kind before."""
+        """Add series with all their samples of one kind (floats or histograms). Add each series once per kind."""
         name = HISTOGRAMS if samples.are_histograms and len(samples) else SAMPLES
         if name not in self._files:
             self._files[name] = _File(self._folder / name, _COLUMNS[name])
         self._files[name].add(samples)
 
     def close(self, identity: BlockIdentity) -> BlockMeta:
-        """End the files and return the meta of their block."""
+        """Close the files and return the block's metadata."""
         files = self._files.values()
         for file in files:
             file.close()
@@ -107,12 +105,12 @@ class SamplesFile:
 
 
 class _File:
-    """One of the files while it is written."""
+    """Writes one Parquet file of the block."""
 
     def __init__(self, path: Path, columns: Columns) -> None:
         self.path = path
         self.series = self.samples = 0
-        self.times_ms: list[int] = []  #: the earliest and latest of each row group
+        self.times_ms: list[int] = []  #: minimum and maximum time of each written batch
         self._columns = columns
         self._writer = pq.ParquetWriter(
             path,
@@ -137,7 +135,7 @@ class _File:
         self._writer.close()
 
     def _write(self) -> None:
-        """Write the waiting rows, in row groups of about the same size."""
+        """Write the buffered rows, in row groups of about equal size."""
         waiting, self._waiting = merged_by_kind(self._waiting)[-1], []
         if not len(waiting):
             return
@@ -155,10 +153,10 @@ class _File:
 
 @dataclass(frozen=True, slots=True)
 class SampleBlock:
-    """The samples in a block. Every method that reads raises BlockDamagedError."""
+    """Reads the samples of a metrics block. Methods that read may raise BlockDamagedError."""
 
     block: Block
-    keeps_series: bool = False  #: in memory, with the block, for the next questions
+    keeps_series: bool = False  #: whether to cache the series on the block for later queries
 
     @property
     def part_id(self) -> str:
@@ -177,11 +175,11 @@ class SampleBlock:
 
     @property
     def files(self) -> list[str]:
-        """Names of its files, one for each kind of samples."""
+        """The names of the block's data files, one per kind of sample."""
         return [name for name in _COLUMNS if name in self.block.meta.formats]
 
     def label_sets(self, matchers: Sequence[Matcher]) -> Iterator[Labels]:
-        """Yield the labels of the series that satisfy all matchers, once for each kind of samples that they have."""
+        """Yield the labels of the matching series. A series with both floats and histograms is yielded twice."""
         for name in self.files:
             for _, _, _, series in self._matching(name, matchers):
                 yield from map(labels_of, series)
@@ -194,9 +192,10 @@ class SampleBlock:
             yield from self._read(name, matchers, (start_ms, end_ms), stretch)
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Yield about the weight of what :meth:`read` yields, for runs of series, each with its last one.
+        """Estimate the weight of what :meth:`read` would yield. Yields (last series, weight) for runs of series.
 
-        No sample is read: those of a row group are taken to be spread evenly over its series and the block's time.
+        No samples are read: a row group's samples are assumed to be spread evenly over its series and the block's time
+        range.
         """
         first_ms, last_ms = self.min_time_ns // NS_PER_MS, self.max_time_ns // NS_PER_MS
         share = (min(end_ms, last_ms) - max(start_ms, first_ms) + 1) / (last_ms - first_ms + 1)
@@ -210,9 +209,9 @@ class SampleBlock:
                     yield from ((one, weight) for one in series)
 
     def in_order(self, name: str = SAMPLES) -> Iterator[Samples[Any]]:
-        """Yield all samples of one file, series in the order of :func:`place_of`.
+        """Yield all samples of one file, with series in :func:`place_of` order.
 
-        A block of format 1 is gone through once for each job of a metric, which takes no more memory.
+        A format 1 block is not sorted by job, so it is scanned once per metric and job to bound memory use.
         """
         if self.block.meta.is_by_job:
             yield from self._read(name, (), _EVER)
@@ -221,14 +220,14 @@ class SampleBlock:
             yield from self.read((Matcher(METRIC_NAME_LABEL, "=", metric), Matcher(JOB_LABEL, "=", job)), *_EVER)
 
     def check(self) -> None:
-        """Read everything. Raises BlockDamagedError unless it is what the meta says, each series in order."""
+        """Read the whole block. Raises BlockDamagedError if it contradicts its metadata or a series is not sorted."""
         meta, series, samples = self.block.meta, 0, 0
         for name in self.files:
             for part in self._read(name, (), _EVER):
                 series, samples = series + len(part.series), samples + len(part)
                 times_ns = part.times_ms * NS_PER_MS
                 is_ascending = np.diff(part.times_ms) > 0
-                is_ascending[part.offsets[1:-1] - 1] = True  # where the next series begins
+                is_ascending[part.offsets[1:-1] - 1] = True  # series boundaries
                 with reading(self.part_id, name):
                     is_inside = meta.min_time_ns <= times_ns.min() and times_ns.max() <= meta.max_time_ns
                     if not (is_inside and is_ascending.all()):
@@ -250,9 +249,9 @@ class SampleBlock:
     def _matching(
         self, name: str, matchers: Sequence[Matcher], stretch: SeriesRange = ALL_SERIES, *, is_scan: bool = False
     ) -> Iterator[tuple[Any, int, I64, list[bytes]]]:
-        """Yield the file, a row group, its rows that satisfy all matchers, and the identities of their series.
+        """Yield (file, row group, matching rows, their series identities) for each row group with a match.
 
-        The series that a scan reads are not kept: they would push out those of all other questions.
+        Series read by a scan are not cached, because they would evict those of all other queries.
         """
         is_ordered = self.block.meta.is_by_job
         with reading(self.part_id, name):
@@ -264,7 +263,7 @@ class SampleBlock:
         for group in groups:
             check_wanted()
             with reading(self.part_id, name):
-                series = known.of(file, group, keeps=not is_scan)
+                series = known.of(file, group, use_cache=not is_scan)
                 rows = series.select(matchers)
             if stretch != ALL_SERIES and (not is_ordered or group in (groups[0], groups[-1])):
                 rows = rows[stretch.rows([series.identities[row] for row in rows.tolist()])]
@@ -272,22 +271,22 @@ class SampleBlock:
                 yield file, group, rows, [series.identities[row] for row in rows.tolist()]
 
     def _series(self, name: str) -> MetricBlockSeries:
-        """Return the columns of the series of a file. Raises ValueError for one that is not the block's."""
-        kept = self.block.attached
-        if not isinstance(kept, CachedBlockSeries):
-            kept = CachedBlockSeries()
-        if name not in kept.files:
+        """Return the series index of a file. Raises ValueError if its footer does not match the metadata."""
+        cached = self.block.attached
+        if not isinstance(cached, CachedBlockSeries):
+            cached = CachedBlockSeries()
+        if name not in cached.files:
             path = self.block.directory / name
             if footer_checksum(path) != self.block.meta.file(name).footer_xxh64:
                 raise ValueError("footer differs from the one meta.json knows")
-            kept.files[name] = MetricBlockSeries(path, keeps=self.keeps_series)
+            cached.files[name] = MetricBlockSeries(path, use_cache=self.keeps_series)
             if self.keeps_series:
-                self.block.attached = kept
-        return kept.files[name]
+                self.block.attached = cached
+        return cached.files[name]
 
 
 def _first_rows(file: Any, group: int, count: int, columns: Sequence[str]) -> Any:
-    """Return the beginning of a row group: decoding is most of what a few series cost, and stops behind the last."""
+    """Read only the first ``count`` rows of a row group, because decoding dominates the cost of a small query."""
     batch = next(file.iter_batches(count, [group], columns, use_threads=False), None)
     if batch is None or len(batch) != count:
         raise ValueError("a row group has fewer rows of samples than of labels")

@@ -1,4 +1,4 @@
-"""The series of a block of samples, read by row group and kept for the next question."""
+"""The series of a metrics block, loaded per row group and cached for later queries."""
 
 from __future__ import annotations
 
@@ -18,35 +18,35 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I32, I64
 from ingest.storage.metrics.order import Place, SeriesRange, place_of
 
-#: What a file keeps of its series at most; of others they are read for each question.
+#: Limit for the cached series of one file. Row groups beyond it are read again for each query.
 MAX_CACHED_BYTES: Final = 32 << 20
-#: About what a text takes in a dictionary, beside itself.
+#: Approximate overhead of a dict entry, excluding the string itself.
 _ENTRY_BYTES: Final = 100
 
 
 class GroupSeries:
-    """The series of a row group. P label pairs, those of one series side by side."""
+    """The series of one row group. The label pairs of each series are contiguous."""
 
     def __init__(self, labels: Any) -> None:
-        """``labels`` is an array of the column."""
+        """``labels`` is the row group's ``labels`` column, as one Arrow array."""
         self.identities = _identities(labels)
         self._row: I32 = np.repeat(np.arange(len(labels), dtype=np.int32), np.diff(labels.offsets.to_numpy()))
         self._names, self._name = _coded(labels.keys)
         self._values, self._value = _coded(labels.items)
         self._texts = list(self._values)
-        #: Bytes that this takes.
+        #: Estimated memory use.
         self.memory_bytes = 3 * self._row.nbytes + sum(map(sys.getsizeof, self.identities))
         self.memory_bytes += sum(_ENTRY_BYTES + sys.getsizeof(text) for text in (*self._names, *self._values))
 
     def has_all(self, values: Set[str]) -> bool:
-        """Return whether each of these is the value of some label."""
+        """Return whether every one of these strings occurs as a label value."""
         return self._values.keys() >= values
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the rows that satisfy all matchers, which are tried once for each value."""
+        """Return the rows that match all matchers. Each matcher is evaluated once per distinct value."""
         if not self.has_all(_needed_values(matchers)):
             return np.zeros(0, np.int64)
-        kept = np.ones(len(self.identities), np.bool_)
+        mask = np.ones(len(self.identities), np.bool_)
         for matcher in matchers:
             pairs = np.flatnonzero(self._name == self._names.get(matcher.name, -1))
             values = self._value[pairs]
@@ -57,51 +57,52 @@ class GroupSeries:
                 accepted[values] = True
                 for value in np.flatnonzero(accepted).tolist():
                     accepted[value] = matcher.matches(self._texts[value])
-            satisfied = np.full(len(kept), matcher.matches_empty)
+            satisfied = np.full(len(mask), matcher.matches_empty)
             satisfied[self._row[pairs]] = accepted[values]
-            kept &= satisfied
-        return np.flatnonzero(kept)
+            mask &= satisfied
+        return np.flatnonzero(mask)
 
 
 class MetricBlockSeries:
-    """The row groups of a file, and the series of those that were asked for."""
+    """The row group bounds of one file, and a cache of the series in the groups that were read."""
 
-    def __init__(self, path: Path, *, keeps: bool) -> None:
-        """Read the footer. Raises what pyarrow does."""
+    def __init__(self, path: Path, *, use_cache: bool) -> None:
+        """Read the file's footer. Errors from pyarrow propagate."""
         self._path = path
-        self._keeps = keeps
+        self._use_cache = use_cache
         self._metadata = pq.read_metadata(path)
         groups = range(self._metadata.num_row_groups)
         bounds = [self._metadata.row_group(group).column(0).statistics for group in groups]
-        # The first and the last of each row group; very long ones are not noted.
+        # The first and last metric name of each row group. Parquet omits statistics for very long names.
         self._metrics = [(one.min, one.max) if one.has_min_max else None for one in bounds]
         self._groups: dict[int, GroupSeries] = {}
         self._lasts: dict[int, bytes] = {}  #: the last series of each row group that was read
         self.memory_bytes = 2 * int(self._metadata.serialized_size)
 
     def open(self) -> Any:
-        """Open the file."""
         mapped = pa.memory_map(str(self._path))
         return pq.ParquetFile(mapped, metadata=self._metadata, pre_buffer=False, page_checksum_verification=True)
 
     def groups(self, matchers: Sequence[Matcher]) -> list[int]:
-        """Return the row groups that may have series which satisfy all matchers."""
+        """Return the row groups that may contain matching series."""
         groups: Sequence[int] = range(len(self._metrics))
         for name in [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]:
             groups = [at for at in groups if (ends := self._metrics[at]) is None or ends[0] <= name <= ends[1]]
-        values = _needed_values(matchers)  # most row groups do not have a value that few series have
+        values = _needed_values(matchers)  # a rare label value rules out most row groups
         return [at for at in groups if (known := self._groups.get(at)) is None or known.has_all(values)]
 
-    def within(self, file: Any, groups: list[int], stretch: SeriesRange) -> list[int]:
-        """Return those of some row groups that may have series of a stretch, in a file that has them in order."""
+    def within(self, file: Any, groups: list[int], series_range: SeriesRange) -> list[int]:
+        """Return those ``groups`` that may overlap a range of series. The file must be sorted by job."""
 
         def last(group: int) -> Place:
-            return place_of(self._lasts.get(group) or self.of(file, group, keeps=False).identities[-1])
+            return place_of(self._lasts.get(group) or self.of(file, group, use_cache=False).identities[-1])
 
-        first = bisect_right(groups, place_of(stretch.after), key=last) if stretch.after else 0
-        return groups[first : bisect_left(groups, place_of(stretch.until), key=last) + 1 if stretch.until else None]
+        first = bisect_right(groups, place_of(series_range.after), key=last) if series_range.after else 0
+        return groups[
+            first : bisect_left(groups, place_of(series_range.until), key=last) + 1 if series_range.until else None
+        ]
 
-    def of(self, file: Any, group: int, *, keeps: bool) -> GroupSeries:
+    def of(self, file: Any, group: int, *, use_cache: bool) -> GroupSeries:
         """Return the series of a row group."""
         known = self._groups.get(group)
         if known is None:
@@ -109,21 +110,20 @@ class MetricBlockSeries:
             if group not in self._lasts:
                 self._lasts[group] = known.identities[-1]
                 self.memory_bytes += _ENTRY_BYTES + len(known.identities[-1])
-            if keeps and self._keeps and self.memory_bytes + known.memory_bytes <= MAX_CACHED_BYTES:
+            if use_cache and self._use_cache and self.memory_bytes + known.memory_bytes <= MAX_CACHED_BYTES:
                 self._groups[group] = known
                 self.memory_bytes += known.memory_bytes
         return known
 
 
 class CachedBlockSeries:
-    """What stays with a block: the series of those of its files that were read."""
+    """The series cache attached to a block, with one entry per file that was read."""
 
     def __init__(self) -> None:
         self.files: dict[str, MetricBlockSeries] = {}
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes that this takes."""
         return sum(one.memory_bytes for one in list(self.files.values()))
 
 
@@ -132,13 +132,13 @@ def _needed_values(matchers: Sequence[Matcher]) -> set[str]:
 
 
 def _coded(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:
-    """Return the distinct texts with their numbers, and the number of each of ``texts``."""
+    """Dictionary-encode ``texts``: return the code of each distinct string, and the array of codes."""
     encoded = texts.dictionary_encode()
     return {text: number for number, text in enumerate(encoded.dictionary.to_pylist())}, encoded.indices.to_numpy()
 
 
 def _identities(labels: Any) -> list[bytes]:
-    """Return the identities of series, as :func:`~ingest.storage.metrics.samples.identity_of` does for one."""
+    """A vectorized :func:`~ingest.storage.metrics.samples.identity_of` for a column of labels."""
     names, values = (column.cast(pa.binary()) for column in (labels.keys, labels.items))
     pairs = pc.binary_join_element_wise(names, values, b"", b"\xff")
     found: list[bytes] = pc.binary_join(pa.ListArray.from_arrays(labels.offsets, pairs), b"").to_pylist()

@@ -1,4 +1,4 @@
-"""Samples as columns of Parquet, a row for each series. ``ingest/storage/docs/block.md`` says what they mean."""
+"""Converts samples to and from Parquet columns, with one row per series. See ``ingest/storage/docs/block.md``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ingest.storage.block.symbol_tables import whole
 from ingest.storage.metrics.samples import Samples, together
 from ingest.storage.metrics.union import F64, Run
 
-#: Columns of a histogram's head, in the order that it has in memory.
+#: The scalar fields of a histogram, in their in-memory order.
 _HEAD: Final = {
     "schemas": pa.int8(),
     "hints": pa.int8(),
@@ -27,21 +27,21 @@ _SPLIT: Final = "BYTE_STREAM_SPLIT"
 
 
 class Columns(NamedTuple):
-    """The file of one kind of samples."""
+    """The file layout for one kind of sample: floats or histograms."""
 
     schema: Any
     encodings: Mapping[str, str]
-    written: Callable[[Samples[Any]], list[Any]]  #: returns the columns behind metric and labels
+    written: Callable[[Samples[Any]], list[Any]]  #: builds the columns that follow metric and labels
     read: Callable[[Any, I64, Sequence[bytes], tuple[int, int]], Samples[Any]]
-    """Returns the samples in a range of some rows of a table of these columns, whose series are given."""
+    """Takes a table, row numbers, their series and a time range, and returns the samples in that range."""
 
     @property
     def of_samples(self) -> list[str]:
-        """Names of the columns behind metric and labels."""
+        """The names of the columns that follow metric and labels."""
         return list(self.schema.names[2:])
 
     def weight(self, group: Any) -> int:
-        """Return the weight of the samples of a row group, by its metadata. Times follow metric, keys and values."""
+        """Return the weight of a row group's samples from its metadata. Leaf column 3 has the timestamps."""
         times, last = (int(group.column(at).num_values) for at in (3, group.num_columns - 1))
         return times if self is FLOAT_COLUMNS else HEAD_WEIGHT * times + last
 
@@ -80,7 +80,7 @@ def _chosen(table: Any, values: F64, rows: I64, series: Sequence[bytes], range_m
     times = whole(table["times"])
     offsets, times_ms = times.offsets.to_numpy().astype(np.int64), times.values.view(pa.int64()).to_numpy()
     run = Run.between(rows, offsets, times_ms, values, range_ms)
-    if (run.stops - run.starts).sum() == len(times_ms):  # all of the row group, which need not be copied
+    if (run.stops - run.starts).sum() == len(times_ms):  # the whole row group is selected, so avoid a copy
         return Samples(series, offsets, times_ms, values)
     return together(series, [run])
 

@@ -1,7 +1,7 @@
-"""Exemplars: single values of a metric with what leads to their cause, mostly the id of a trace.
+"""Exemplars: single observations of a metric with extra labels, usually a trace id.
 
-Each is a series of its own with one sample: so they are stored, kept and found as all others are, and not shown among
-them.
+Each exemplar is stored as a hidden series with one sample, so storage, retention and lookup work as for any other
+series.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import msgspec
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import Labels
 
-#: Name of these series; two more labels have the name of the metric, and the exemplar's own labels as JSON.
+#: Metric name of exemplar series. Two more labels contain the original metric name and the exemplar's labels as JSON.
 EXEMPLAR: Final = "__exemplar__"
 _METRIC: Final = "__metric__"
 _OWN: Final = "__own__"
@@ -28,7 +28,7 @@ def exemplar_labels(series: Labels, own: Labels) -> Labels:
 
 
 def exemplar_of(labels: Labels) -> tuple[Labels, dict[str, str]]:
-    """Return the series that an exemplar is of, and its own labels."""
+    """Reverse :func:`exemplar_labels`: return the labels of the series and those of the exemplar."""
     given = dict(labels)
     own: dict[str, str] = msgspec.json.decode(given.pop(_OWN), type=dict[str, str])
     given[METRIC_NAME_LABEL] = given.pop(_METRIC)
@@ -36,6 +36,6 @@ def exemplar_of(labels: Labels) -> tuple[Labels, dict[str, str]]:
 
 
 def of_exemplars(matchers: Sequence[Matcher]) -> list[Matcher]:
-    """Return the matchers for exemplars of the series that satisfy all of these."""
+    """Convert matchers for series into matchers for the exemplars of those series."""
     moved = [Matcher(_METRIC, one.op, one.value) if one.name == METRIC_NAME_LABEL else one for one in matchers]
     return [Matcher(METRIC_NAME_LABEL, "=", EXEMPLAR), *moved]

@@ -1,4 +1,6 @@
-"""The head of a tenant's series samples: what is in no block yet, readable from the moment it is appended."""
+"""The metrics head: one tenant's samples that are not in a block yet. They can be queried as soon as they
+are appended.
+"""
 
 from __future__ import annotations
 
@@ -27,29 +29,29 @@ from ingest.storage.metrics.union import F64, Run
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
 from ingest.time_units import NS_PER_MS
 
-#: Samples that lie as they came; so many are put in order together.
+#: Samples are buffered in arrival order until there are this many, and then sorted into a chunk.
 CHUNK_SAMPLES: Final = 1 << 17
 
-#: Of series that are asked for again and again, so many at most.
+#: Caches the identities of frequently queried series.
 _identity = lru_cache(1 << 14)(identity_of)
 
-#: Number of the series, time and value of each sample.
+#: The series number, timestamp and value of each sample.
 _Columns = tuple[I64, I64, F64]
 
 
 @dataclass(frozen=True, slots=True)
 class _Chunk:
-    """Samples by series and time, 12 bytes each."""
+    """Samples sorted by series and time, at 12 bytes each."""
 
-    offsets: U32  #: uint32[series + 1], one for each series that there was
+    offsets: U32  #: uint32[series + 1], for the series that existed when the chunk was built
     first_ms: int
     last_ms: int
-    times: NDArray[np.integer]  #: milliseconds since the first; uint32 unless they lie seven weeks apart
+    times: NDArray[np.integer]  #: milliseconds since ``first_ms``; uint32 unless the chunk spans over seven weeks
     values: F64
 
     @classmethod
     def of(cls, series: int, columns: _Columns) -> _Chunk:
-        """Put samples in order, equal ones once."""
+        """Build a chunk by sorting and deduplicating samples."""
         offsets, times_ms, values = in_order(series, *columns)
         first_ms, last_ms = int(times_ms.min()), int(times_ms.max())
         since: NDArray[Any] = (times_ms - first_ms).astype(np.uint32 if last_ms - first_ms < 1 << 32 else np.int64)
@@ -57,30 +59,29 @@ class _Chunk:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes of the columns."""
         return int(self.offsets.nbytes + self.times.nbytes + self.values.nbytes)
 
     def run(self, series: I64, range_ms: tuple[int, int]) -> Run:
-        """Return the samples of these series, which ascend, in a range; the targets are their places in ``series``."""
+        """Return the samples of the ascending ``series`` in a time range. The run's targets index into ``series``."""
         here = series[: np.searchsorted(series, len(self.offsets) - 1)]
         return Run.between(here, self.offsets, self.times, self.values, range_ms, self.first_ms)
 
 
 class SampleHead:
-    """Samples of one tenant in memory. One thread appends at a time; any thread reads.
+    """One tenant's metric samples in memory. One thread appends at a time, and any thread may read.
 
-    What was appended never changes, so a reader takes references under the lock and reads without it.
+    Appended data is immutable, so a reader takes references under the lock and then reads without it.
     """
 
     profile_count = 0
 
     def __init__(self, part_id: str, tenant: str, owner: str, created_at_ns: int, hash_seed: int = 0) -> None:
-        """``hash_seed`` should be unpredictable, so that no sender can choose labels that collide."""
+        """``hash_seed`` should be unpredictable, so that clients cannot choose labels that collide."""
         self.part_id = part_id
         self.tenant = tenant
         self.owner = owner
         self.created_at_ns = created_at_ns
-        self.row_count = 0  #: samples as they came, repeats included
+        self.row_count = 0  #: samples appended, including duplicates
         self.min_time_ns = 0  #: 0 without samples
         self.max_time_ns = -1  #: inclusive; -1 without samples
         self._lock = threading.Lock()
@@ -96,19 +97,16 @@ class SampleHead:
 
     @property
     def state(self) -> HeadState:
-        """The state now."""
         return self._state
 
     def advance(self, to: HeadState, at_ns: int, why: str) -> None:
-        """Move to ``to``. Raises IllegalTransition when the state does not allow it."""
+        """Change the state to ``to``. Raises HeadTransitionError if that is not allowed."""
         with self._lock:
             self._state = step(self._state, to, self._story)
             self._story.append(HeadTransition(at_ns, to, why))
 
     def append(self, push: SampleRecord) -> tuple[AppendOutcome, ...]:
-        """Append the samples of a record. Those that are here already count once when they are read, so replaying a log
-        twice is harmless.
-        """
+        """Append a record's samples. Duplicates are dropped on read, so replaying the WAL twice is harmless."""
         samples = push.samples
         with self._lock:
             if self._state is not HeadState.OPEN:
@@ -130,7 +128,7 @@ class SampleHead:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes the head occupies, within a fifth."""
+        """Estimated memory use, accurate to 20 %."""
         chunks = sum(chunk.memory_bytes for chunk in self._chunks) + self._histograms.memory_bytes
         numbers = self._identities.memory_bytes + 8 * len(self._series)
         return self._index.memory_bytes + numbers + chunks + 24 * self._recent_count
@@ -146,7 +144,7 @@ class SampleHead:
         return map(table.labels, table.select(matchers).tolist())
 
     def weights(self, matchers: Sequence[Matcher], start_ms: int, end_ms: int) -> Iterator[tuple[bytes, float]]:
-        """Yield the series that :meth:`read` does, each with the weight of its samples."""
+        """Yield each series that :meth:`read` would return, with the weight of its samples."""
         for found in self.read(matchers, start_ms, end_ms):
             yield from zip(found.series, np.diff(found.weights).tolist(), strict=True)
 
@@ -176,21 +174,22 @@ class SampleHead:
             yield histograms_in_order(identities, *found)
 
     def _joined_once(self, recent: Sequence[_Columns]) -> Sequence[_Columns]:
-        """Return these parts as one or two, which take their place: who asks next need not copy them again.
+        """Concatenate the recent batches into one or two arrays, and store the result for the next reader.
 
-        A first one that is much the largest stays as it is, or each read after a small write would copy all.
+        A first batch that is much larger than the rest is left as it is. Otherwise every read after a small write would
+        copy everything.
         """
         stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
         if len(recent) <= stays + 1:
             return recent
         joined = [*recent[:stays], _joined(recent[stays:])]
         with self._lock:
-            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):  # nobody was quicker
+            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):  # not replaced meanwhile
                 self._recent[: len(recent)] = joined
         return joined
 
     def _numbers(self, identities: Sequence[bytes]) -> I64:
-        """Return the number of each series, which may be new."""
+        """Return the series number for each identity, adding the series that are new."""
         found = self._identities.numbers(ByteStrings.of(identities))
         for number in range(len(self._series), len(self._identities)):
             identity = self._identities[number]
@@ -206,8 +205,8 @@ class SampleHead:
 
 def _of_series(part: _Columns, is_chosen: NDArray[np.bool_]) -> _Columns:
     rows, times_ms, values = part
-    kept = np.flatnonzero(is_chosen[rows])
-    return rows[kept], times_ms[kept], values[kept]
+    selected = np.flatnonzero(is_chosen[rows])
+    return rows[selected], times_ms[selected], values[selected]
 
 
 def _joined(parts: Sequence[_Columns]) -> _Columns:

@@ -1,4 +1,4 @@
-"""The native histograms of a head. They lie as they came: a head has few of them beside its floats."""
+"""The native histograms of a head. They are stored in arrival order, because there are few compared with floats."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import numpy as np
 from ingest.metrics.histograms import Histograms
 from ingest.profiles.stacks.columns import I64
 
-#: Appended parts of which one is made, so that a question has few to look at.
+#: This many appended batches are concatenated into one, so that a query has few to scan.
 _LOOSE_PARTS: Final = 32
 
 
 class HistogramChunk(NamedTuple):
-    """Histograms with the number of the series and the time of each."""
+    """Histograms, with the series number and timestamp of each."""
 
     series: I64
     times_ms: I64
@@ -23,19 +23,22 @@ class HistogramChunk(NamedTuple):
 
     @classmethod
     def joined(cls, parts: Sequence[HistogramChunk]) -> HistogramChunk:
-        """Return one or more parts as one."""
+        """Concatenate one or more chunks."""
         series, times_ms, values = zip(*parts, strict=True)
         return cls(np.concatenate(series), np.concatenate(times_ms), Histograms.joined(values))
 
 
 class HistogramSnapshot(NamedTuple):
-    """What a head held at one moment."""
+    """An immutable snapshot of a head's histograms."""
 
     parts: Sequence[HistogramChunk]
-    series: I64  #: the numbers of those that have any, ascending
+    series: I64  #: ascending numbers of the series that have histograms
 
     def select(self, series: I64, start_ms: int, end_ms: int) -> HistogramChunk | None:
-        """Return the histograms of these series in a range, each with the place of its series among them."""
+        """Return the histograms of ``series`` in a time range, or None if there are none.
+
+        The series numbers in the result are indexes into ``series``.
+        """
         if not self.parts:
             return None
         is_known = np.isin(series, self.series)
@@ -45,14 +48,14 @@ class HistogramSnapshot(NamedTuple):
         places[series[is_known]] = np.flatnonzero(is_known)
         found = []
         for numbers, times_ms, values in self.parts:
-            kept = np.flatnonzero((places[numbers] >= 0) & (times_ms >= start_ms) & (times_ms <= end_ms))
-            if len(kept):
-                found.append(HistogramChunk(places[numbers[kept]], times_ms[kept], values[kept]))
+            selected = np.flatnonzero((places[numbers] >= 0) & (times_ms >= start_ms) & (times_ms <= end_ms))
+            if len(selected):
+                found.append(HistogramChunk(places[numbers[selected]], times_ms[selected], values[selected]))
         return HistogramChunk.joined(found) if found else None
 
 
 class HeadHistograms:
-    """Takes histograms. One thread at a time; a snapshot never changes."""
+    """An append-only store of histograms. Not thread-safe, but snapshots are immutable."""
 
     def __init__(self) -> None:
         self.memory_bytes = 0
@@ -61,7 +64,7 @@ class HeadHistograms:
         self._series: I64 = np.zeros(0, np.int64)
 
     def append(self, series: I64, times_ms: I64, values: Histograms) -> None:
-        """Add histograms, each with the number of its series and its time."""
+        """Add histograms, given the series number and timestamp of each."""
         self._parts = (*self._parts, HistogramChunk(series, times_ms, values))
         self._loose += 1
         if self._loose == _LOOSE_PARTS:
@@ -74,5 +77,4 @@ class HeadHistograms:
         self.memory_bytes += series.nbytes + times_ms.nbytes + values.nbytes
 
     def snapshot(self) -> HistogramSnapshot:
-        """Return what there is now."""
         return HistogramSnapshot(self._parts, self._series)

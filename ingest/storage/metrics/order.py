@@ -1,4 +1,4 @@
-"""The order of series in blocks, and stretches of it: a read of one stretch passes over most row groups."""
+"""The sort order of series in metrics blocks, and ranges in that order. Reading one range skips most row groups."""
 
 from __future__ import annotations
 
@@ -11,33 +11,33 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.storage.metrics.samples import labels_of
 
-#: Names the targets that are alike, in what Prometheus and OpenTelemetry send.
+#: The label that groups similar targets in Prometheus and OpenTelemetry data.
 JOB_LABEL: Final = "job"
 
-#: Metric, job and labels of a series.
+#: The sort key of a series: metric, job and labels.
 Place = tuple[str, str, Labels]
 
 
 def place_of(identity: bytes) -> Place:
-    """Return by what blocks are ordered: the metric of a series, its job, and all its labels."""
+    """Return the sort key of a series in a block: its metric name, its job and all its labels."""
     labels = labels_of(identity)
     return (*metric_and_job(labels), labels)
 
 
 def metric_and_job(labels: Labels) -> tuple[str, str]:
-    """Return the first two parts of a place."""
+    """Return the metric name and job of a series. A missing label gives an empty string."""
     values = dict(labels)
     return values.get(METRIC_NAME_LABEL, ""), values.get(JOB_LABEL, "")
 
 
 class SeriesRange(NamedTuple):
-    """The series behind one and up to another, given by their identities. An empty identity is an open end."""
+    """The series after ``after`` and up to and including ``until``, in block order. An empty identity is unbounded."""
 
     after: bytes = b""
     until: bytes = b""
 
     def rows(self, identities: Sequence[bytes]) -> I64:
-        """Return which of these series, in any order, are in the stretch."""
+        """Return the indexes of the ``identities`` that are in this range. They need not be sorted."""
         if self == ALL_SERIES:
             return np.arange(len(identities))
         after, until = (place_of(one) if one else None for one in self)

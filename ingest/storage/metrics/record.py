@@ -1,15 +1,15 @@
-"""The record in which samples of series travel to an ingester and lie in its log.
+"""The record format in which metric samples are sent to an ingester and stored in its WAL.
 
-Its header has the layout of a push record (``ingest/profiles/docs/record.md``), so that records of both kinds are told
-apart and counted alike; the magic is ``PWRM``, and of the counts four are used: bytes of the tenant, series, samples,
-bytes of all identities. The body is one zstd frame when that is shorter: times (i64), bits of the values (u64), samples
-of each series (u32), bytes of each identity (u32), tenant, identities.
+The header has the layout of a push record (``ingest/profiles/docs/record.md``), so the same code can distinguish and
+count both kinds. The magic is ``PWRM``. Four of the counts are used: tenant bytes, series, samples and identity bytes.
+The body consists of timestamps (i64), value bits (u64), samples per series (u32), bytes per identity (u32), the tenant
+and the identities. It is compressed as one zstd frame if that makes it shorter.
 
-A record of native histograms has version 2 and a fifth count, the bytes of the histograms, which take the place of the
-values (:meth:`ingest.metrics.histograms.Histograms.to_bytes`).
+A record of native histograms has version 2. The histograms (:meth:`ingest.metrics.histograms.Histograms.to_bytes`)
+replace the values, and a fifth count gives their size in bytes.
 
-An ingester that does not know magic or version refuses the payload, and the sender tries again: nothing is lost or
-misread while a cluster is upgraded.
+An ingester rejects a payload with an unknown magic or version, and the sender retries. So nothing is lost or misread
+during a rolling upgrade.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _ZSTD_FLAG: Final = 1
 _HEADER: Final = struct.Struct("<4sHHII8x5I36x")
 _BEFORE_CRC: Final = 12
 _AFTER_CRC: Final = 16
-#: Most bytes of a body before compression: what a record claims is believed up to here.
+#: Limit for the uncompressed body size that a header may declare.
 _MAX_BODY_BYTES: Final = 512 << 20
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
@@ -46,16 +46,16 @@ class SampleRecord:
 
     tenant: str
     samples: Samples[Any]
-    is_cut: bool = False  #: whether some came too late and were left out
+    is_cut: bool = False  #: whether samples that were too old have been dropped
 
     def since(self, oldest_ms: int) -> SampleRecord:
-        """Return the record without samples from before this time."""
+        """Return the record without the samples older than ``oldest_ms``."""
         is_new = self.samples.times_ms >= oldest_ms
         return self if is_new.all() else replace(self, samples=self.samples.where(is_new), is_cut=True)
 
 
 def encode_samples(tenant: str, samples: Samples[Any]) -> bytes:
-    """Return the record of samples."""
+    """Encode a tenant's samples as a record."""
     owner, identities = tenant.encode(), b"".join(samples.series)
     lengths = np.fromiter(map(len, samples.series), "<u4", len(samples.series))
     if samples.are_histograms:
@@ -83,7 +83,7 @@ def encode_samples(tenant: str, samples: Samples[Any]) -> bytes:
 
 
 def decode_samples(data: Buffer) -> SampleRecord:
-    """Return the content of a record of samples, in arrays of its own. Raises RecordError for anything else."""
+    """Decode a record of samples into arrays that do not refer to ``data``. Raises RecordError if it is invalid."""
     view = memoryview(data).cast("B")
     if len(view) < _HEADER.size:
         raise RecordError(f"{len(view)} bytes are fewer than a header")
@@ -107,7 +107,7 @@ def decode_samples(data: Buffer) -> SampleRecord:
 def _content(
     body: bytes, version: int, owner_bytes: int, series: int, samples: int, values_bytes: int
 ) -> tuple[str, Samples[Any]]:
-    """Return tenant and samples. Raises ValueError when the columns contradict each other."""
+    """Decode the tenant and samples from a record's body. Raises ValueError if the columns are inconsistent."""
     times_ms = np.frombuffer(body, "<i8", samples).astype(np.int64)
     values_end = 8 * samples + values_bytes
     values: Any
@@ -123,7 +123,7 @@ def _content(
     ends = np.concatenate(([0], np.cumsum(lengths, dtype=np.int64)))
     if not offsets[-1] == len(values) == samples or ends[-1] != len(identities):
         raise ValueError("the series do not add up to their columns")
-    # Whole texts in each identity: then labels can be made of any of them, whenever that is needed.
+    # Validate the UTF-8 now, so that any identity can later be decoded into labels without error.
     if identities.view(np.int8).min(initial=0) < -1:  # a byte that is neither ASCII nor 0xff
         identities.tobytes().replace(b"\xff", b"").decode()
     if not lengths.all() or (identities[ends[1:] - 1] != 0xFF).any():
@@ -133,10 +133,10 @@ def _content(
 
 
 def decode_any(data: Buffer) -> PackedPush | SampleRecord:
-    """Return the content of a record of either kind. Raises RecordError."""
+    """Decode a record of profiles or of samples. Raises RecordError."""
     return decode_samples(data) if data[:4] == SAMPLES_MAGIC else decode_packed(data)
 
 
 def tenant_of(data: Buffer) -> str:
-    """Return the tenant of a record of either kind. Raises RecordError."""
+    """Return the tenant of a record of profiles or of samples. Raises RecordError."""
     return decode_samples(data).tenant if data[:4] == SAMPLES_MAGIC else record_tenant(data)

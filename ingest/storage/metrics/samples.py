@@ -1,10 +1,10 @@
-"""Samples of series as columns, the form in which they travel, lie in heads and are read from blocks.
+"""Metric samples in columnar form, as they are sent, stored in heads and read from blocks.
 
-A series is a metric with its labels. Its *identity* is these labels as bytes, one text for each label set: ``name 0xff
-value 0xff`` of each label by name, as UTF-8 never holds 0xff.
+A series is a metric with its labels. Its *identity* is a unique byte encoding of the labels: ``name 0xff value 0xff``
+for each label, sorted by name. The byte 0xff never occurs in UTF-8.
 
-Samples are floats or native histograms. The two kinds travel and are stored apart, also where a series has both, so
-that floats pay nothing for the others.
+Samples are floats or native histograms. The two kinds are sent and stored separately, even within one series, so that
+histograms add no cost for floats.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ Flags = NDArray[np.bool_]
 #: The values of samples.
 V = TypeVar("V", F64, Histograms, default=F64)
 
-#: Name of the series that say what metrics are, in labels: they are stored and found like others, and not shown.
+#: Name of the hidden series whose labels contain metric metadata. They are stored and queried like other series.
 METADATA: Final = "__metadata__"
 
-#: The byte 0xff in a text, as "surrogateescape" has it: to convert an identity whole is quicker than by its texts.
+#: The byte 0xff as "surrogateescape" decodes it. Converting a whole identity is faster than converting each string.
 _END: Final = "\udcff"
 _PLACE_BITS: Final = 28
 
@@ -41,7 +41,7 @@ def identity_of(labels: Labels) -> bytes:
 
 
 def labels_of(identity: bytes) -> Labels:
-    """Return the labels that an identity stands for."""
+    """Decode an identity into its labels."""
     texts = iter(identity.decode(errors="surrogateescape").split(_END))
     return tuple(zip(texts, texts, strict=False))
 
@@ -53,54 +53,57 @@ class Samples(Generic[V]):
     series: Sequence[bytes]  #: their identities
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
-    values: V  #: floats have the bits with which they came
+    values: V  #: floats are preserved bit for bit
 
     def __len__(self) -> int:
         return len(self.times_ms)
 
     @property
     def counts(self) -> I64:
-        """int64[series], samples of each."""
+        """int64[series], the number of samples in each series."""
         return np.diff(self.offsets)
 
     @property
     def are_histograms(self) -> bool:
-        """Whether the values are no floats."""
+        """Whether the values are native histograms rather than floats."""
         return isinstance(self.values, Histograms)
 
     @property
     def weights(self) -> I64:
-        """int64[series + 1]: how many floats take the memory of the samples before each series."""
+        """int64[series + 1], the cumulative :attr:`weight` of the samples before each series."""
         if isinstance(self.values, Histograms):
             return HEAD_WEIGHT * self.offsets + self.values.offsets[self.offsets]
         return self.offsets
 
     @property
     def weight(self) -> int:
-        """How many floats take the memory of all samples."""
+        """The memory size of all samples, measured in float samples."""
         return int(self.weights[-1])
 
     def of(self, rows: I64) -> Samples[V]:
-        """Return these series in this order."""
+        """Return a copy of the series at the indexes ``rows``, in that order."""
         places = ranges(self.offsets[rows], self.offsets[rows + 1])
         offsets = np.concatenate(([0], np.cumsum(self.counts[rows])))
         return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[places], self.values[places])
 
     def between(self, first: int, end: int) -> Samples[V]:
-        """Return the series from one number to another, as views."""
+        """Return the series from index ``first`` up to but excluding ``end``, as views."""
         offsets = self.offsets[first : end + 1]
         here = slice(int(offsets[0]), int(offsets[-1]))
         return Samples(self.series[first:end], offsets - offsets[0], self.times_ms[here], self.values[here])
 
-    def where(self, kept: Flags) -> Samples[V]:
-        """Return these of the samples, and the series that have any of them."""
-        if kept.all():
+    def where(self, mask: Flags) -> Samples[V]:
+        """Return the samples that ``mask`` selects. Series without any are dropped."""
+        if mask.all():
             return self
-        rows, offsets = left_of(self.offsets, kept)
-        return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[kept], self.values[kept])
+        rows, offsets = left_of(self.offsets, mask)
+        return Samples([self.series[row] for row in rows.tolist()], offsets, self.times_ms[mask], self.values[mask])
 
     def in_windows(self, end_ms: int, step_ms: int, length_ms: int) -> Samples[V]:
-        """Return the samples in windows that end whole steps from ``end_ms``, and the series that have any."""
+        """Return the samples inside windows of ``length_ms`` that end a whole number of steps from ``end_ms``.
+
+        Series without any are dropped.
+        """
         if not 0 < length_ms < step_ms:
             return self
         places, offsets = in_windows(self.offsets, self.times_ms, end_ms, step_ms, length_ms)
@@ -109,35 +112,35 @@ class Samples(Generic[V]):
         return Samples(series, np.append(offsets[rows], offsets[-1]), self.times_ms[places], self.values[places])
 
 
-def left_of(offsets: I64, kept: Flags) -> tuple[I64, I64]:
-    """Return the rows of the series that have any of the samples that are kept, and where those of each begin."""
-    places = np.concatenate(([0], np.cumsum(kept)))[offsets]
+def left_of(offsets: I64, mask: Flags) -> tuple[I64, I64]:
+    """Apply a sample mask to ``offsets``. Return the series that still have samples, and their new offsets."""
+    places = np.concatenate(([0], np.cumsum(mask)))[offsets]
     rows = np.flatnonzero(np.diff(places))
     return rows, np.append(places[rows], places[-1])
 
 
 def ranges(starts: I64, stops: I64) -> I64:
-    """Return the numbers from each start to its stop, one range behind the other."""
+    """Return the concatenation of ``arange(start, stop)`` for each start and stop."""
     counts = stops - starts
     places: I64 = np.arange(counts.sum()) + np.repeat(starts - np.cumsum(counts) + counts, counts)
     return places
 
 
 def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I64, F64]:
-    """Return offsets, times and values of samples by series and time, equal ones once. ``rows`` has the number of the
-    series of each, of which there are so many.
+    """Sort samples by series and time and deduplicate them. Return offsets, timestamps and values.
 
-    Of two values for one moment one is kept, the same whatever order they came in.
+    ``rows`` has each sample's series number, below ``series``. If two values have the same timestamp, the winner does
+    not depend on their order.
     """
     if not len(rows):
         return np.zeros(series + 1, np.int64), times_ms, values
     since = times_ms - times_ms.min()
     span = int(since.max()) + 1
-    if span * series >= 1 << 63:  # too far apart for one number to hold series and time
+    if span * series >= 1 << 63:  # series and time do not fit into one int64 key
         since, span = np.unique(times_ms, return_inverse=True)[1], len(rows)
     place = rows * span + since
     if not (place[1:] > place[:-1]).all():
-        order = np.argsort(place, kind="stable")  # quick for a few runs that are in order
+        order = np.argsort(place, kind="stable")  # fast for a few presorted runs
         place = place[order]
         first = np.flatnonzero(np.concatenate(([True], place[1:] != place[:-1])))
         values = np.maximum.reduceat(values.view(np.uint64)[order], first).view(np.float64)
@@ -146,18 +149,18 @@ def in_order(series: int, rows: I64, times_ms: I64, values: F64) -> tuple[I64, I
 
 
 def histograms_in_order(series: Sequence[bytes], rows: I64, times_ms: I64, values: Histograms) -> Samples[Histograms]:
-    """Return histograms as :func:`in_order` does floats, without series that have none."""
-    # Of two values the one with the larger bits is kept: here a digest, with the place of its histogram below it.
+    """Like :func:`in_order`, for histograms. Series without samples are dropped."""
+    # The value with the larger bits wins. Rank by digest, and put the histogram's index in the low bits.
     ranked = values.digests() >> _PLACE_BITS << _PLACE_BITS | np.arange(len(values), dtype=np.uint64)
-    offsets, times_ms, kept = in_order(len(series), rows, times_ms, ranked.view(np.float64))
-    places = kept.view(np.int64) & ((1 << _PLACE_BITS) - 1)
+    offsets, times_ms, winners = in_order(len(series), rows, times_ms, ranked.view(np.float64))
+    places = winners.view(np.int64) & ((1 << _PLACE_BITS) - 1)
     present = np.flatnonzero(np.diff(offsets))
     identities = [series[row] for row in present.tolist()]
     return Samples(identities, np.append(offsets[present], offsets[-1]), times_ms, values[places])
 
 
 def together(series: Sequence[bytes], runs: Sequence[Run]) -> Samples:
-    """Return the samples of these series in some runs, without series that have none."""
+    """Return the union of ``runs`` as samples of ``series``. Series without samples are dropped."""
     offsets, times_ms, values = union(len(series), runs)
     present = np.flatnonzero(np.diff(offsets))
     if len(present) < len(series):
@@ -166,16 +169,13 @@ def together(series: Sequence[bytes], runs: Sequence[Run]) -> Samples:
 
 
 def merged(parts: Iterable[Samples]) -> Samples:
-    """Return the samples of all parts as one, each once: replicas and repeats are recognised by series and time.
-
-    The parts are in order.
-    """
+    """Merge float samples, deduplicating by series and timestamp. Each part must be sorted by time within a series."""
     given = [part for part in parts if part.series]
     if len(given) == 1:
         return given[0]
     numbers: dict[bytes, int] = {}
     targets = [np.array([numbers.setdefault(one, len(numbers)) for one in part.series], np.int64) for part in given]
-    if given and len(numbers) == sum(map(len, targets)):  # the parts have no series in common, as row groups of a block
+    if given and len(numbers) == sum(map(len, targets)):  # no shared series, as with the row groups of one block
         offsets = np.concatenate(([0], np.cumsum(np.concatenate([part.counts for part in given]))))
         times_ms = np.concatenate([part.times_ms for part in given])
         values = np.concatenate([part.values for part in given])
@@ -188,7 +188,7 @@ def merged(parts: Iterable[Samples]) -> Samples:
 
 
 def merged_histograms(parts: Sequence[Samples[Histograms]]) -> Samples[Histograms]:
-    """Return the histograms of one or more parts as :func:`merged` does floats."""
+    """Like :func:`merged`, for one or more parts with histograms."""
     if len(parts) == 1:
         return parts[0]
     numbers: dict[bytes, int] = {}
@@ -204,7 +204,7 @@ def merged_histograms(parts: Sequence[Samples[Histograms]]) -> Samples[Histogram
 
 
 def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
-    """Return the floats of all parts as one, and behind them their histograms if they have any."""
+    """Merge each kind separately. Return the floats, followed by the histograms if there are any."""
     given = list(parts)
     histograms = [part for part in given if part.are_histograms and len(part)]
     floats = merged(part for part in given if not part.are_histograms)
@@ -212,7 +212,7 @@ def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
 
 
 def undeleted(samples: Samples[V], deletions: Sequence[Deletion]) -> Samples[V]:
-    """Return the samples of metrics that are not deleted."""
+    """Return the samples that no deletion covers."""
     found = deleted_series(deletions, [labels_of(one) for one in samples.series]) if deletions else ()
     if not found:
         return samples

@@ -1,4 +1,4 @@
-"""The series of a block of metrics in the bucket."""
+"""Lists the series of a metrics block in the bucket."""
 
 from __future__ import annotations
 
@@ -20,8 +20,10 @@ _EVER: Final = (-(2**62), 2**62)
 
 
 def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeries]:
-    """Return the series with the number and the times of their samples. Raises BlockDamagedError, and StorageError as
-    the bucket does. They lie among their samples, so the block is fetched, into TMPDIR.
+    """Yield each series with its sample count and time range.
+
+    Labels and samples share a file, so the whole block is downloaded to TMPDIR. Raises BlockDamagedError, or the
+    bucket's StorageError.
     """
     with tempfile.TemporaryDirectory(prefix="phlare-series-") as scratch:
         copy = Path(scratch) / ulid

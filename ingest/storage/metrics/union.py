@@ -1,4 +1,4 @@
-"""The samples that several sources have of the same series, each once."""
+"""Merges and deduplicates samples of the same series from several sources."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ F64 = NDArray[np.float64]
 
 
 def _read_only(column: NDArray[Any]) -> NDArray[Any]:
-    """Return a view that nobody may write to: kernels are compiled for these, as what files and messages hold is so."""
+    """Return a read-only view. The kernels are compiled for read-only arrays, which files and messages provide."""
     view = column.view()
     view.flags.writeable = False
     return view
@@ -24,11 +24,11 @@ def _read_only(column: NDArray[Any]) -> NDArray[Any]:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """Samples of some series from one source, by time and each moment once."""
+    """Samples of some series from one source, sorted by time and without duplicate timestamps."""
 
-    targets: I64  #: which of the series of the union they are
-    starts: I64  #: where the samples of each begin
-    stops: I64  #: and end
+    targets: I64  #: index of each series in the union
+    starts: I64  #: first sample of each series
+    stops: I64  #: end of each series' samples, exclusive
     times: NDArray[Any]  #: milliseconds since ``first_ms``
     values: F64
     first_ms: int = 0
@@ -43,9 +43,9 @@ class Run:
         range_ms: tuple[int, int],
         first_ms: int = 0,
     ) -> Run:
-        """Return the samples of these series, of all that lie at ``offsets``, from a time to another, inclusive.
+        """Select the samples of ``series`` in the inclusive ``range_ms``, from columns indexed by ``offsets``.
 
-        They become the first series of the union.
+        The targets are 0 to ``len(series) - 1``.
         """
         starts, stops = np.empty_like(series), np.empty_like(series)
         find_between(offsets, _read_only(times), series, range_ms[0] - first_ms, range_ms[1] - first_ms, starts, stops)
@@ -53,16 +53,16 @@ class Run:
 
 
 def in_windows(offsets: I64, times_ms: I64, end_ms: int, step_ms: int, length_ms: int) -> tuple[I64, I64]:
-    """Return the places of the samples in windows that end whole steps from ``end_ms``, and their offsets."""
-    places, kept_offsets = np.empty(len(times_ms), np.int64), np.zeros(len(offsets), np.int64)
-    find_in_windows(offsets, _read_only(times_ms), end_ms, step_ms, length_ms, places, kept_offsets)
-    return places[: kept_offsets[-1]], kept_offsets
+    """Return the indexes of the samples in windows that end whole steps from ``end_ms``, and new series offsets."""
+    places, new_offsets = np.empty(len(times_ms), np.int64), np.zeros(len(offsets), np.int64)
+    find_in_windows(offsets, _read_only(times_ms), end_ms, step_ms, length_ms, places, new_offsets)
+    return places[: new_offsets[-1]], new_offsets
 
 
 def union(series: int, runs: Sequence[Run]) -> tuple[I64, I64, F64]:
-    """Return offsets, times and values of the samples of so many series.
+    """Merge ``runs`` into ``series`` series, and return offsets, timestamps and values.
 
-    Of two values for one moment one is kept, the same whatever order the runs are in.
+    If two values have the same timestamp, the winner does not depend on the order of the runs.
     """
     most = np.zeros(series + 1, np.int64)
     for run in runs:

@@ -1,4 +1,4 @@
-"""Compiled loops that put the samples of several sources together, each once."""
+"""Kernels that merge and deduplicate the samples of several sources."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64, U64
 
 @kernel
 def find_between(offsets: Any, times: Any, rows: I64, first: int, last: int, starts: I64, stops: I64) -> None:
-    """Set where the samples with ``first <= time <= last`` of some series lie. ``times`` ascend in each series."""
+    """Set ``starts`` and ``stops`` to each series' samples with ``first <= time <= last``. Times must be sorted."""
     for index in range(rows.shape[0]):
         low, end = np.int64(offsets[rows[index]]), np.int64(offsets[rows[index] + 1])
         high = end
@@ -38,14 +38,14 @@ def add_samples(
     targets: I64, starts: I64, stops: I64, times: Any, first_ms: int, bits: U64,
     begins: I64, ends: I64, into_times: I64, into_bits: U64,
 ) -> None:  # fmt: skip
-    """Merge samples into those that are there already, from ``begins`` to ``ends`` of each target, with room behind.
+    """Merge samples into each target's existing range from ``begins`` to ``ends``, which must have free space after it.
 
-    Both are in order. Of two values for one moment the one with the larger bits stays, whatever order they come in.
+    Both inputs are sorted by time. For equal timestamps the value with the larger bits wins, regardless of order.
     """
     for index in range(targets.shape[0]):
         target = targets[index]
         there, end, start, stop = begins[target], ends[target], starts[index], stops[index]
-        # What replicas agree in is passed over.
+        # Skip the prefix on which the replicas agree.
         while (
             there < end
             and start < stop
@@ -63,7 +63,7 @@ def add_samples(
                 into_bits[end + place - start] = bits[place]
             ends[target] = whole
             continue
-        old, new, place = end - 1, stop - 1, whole - 1  # from the last to the first, so that nothing is overwritten
+        old, new, place = end - 1, stop - 1, whole - 1  # merge backwards, so that nothing is overwritten
         while new >= start:
             time_ms, found = first_ms + times[new], bits[new]
             if old >= there and into_times[old] > time_ms:
@@ -76,7 +76,7 @@ def add_samples(
                 into_times[place], into_bits[place] = time_ms, found
                 new -= 1
             place -= 1
-        gap = place - old  # one for each moment that both had
+        gap = place - old  # the number of duplicate timestamps
         if gap:
             for later in range(place + 1, whole):
                 into_times[later - gap], into_bits[later - gap] = into_times[later], into_bits[later]
@@ -85,7 +85,7 @@ def add_samples(
 
 @kernel
 def close_up(begins: I64, ends: I64, times: I64, bits: U64) -> int:
-    """Move the samples of all targets together and return how many there are. ``begins`` says where they lie now."""
+    """Remove the gaps between the targets' samples, update ``begins``, and return the number of samples."""
     count = 0
     for target in range(begins.shape[0]):
         begin, length = begins[target], ends[target] - begins[target]
@@ -98,8 +98,10 @@ def close_up(begins: I64, ends: I64, times: I64, bits: U64) -> int:
 
 
 @kernel
-def find_in_windows(offsets: I64, times: I64, end: int, step: int, length: int, kept: I64, kept_offsets: I64) -> None:
-    """Set the places of the samples in windows of ``length`` that end at ``end`` or whole steps from it."""
+def find_in_windows(
+    offsets: I64, times: I64, end: int, step: int, length: int, selected: I64, new_offsets: I64
+) -> None:
+    """Write the indexes of the samples in windows of ``length`` that end a whole number of steps from ``end``."""
     count = 0
     for series in range(offsets.shape[0] - 1):
         until = -(1 << 62)  # the end of the next window
@@ -107,13 +109,13 @@ def find_in_windows(offsets: I64, times: I64, end: int, step: int, length: int, 
             if times[place] > until:
                 until = times[place] + (end - times[place]) % step
             if times[place] > until - length:
-                kept[count] = place
+                selected[count] = place
                 count += 1
-        kept_offsets[series + 1] = count
+        new_offsets[series + 1] = count
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file: times are those of a head's chunk, or whole ones."""
+    """Compile every kernel of this file, for both uint32 (head chunk) and int64 timestamps."""
     row, one, bits = np.array([0]), np.array([1]), np.array([1], np.uint64)
     read = bits.copy()
     for offsets, times in ((np.array([0, 1], np.uint32), np.array([1], np.uint32)), (np.array([0, 1]), one.copy())):

@@ -1,7 +1,7 @@
-"""Ends a reading whose answer nobody waits for any more.
+"""Cooperative cancellation of reads whose client has gone.
 
-Whoever reads for somebody says how to find out that the answer is still wanted; whatever takes long looks between two
-steps. What is read for nobody in particular, as compaction does, goes on.
+The caller installs a callback that returns whether the result is still needed, and long operations check it between
+steps. Reads without a callback, such as compaction, are never cancelled.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextvars import ContextVar
 
 
 class QueryCancelledError(Exception):
-    """Nobody waits for the answer."""
+    """The query was cancelled, because no client is waiting for its result."""
 
 
 def _always() -> bool:
@@ -24,7 +24,7 @@ _is_wanted: ContextVar[Callable[[], bool]] = ContextVar("is_wanted", default=_al
 
 @contextmanager
 def reading_while(is_wanted: Callable[[], bool]) -> Iterator[None]:
-    """Let reading by this thread end with Abandoned soon after ``is_wanted`` returns False."""
+    """Make this thread's reads raise QueryCancelledError soon after ``is_wanted`` returns False."""
     token = _is_wanted.set(is_wanted)
     try:
         yield
@@ -33,28 +33,26 @@ def reading_while(is_wanted: Callable[[], bool]) -> Iterator[None]:
 
 
 class CancellationCheck:
-    """Finds out now and then whether an answer is still wanted, for each look is a question to another machine."""
+    """Rate-limits a cancellation callback, because each check is a network request."""
 
-    def __init__(self, look: Callable[[], bool], pause_seconds: float, now_seconds: Callable[[], float]) -> None:
-        """The answer is wanted when this is made, so the first look comes after the first pause."""
-        self._look = look
+    def __init__(self, poll: Callable[[], bool], pause_seconds: float, now_seconds: Callable[[], float]) -> None:
+        """The first check happens after ``pause_seconds``; until then the query counts as not cancelled."""
+        self._poll = poll
         self._pause_seconds = pause_seconds
         self._now_seconds = now_seconds
-        self._look_at_seconds = now_seconds() + pause_seconds
+        self._next_poll_seconds = now_seconds() + pause_seconds
         self._is_wanted = True
 
     def __call__(self) -> bool:
-        """Return whether it was wanted at the last look."""
+        """Return whether the result was still needed at the last check."""
         now_seconds = self._now_seconds()
-        if self._is_wanted and now_seconds >= self._look_at_seconds:
-            self._look_at_seconds = now_seconds + self._pause_seconds
-            self._is_wanted = self._look()
+        if self._is_wanted and now_seconds >= self._next_poll_seconds:
+            self._next_poll_seconds = now_seconds + self._pause_seconds
+            self._is_wanted = self._poll()
         return self._is_wanted
 
 
 def check_wanted() -> None:
-    """Raise QueryCancelledError if nobody waits for what is being read. Call it between blocks and between
-    row groups.
-    """
+    """Raise QueryCancelledError if the current query was cancelled. Call this between blocks and row groups."""
     if not _is_wanted.get()():
         raise QueryCancelledError

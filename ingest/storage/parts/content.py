@@ -1,4 +1,4 @@
-"""The whole content of a part as columns: what a block is written from and what compaction combines."""
+"""The whole content of a part as columns. Blocks are written from it, and compaction produces it."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from ingest.profiles.stacks.columns import I64, U32, U64, Labels, Symbols
 
 @dataclass(frozen=True, slots=True)
 class PickedSamples:
-    """The samples of some rows: those of the i-th lie from ``offsets[rows[i]]`` to ``offsets[rows[i] + 1]``."""
+    """The samples of selected rows. Those of the i-th row are at ``offsets[rows[i]]`` to ``offsets[rows[i] + 1]``."""
 
     rows: I64  #: int64[r]
-    offsets: I64  #: int64, one longer than the largest of ``rows``
+    offsets: I64  #: int64, long enough to include the end of every row in ``rows``
     node: U32  #: uint32[n], in any order within a row
     value: I64  #: int64[n], never 0
     span: U64  #: uint64[n], 0 = none; or uint64[0] when no sample of the part has one
@@ -24,8 +24,9 @@ class PickedSamples:
 
 
 class Content(Protocol):
-    """Everything in a part: the columns of :class:`PartContent`, and samples for as many rows at a time as wanted, so
-    that whoever writes them out needs no copy of all.
+    """The whole content of a part: the row columns of :class:`PartContent`, and access to the samples.
+
+    Samples are fetched for a few rows at a time, so that the block writer never needs a copy of all of them.
     """
 
     @property
@@ -70,7 +71,7 @@ class Content(Protocol):
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], samples of each row."""
+        """int64[R], the number of samples in each row."""
 
     def has_spans(self) -> bool:
         """Return whether any sample has a span."""
@@ -79,7 +80,7 @@ class Content(Protocol):
         """Return whether any sample has a trace."""
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """bool[nodes], whether a sample is at the node."""
+        """Return bool[nodes]: whether any sample refers to each node."""
 
     def picked(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows."""
@@ -87,7 +88,7 @@ class Content(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PartContent:
-    """All rows of a part with their samples. Shapes: R rows, n samples in all."""
+    """All rows of a part with their samples, in memory. R is the number of rows, n the number of samples."""
 
     series: tuple[Labels, ...]  #: labels by series index
     fingerprints: U64  #: uint64[series]
@@ -107,7 +108,7 @@ class PartContent:
 
     @property
     def sample_counts(self) -> I64:
-        """int64[R], samples of each row."""
+        """int64[R], the number of samples in each row."""
         return np.diff(self.sample_offsets)
 
     def has_spans(self) -> bool:
@@ -119,13 +120,13 @@ class PartContent:
         return bool(self.sample_trace.any())
 
     def used_nodes(self) -> NDArray[np.bool_]:
-        """bool[nodes], whether a sample is at the node."""
+        """Return bool[nodes]: whether any sample refers to each node."""
         used = np.zeros(self.symbols.node_count, np.bool_)
         used[self.sample_node] = True
         return used
 
     def picked(self, rows: I64) -> PickedSamples:
-        """Return the samples of these rows, which costs nothing: they are all here."""
+        """Return the samples of these rows, without copying."""
         return PickedSamples(
             rows, self.sample_offsets, self.sample_node, self.sample_value, self.sample_span, self.sample_trace
         )

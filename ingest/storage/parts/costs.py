@@ -1,9 +1,9 @@
-"""CPU time by service, library, function and caller: tables that can be added up, whatever parts they are of.
+"""CPU time by service, library, function and caller, in tables that can be summed across parts.
 
-A row of :func:`calls` is a function of a service below one caller. A sample counts in ``self`` of its last frame, in
-``total`` of the outermost frame of each function, and in ``entered`` of the outermost frame of each library. So neither
-recursion nor two functions of one library on a stack count twice, and the callers of a function or library add up to
-its total.
+A row from :func:`calls` is one (service, function, caller). A sample counts towards ``self`` of its leaf frame,
+``total`` of the outermost frame of each function, and ``entered`` of the outermost frame of each library. So recursion
+and several functions of one library on a stack are not counted twice, and the callers of a function or library add up
+to its total.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from ingest.profiles.stacks.projection_kernels import project_nodes
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.part import Part, Rows
 
-#: An Arrow table with the columns of :data:`SCHEMA`. Keys that it is not divided by are empty.
+#: An Arrow table with :data:`SCHEMA`. Key columns that it is not grouped by contain empty strings.
 Costs = Any
 
 KEYS: Final = ("service", "library", "function", "caller")
 VALUES: Final = ("self", "total", "entered")
 SCHEMA: Final = pa.schema([*((name, pa.string()) for name in KEYS), *((name, pa.int64()) for name in VALUES)])
-#: Functions of a part that the list of all functions knows, those with the most self time.
+#: The function list contains at most this many functions per part: those with the most self time.
 MOST_FUNCTIONS: Final = 2000
-#: Sums that are kept in memory before they are handed on or added up.
+#: Number of entries to buffer in memory before they are summed or yielded.
 MAX_ENTRIES: Final = 1 << 19
 
 _compute: Any = pc
@@ -42,9 +42,9 @@ _CELL, _NAME, _SELF, _TOTAL = range(4)  #: columns of :func:`~ingest.storage.par
 
 
 def narrowed(table: Costs, choice: CostFilter) -> Costs:
-    """Return the answer to a question, given rows of :func:`calls`."""
+    """Reduce a table from :func:`calls` to the view that ``choice`` selects."""
     if choice.view is CostView.LIBRARIES:
-        # The totals of a library's functions overlap.
+        # Use ``entered``, because the totals of a library's functions overlap.
         return summed(table.set_column(SCHEMA.names.index("total"), "total", table["entered"]), ("service", "library"))
     if choice.view is CostView.FUNCTIONS:
         return largest(summed(table, ("library", "function")), "self", MOST_FUNCTIONS)
@@ -53,7 +53,7 @@ def narrowed(table: Costs, choice: CostFilter) -> Costs:
 
 
 def summed(table: Costs, keys: Sequence[str] = KEYS) -> Costs:
-    """Return one row for each combination of some keys."""
+    """Group the table by ``keys`` and sum its values."""
     sums = table.group_by(list(keys), use_threads=False).aggregate([(name, "sum") for name in VALUES])
     empty = pa.repeat("", sums.num_rows)
     columns = [*(sums[name] if name in keys else empty for name in KEYS), *(sums[f"{name}_sum"] for name in VALUES)]
@@ -61,7 +61,7 @@ def summed(table: Costs, keys: Sequence[str] = KEYS) -> Costs:
 
 
 def added(tables: Iterable[Costs]) -> Costs:
-    """Return the sum of tables, which need not all be in memory."""
+    """Sum a stream of tables, without holding all of them in memory."""
     waiting, rows = [SCHEMA.empty_table()], 0
     for table in tables:
         waiting.append(table)
@@ -72,14 +72,16 @@ def added(tables: Iterable[Costs]) -> Costs:
 
 
 def largest(table: Costs, value: str, most: int) -> Costs:
-    """Return the rows with the most of a value, in that order, without those that have none of it."""
+    """Return the top ``most`` rows by the column ``value``, in descending order. Rows without a positive value are
+    omitted.
+    """
     table = table.filter(_compute.greater(table[value], 0))
     order = [(value, "descending"), *((name, "ascending") for name in KEYS)]
     return table.take(_compute.sort_indices(table, order)[:most])
 
 
 def encode_costs(table: Costs) -> bytes:
-    """Return a table as a compressed Arrow stream."""
+    """Serialize a table as a compressed Arrow stream."""
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, SCHEMA, options=pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)) as out:
         out.write_table(table)
@@ -87,12 +89,12 @@ def encode_costs(table: Costs) -> bytes:
 
 
 def decode_costs(data: bytes) -> Costs:
-    """Return the table of :func:`encode_costs`."""
+    """Deserialize the output of :func:`encode_costs`."""
     return pa.ipc.open_stream(data, options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()
 
 
 def costs_of_rows(part: Part, rows: Rows, choice: CostFilter) -> Costs:
-    """Return the answer to a question about some rows of a part."""
+    """Return the cost table of these rows, in the view that ``choice`` selects."""
     series, of_row = np.unique(rows.series, return_inverse=True)
     names = [label_value(part.series.labels(one), LABEL_PRIVATE_SERVICE_NAME) for one in series.tolist()]
     numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
@@ -106,20 +108,20 @@ def costs_of_rows(part: Part, rows: Rows, choice: CostFilter) -> Costs:
 
 @dataclass(frozen=True, slots=True)
 class GroupedSamples:
-    """Sums by service and stack, in this order."""
+    """Sample values summed per (service, stack), and sorted by that key."""
 
-    key: I64  #: the number of the service in the upper half, the node in the lower
+    key: I64  #: service number in the upper 32 bits, node in the lower 32
     value: I64
 
     @classmethod
     def of_rows(cls, service: I64, offset: I64, count: I64, node: U32, value: I64) -> GroupedSamples:
-        """Sum the samples of rows, given the service of each row and where its samples lie."""
+        """Sum the samples of some rows, given each row's service, first sample and sample count."""
         at = np.repeat(offset - np.cumsum(count) + count, count) + np.arange(count.sum())
         return cls.together([cls(np.repeat(service << 32, count) | node[at], value[at])])
 
     @classmethod
     def together(cls, each: Sequence[GroupedSamples]) -> GroupedSamples:
-        """Add up sums, one at least."""
+        """Merge one or more instances, summing the values of equal keys."""
         key, value = np.concatenate([one.key for one in each]), np.concatenate([one.value for one in each])
         order = np.argsort(key)
         starts = np.flatnonzero(np.diff(key[order], prepend=-1))
@@ -127,7 +129,7 @@ class GroupedSamples:
 
 
 def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSamples]) -> Iterator[Costs]:
-    """Yield tables that together have these samples, by all keys."""
+    """Yield cost tables for these samples, grouped by all keys. The caller must sum the tables."""
     waiting: list[GroupedSamples] = []
     entries = 0
     for more in samples:
@@ -146,7 +148,7 @@ def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSa
 def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -> Costs:
     service, node = np.divmod(samples.key, 1 << 32)
     tree = _Tree.of(symbols, node)
-    # Each pair of function and caller is one name to the kernel, and all samples of a service are one row.
+    # The kernel treats each (function, caller) pair as one name, and all samples of a service as one row.
     pairs, call = np.unique(tree.function.astype(np.int64) << 32 | tree.function[tree.parents], return_inverse=True)
     starts = np.flatnonzero(np.diff(service, prepend=-1))
     nodes = len(tree.parents)
@@ -171,17 +173,17 @@ def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """Stacks of functions, which are told apart by library and name. Function 0 has neither, as the root does."""
+    """A call tree whose functions are identified by library and name. Function 0, used by the root, has neither."""
 
     parents: U32
-    function: U32  #: of each node
+    function: U32  #: indexed by node
     leaves: U32  #: the node of each sample
-    libraries: list[str]  #: of each function
+    libraries: list[str]  #: indexed by function
     names: list[str]
 
     @classmethod
     def of(cls, symbols: Symbols, sample_node: I64) -> _Tree:
-        """Return the stacks of these samples; inlined lines are frames."""
+        """Build the tree of these samples' stacks. Inlined functions become separate frames."""
         is_used = np.zeros(symbols.node_count, np.bool_)
         is_used[sample_node] = True
         used, in_used = subset(symbols, is_used)
@@ -201,7 +203,7 @@ class _Tree:
             used.node_parent, used.node_location, every, every, used.location_line_offsets,
             line_frame.astype(np.uint32), np.array(number_of_frame, np.uint32),
         )  # fmt: skip
-        # Samples without a stack get a frame without a name, so that all time is in some library.
+        # Samples without a stack get an unnamed frame, so that all time is attributed to some library.
         leaves = node_map[in_used[sample_node]]
         leaves[leaves == 0] = len(parents)
         nothing = np.uint32(0)

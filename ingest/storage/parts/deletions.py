@@ -1,4 +1,4 @@
-"""Deleted profiles and samples: reads pass over them at once, and merges of blocks leave them out for good."""
+"""Deletions of profiles and samples. Reads skip the data immediately, and compaction removes it permanently."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ingest.storage.parts.part import Part, Rows
 
 
 class Deletion(msgspec.Struct, array_like=True, frozen=True):
-    """The profiles of matching series with ``start_ns <= time < end_ns`` count as deleted, whenever they came."""
+    """Deletes the profiles of matching series with ``start_ns <= time < end_ns``, even if they arrive later."""
 
     matchers: str  #: JSON, :func:`ingest.profiles.labels.selector.matchers_to_json`
     start_ns: int
@@ -29,7 +29,7 @@ class Deletion(msgspec.Struct, array_like=True, frozen=True):
     def may_affect(self, known: Labels, min_time_ns: int, max_time_ns: int) -> bool:
         """Return whether a sum over this time range may include deleted profiles.
 
-        ``known`` are the labels that all its profiles share. They may have had any value of any other label.
+        ``known`` has the labels that all summed profiles share. Any other label may have had any value.
         """
         if not self.overlaps(min_time_ns, max_time_ns):
             return False
@@ -41,7 +41,7 @@ _parsed = lru_cache(maxsize=1024)(matchers_from_json)
 
 
 class VisibleRows:
-    """Rows of parts that are not deleted."""
+    """Filters deleted rows and series out of parts."""
 
     def __init__(self, deletions: Sequence[Deletion]) -> None:
         self._deletions: list[tuple[Deletion, tuple[Matcher, ...]]] = [
@@ -49,7 +49,7 @@ class VisibleRows:
         ]
 
     def is_whole(self, part: Part) -> bool:
-        """Return whether nothing of a part is deleted."""
+        """Return whether no deletion affects the part."""
         return not self._in(part)
 
     def rows(self, part: Part, rows: Rows) -> Rows:
@@ -69,7 +69,7 @@ class VisibleRows:
         return np.setdiff1d(series, np.setdiff1d(touched, left))
 
     def _in(self, part: Part) -> list[tuple[Deletion, I64]]:
-        """Return the deletions that are about some series of a part, with these series."""
+        """Return the deletions that match any series of the part, each with the series that it matches."""
         selected = (
             (one, part.select_series(matchers))
             for one, matchers in self._deletions
@@ -80,19 +80,19 @@ class VisibleRows:
 
 @dataclass(frozen=True, slots=True)
 class DeletedSeries:
-    """A deletion over the series of a merge."""
+    """A deletion resolved against a list of series."""
 
-    is_about: NDArray[np.bool_]  #: bool[series]
+    is_about: NDArray[np.bool_]  #: bool[series], whether the deletion matches the series
     start_ns: int
     end_ns: int
 
     def rows(self, series: NDArray[np.int32] | I64, time_ns: I64) -> NDArray[np.bool_]:
-        """Return bool[rows], which rows of these series and times are deleted."""
+        """Return bool[rows]: whether each row, given by its series and time, is deleted."""
         return self.is_about[series] & (time_ns >= self.start_ns) & (time_ns < self.end_ns)
 
 
 def deleted_series(deletions: Sequence[Deletion], labels: Sequence[Labels]) -> tuple[DeletedSeries, ...]:
-    """Return the deletions that are about any of these series."""
+    """Resolve the deletions against these series, omitting deletions that match none."""
     found = []
     for one in deletions:
         matchers = matchers_from_json(one.matchers)

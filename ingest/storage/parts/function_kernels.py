@@ -9,13 +9,14 @@ import numpy as np
 from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U32
 
-#: Columns of an entry: cell, function (the number of functions for the profiles as a whole), self, total, profiles.
+#: The result columns are cell, function, self, total and profiles. The function index ``functions`` marks a cell's
+#: total.
 COLUMNS = 5
 
 
 @kernel
 def outermost(parents: U32, names: U32) -> Any:
-    """Return bool[N]: whether no frame above a node has its name. So a recursive function counts once."""
+    """Return bool[N]: whether no ancestor of each node has the same name. This avoids counting recursion twice."""
     found = np.zeros(len(parents), np.bool_)
     for node in range(1, len(parents)):
         above = parents[node]
@@ -30,11 +31,11 @@ def function_sums(
     cells: I64, order: I64, starts: I64, ends: I64, nodes: U32, values: I64, parents: U32, names: U32,
     is_outermost: Any, functions: int, subtree: I64, seen: Any, visited: U32,
 ) -> I64:  # fmt: skip
-    """Return int64[n, COLUMNS], what each cell has of each function, without those it has nothing of.
+    """Return int64[n, COLUMNS]: the sums for each cell and each function that occurs in it.
 
-    ``cells`` has the cell of each row, ``order`` the rows by cell, ``starts`` and ``ends`` where the samples of each
-    row lie in ``nodes``, which belong to a tree by name, and in ``values``.
-    ``subtree``, ``seen`` and ``visited`` have a place for each node and are all 0 before and after.
+    ``cells`` has each row's cell, and ``order`` lists the rows sorted by cell. ``starts`` and ``ends`` give each row's
+    range in ``nodes`` and ``values``. The nodes belong to a tree projected to function names. ``subtree``, ``seen`` and
+    ``visited`` are scratch arrays with one entry per node; the first two must be zero, and are zero again on return.
     """
     sums = np.zeros((functions, 3), np.int64)
     last_row = np.full(functions, -1, np.int64)
@@ -54,7 +55,7 @@ def function_sums(
                 size += 1
                 at = parents[at]
             last = size - 1
-            while begin < last:  # so that parents are before their children
+            while begin < last:  # reverse, so that parents precede their children
                 visited[begin], visited[last] = visited[last], visited[begin]
                 begin += 1
                 last -= 1

@@ -1,4 +1,4 @@
-"""Values of each function in the rows of a part, cell by cell: the observations from which chance is judged."""
+"""Per-function totals for groups of rows (cells). These are the observations for the permutation test."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.sample_kernels import add_rows
 from ingest.storage.parts.sample_sums import SampleSource
 
-#: Functions with less of a part than this share are left out, which bounds the sums whatever a part holds.
+#: Functions with a smaller share of a part's total are omitted, which bounds the size of the result.
 LEAST_SHARE: Final = 1 / 2000
 _CELL, _FUNCTION, _TOTAL = 0, 1, 3  #: columns of :func:`~ingest.storage.parts.function_kernels.function_sums`
 
 
 def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
-    """Sum the values of these rows, as :meth:`ingest.storage.parts.part.Part.merge_functions` says."""
+    """Sum these rows' values per function. See :meth:`ingest.storage.parts.part.Part.merge_functions`."""
     profile, node_map = _merged(part, row_index)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location
     names = function_names(profile.symbols)
@@ -28,7 +28,7 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     scratch = np.zeros(len(parents), np.int64), np.zeros(len(parents), np.bool_), np.zeros(len(parents), np.uint32)
     found = [np.zeros((0, 3), np.int64)]
     for run in part.runs(row_index, False, False):
-        # Samples that are in none of the rows may hold any number.
+        # Samples outside the requested rows may have any node number, hence the clipping.
         nodes = np.take(node_map, run.node, mode="clip")
         for division in cells:
             cell = division[run.at]
@@ -41,11 +41,11 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
 
 
 def _merged(part: SampleSource, row_index: I64) -> tuple[StackProfile, U32]:
-    """Return the rows merged by name, and the node there of each node of the part."""
+    """Return the rows merged by function name, and the map from the part's nodes to the merged profile's nodes."""
     node_self = np.zeros(part.node_count, np.int64)
     for run in part.runs(row_index, False, False):
         add_rows(run.node, run.value, run.offset, run.count, node_self)
-    # A part may number the nodes that are used anew: each carries its old number there in place of a value.
+    # ``symbols_for`` may renumber nodes. Passing each node's old number as its value reveals the mapping.
     numbers = np.where(node_self != 0, np.arange(len(node_self)), 0)
     symbols, numbers = part.symbols_for(numbers)
     values = node_self[numbers]
@@ -69,13 +69,13 @@ def _added(found: I64) -> I64:
 
 
 def _without_small(names: list[str], sums: I64) -> FunctionSums:
-    """Leave out the functions that have next to nothing."""
+    """Drop the functions whose share of the total is below LEAST_SHARE."""
     cell, function, total = sums.T
     of_function = np.zeros(len(names) + 1, np.int64)
     np.add.at(of_function, function, total)
-    is_kept = of_function >= max(1, of_function[-1] * LEAST_SHARE)
-    is_kept[-1] = True
-    number = np.cumsum(is_kept) - 1
-    kept = is_kept[function]
-    shown = [name for name, keep in zip(names, is_kept[:-1].tolist(), strict=True) if keep]
-    return FunctionSums(shown, cell[kept], number[function[kept]], total[kept])
+    is_selected = of_function >= max(1, of_function[-1] * LEAST_SHARE)
+    is_selected[-1] = True
+    number = np.cumsum(is_selected) - 1
+    selected = is_selected[function]
+    shown = [name for name, is_shown in zip(names, is_selected[:-1].tolist(), strict=True) if is_shown]
+    return FunctionSums(shown, cell[selected], number[function[selected]], total[selected])

@@ -1,11 +1,11 @@
-"""Interface of the read path to stored profiles: a head and a block are both a :class:`Part`.
+"""The read path's interface to stored profiles. Heads and blocks both implement :class:`Part`.
 
-A part holds rows. One row is one profile of one sample type, in the series that carries this type in its labels; only
-samples whose value is not zero are in it. A query walks a part in three steps, each cheaper to ask than the next::
+A part consists of rows. A row is one sample type of one profile, and belongs to the series that has this type in its
+labels. It contains only non-zero samples. A query reads a part in three steps of increasing cost::
 
     select_series(matchers) -> rows(series, start, end) -> merge(row_index, by_name)
 
-so that a planner can compare parts by :func:`series_digests` and drop rows that another part already gives.
+Between the steps, the planner can compare parts with :func:`series_digests` and drop duplicate rows.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from ingest.storage.parts.series_table import Series
 class Rows:
     """Rows of one part as columns of equal length, ordered by (series, time, id)."""
 
-    row_index: I64  #: int64[R], the part's own number of the row, valid for its whole life
+    row_index: I64  #: int64[R], the row's number within the part; stable for the part's lifetime
     series: U32  #: uint32[R], index into the part's series table
     time_ns: I64  #: int64[R]
     id_hi: U64  #: uint64[R], first eight bytes of the profile id, big-endian
@@ -39,7 +39,7 @@ class Rows:
         return len(self.row_index)
 
     def take(self, index: I64) -> Rows:
-        """Return the rows at positions ``index`` (ascending, so that the order holds)."""
+        """Return the rows at positions ``index``, which must be ascending to preserve the sort order."""
         return Rows(
             self.row_index[index],
             self.series[index],
@@ -52,10 +52,9 @@ class Rows:
 
 @dataclass(frozen=True, slots=True)
 class SeriesDigest:
-    """One entry per series that has rows: columns of equal length, ordered by series.
+    """A digest of each series that has rows, as columns of equal length sorted by series.
 
-    Two parts that hold the same profiles of a series have the same count and digest for it, in whatever order they
-    received them.
+    Two parts with the same profiles in a series have the same count and digest for it, regardless of arrival order.
     """
 
     series: U32  #: uint32[D], index into the part's series table
@@ -66,16 +65,16 @@ class SeriesDigest:
     max_time_ns: I64  #: int64[D], inclusive
 
     def take(self, index: I64) -> SeriesDigest:
-        """Return the entries at positions ``index``, which ascend."""
+        """Return the entries at the ascending positions ``index``."""
         return SeriesDigest(*(getattr(self, name)[index] for name in SeriesDigest.__slots__))
 
 
 class Part(Protocol):
-    """Readable profiles of one tenant, held by one instance."""
+    """A readable set of one tenant's profiles, written by one instance: a head or a block."""
 
     @property
     def part_id(self) -> str:
-        """ULID; a block keeps the one of the head it was written from."""
+        """The part's ULID. A block has the same ULID as the head that it was written from."""
 
     @property
     def tenant(self) -> str:
@@ -95,11 +94,11 @@ class Part(Protocol):
 
     @property
     def sample_count(self) -> int:
-        """Samples of all rows."""
+        """Total number of samples in all rows."""
 
     @property
     def size_bytes(self) -> int:
-        """Bytes it takes: in memory for a head, on the disk for a block."""
+        """Size in bytes: in memory for a head, on disk for a block."""
 
     @property
     def series(self) -> Series:
@@ -112,66 +111,61 @@ class Part(Protocol):
         """Return the rows of these series with ``start_ns <= time < end_ns``."""
 
     def digests(self, series: I64) -> SeriesDigest:
-        """Summarise all rows of each of these series (ascending), as :func:`series_digests` does."""
+        """Return a digest of the rows of each of these ascending series. See :func:`series_digests`."""
 
     def durations(self, row_index: I64) -> I64:
         """Return int64[R], the duration of each of these rows in nanoseconds; 0 if its profile had none."""
 
     @property
     def node_count(self) -> int:
-        """Upper bound of the node numbers of samples."""
+        """Exclusive upper bound for the node numbers in samples."""
 
     def symbols(self) -> Symbols:
-        """Return the symbols whose nodes samples are numbers in."""
+        """Return the symbols that the samples' node numbers refer to."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return the symbols of the nodes that have a value, see
-        :class:`~ingest.storage.parts.sample_sums.SampleSource`.
-        """
+        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them."""
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows, each row in exactly one run."""
 
     def row_totals(self, row_index: I64, choice: SampleFilter) -> I64:
-        """Return int64[R], the sum of the values of each of these rows that the ``choice`` picks."""
+        """Return int64[R]: for each row, the sum of the samples that ``choice`` selects."""
 
     def span_totals(self, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
-        """Return the sum of the values of each span of each of these rows that the ``choice`` picks, some rows at a
-        time.
-        """
+        """Yield the total of each span in each row, in batches of rows. Only samples that ``choice`` selects count."""
 
     def merge(self, row_index: I64, by_name: bool, choice: SampleFilter = EVERY_SAMPLE) -> StackProfile:
-        """Sum the values of these rows per stack; a row that is named twice counts twice.
+        """Sum these rows' values per stack, counting only the samples that ``choice`` selects.
 
-        ``by_name`` projects stacks to function names, which keeps the answer small; otherwise it keeps locations.
-        Only samples that the ``choice`` picks count. Whose rows they are, by profile id, is the caller's business.
+        With ``by_name``, stacks are projected to function names, which makes the result smaller; otherwise they consist
+        of locations. A row that is listed twice counts twice: the caller must deduplicate profiles.
         """
 
     def merge_functions(self, row_index: I64, cells: Sequence[I64]) -> tuple[StackProfile, FunctionSums]:
-        """Return the rows merged by name, and how much of them functions had in each cell.
+        """Return the rows merged by function name, and each function's total in each cell.
 
-        Each of ``cells`` is int64[R] and divides the rows in its own way.
+        Each array in ``cells`` is int64[R] and assigns every row to a cell, so one call can compute several partitions.
         """
 
 
 def empty_rows() -> Rows:
-    """Return no rows."""
     u64 = np.zeros(0, np.uint64)
     i64 = np.zeros(0, np.int64)
     return Rows(i64, np.zeros(0, np.uint32), i64, u64, u64, i64)
 
 
 def ordered_rows(row_index: I64, series: U32, time_ns: I64, id_hi: U64, id_lo: U64, total: I64) -> Rows:
-    """Return these columns as rows, put in (series, time, id) order."""
+    """Build :class:`Rows` from these columns, sorted by (series, time, id)."""
     order = np.lexsort((id_lo, id_hi, time_ns, series))
     return Rows(row_index, series, time_ns, id_hi, id_lo, total).take(order)
 
 
 def series_digests(rows: Rows) -> SeriesDigest:
-    """Summarise rows per series, so that two parts can be compared without sending their identities.
+    """Digest the rows of each series, so that two parts can be compared without sending their profile ids.
 
-    ``rows`` must be ordered by series, as :meth:`Part.rows` gives them. Sums do not depend on the order of the rows,
-    and a profile id is a cryptographic hash, so equal sums over equal counts mean equal sets.
+    ``rows`` must be sorted by series, as :meth:`Part.rows` returns them. The digest is a sum of ids, so it is
+    independent of row order. Ids are cryptographic hashes, so equal sums and counts imply equal sets.
     """
     if len(rows) == 0:
         u64, i64 = np.zeros(0, np.uint64), np.zeros(0, np.int64)

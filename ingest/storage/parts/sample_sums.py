@@ -1,4 +1,6 @@
-"""Sums over the samples of a part's rows: alike for a head and a block, which only keep their samples differently."""
+"""Sums over the samples of a part's rows. Heads and blocks share this code and differ only in how they
+store samples.
+"""
 
 from __future__ import annotations
 
@@ -21,35 +23,37 @@ from ingest.storage.parts.sample_kernels import add_kept, add_rows, kept_traces,
 
 @dataclass(frozen=True, slots=True)
 class SampleRun:
-    """Samples that lie side by side, and where the rows that were asked for lie among them."""
+    """Contiguous sample arrays, and the positions of the requested rows within them."""
 
-    at: I64  #: int64[r], positions of the rows among those that were asked for
+    at: I64  #: int64[r], index of each row in the request
     offset: I64  #: int64[r], first sample of each row
-    count: I64  #: int64[r], samples of each row
+    count: I64  #: int64[r], number of samples in each row
     node: U32  #: uint32[n]
     value: I64  #: int64[n]
-    span: U64  #: uint64[n], 0 = none; or uint64[0] when there is none or nobody asked
-    trace: U64  #: uint64[n, 2], zeros = none; or uint64[0, 2] when there is none or nobody asked
+    span: U64  #: uint64[n], 0 = none; or uint64[0] if absent or not requested
+    trace: U64  #: uint64[n, 2], zeros = none; or uint64[0, 2] if absent or not requested
 
 
 class SampleSource(Protocol):
-    """Samples of a part."""
+    """Access to the samples and symbols of a part."""
 
     @property
     def node_count(self) -> int:
-        """Every node of a sample is below."""
+        """Exclusive upper bound for the node numbers in samples."""
 
     def symbols(self) -> Symbols:
-        """Return the symbols whose nodes samples are numbers in."""
+        """Return the symbols that the samples' node numbers refer to."""
 
     def symbols_for(self, node_self: I64) -> tuple[Symbols, I64]:
-        """Return symbols that have the nodes with a value other than 0, and the values of all nodes they have.
+        """Return symbols that cover the nodes with a non-zero value, and ``node_self`` renumbered to match them.
 
         ``node_self`` is int64[node_count].
         """
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Add to ``node_self`` what is known of these rows without their samples; return the rows that are left."""
+        """Add any precomputed sums for these rows to ``node_self``. Return the rows whose samples must
+        still be read.
+        """
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:
         """Return the samples of these rows, each row in exactly one run."""
@@ -57,25 +61,25 @@ class SampleSource(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SpanTotals:
-    """One entry per row and span of it: columns of equal length."""
+    """One entry per (row, span), as columns of equal length."""
 
-    row: I64  #: position of the row among those that were asked for
+    row: I64  #: index of the row in the request
     span: U64  #: never 0
     trace: U64  #: uint64[n, 2], zeros = none; the trace of one of the span's samples
     value: I64
 
 
 def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: SampleFilter) -> StackProfile:
-    """Sum the values of these rows per stack, as :meth:`ingest.storage.parts.part.Part.merge` says."""
+    """Sum these rows' values per stack. See :meth:`ingest.storage.parts.part.Part.merge`."""
     node_self = np.zeros(part.node_count, np.int64)
     if not (choice.picks_spans or choice.traces):
         row_index = part.known_sums(row_index, node_self)
     for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
-        kept = _kept(run, choice)
-        if not len(kept):
+        mask = _sample_mask(run, choice)
+        if not len(mask):
             add_rows(run.node, run.value, run.offset, run.count, node_self)
         else:
-            add_kept(run.node, run.value, kept, run.offset, run.count, node_self)
+            add_kept(run.node, run.value, mask, run.offset, run.count, node_self)
     symbols, node_self = part.symbols_for(node_self)
     if choice.picks_stacks:
         node_self[~selected_nodes(symbols, choice)] = 0
@@ -93,48 +97,48 @@ def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: Sam
 
 
 def totals_of_rows(part: SampleSource, row_index: I64, choice: SampleFilter) -> I64:
-    """Sum the values of each row, as :meth:`ingest.storage.parts.part.Part.row_totals` says."""
+    """Sum the values of each row. See :meth:`ingest.storage.parts.part.Part.row_totals`."""
     totals = np.zeros(len(row_index), np.int64)
     nodes = _nodes(part, choice)
     for run in part.runs(row_index, choice.picks_spans, bool(choice.traces)):
-        row_totals(run.node, run.value, _kept(run, choice), nodes, run.offset, run.count, run.at, totals)
+        row_totals(run.node, run.value, _sample_mask(run, choice), nodes, run.offset, run.count, run.at, totals)
     return totals
 
 
 def totals_of_spans(part: SampleSource, row_index: I64, choice: SampleFilter) -> Iterator[SpanTotals]:
-    """Sum the values of each span of each row, as :meth:`ingest.storage.parts.part.Part.span_totals` says."""
+    """Sum the values of each span in each row. See :meth:`ingest.storage.parts.part.Part.span_totals`."""
     nodes = _nodes(part, choice)
     for run in part.runs(row_index, True, True):
         if len(run.span):
             row, sample, value = span_totals(
-                run.node, run.value, run.span, _kept(run, choice), nodes, run.offset, run.count
+                run.node, run.value, run.span, _sample_mask(run, choice), nodes, run.offset, run.count
             )
             trace = run.trace[sample] if len(run.trace) else np.zeros((len(sample), 2), np.uint64)
             yield SpanTotals(run.at[row], run.span[sample], trace, value)
 
 
 def _nodes(part: SampleSource, choice: SampleFilter) -> NDArray[np.bool_]:
-    """Return bool[N], the nodes whose samples count, or nothing when all do."""
+    """Return the bool[N] mask of the nodes that ``choice`` selects, or an empty array if it selects all."""
     return selected_nodes(part.symbols(), choice) if choice.picks_stacks else np.zeros(0, np.bool_)
 
 
-def _kept(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
-    """Return bool[n], the samples of the run that count, or nothing when all do."""
+def _sample_mask(run: SampleRun, choice: SampleFilter) -> NDArray[np.bool_]:
+    """Return the bool[n] mask of the samples that ``choice`` selects, or an empty array if it selects all."""
     if not (choice.picks_spans or choice.traces):
         return np.zeros(0, np.bool_)
-    kept = np.ones(len(run.node), np.bool_)
+    mask = np.ones(len(run.node), np.bool_)
     if choice.spans:
-        kept &= np.isin(run.span, np.array(choice.spans, np.uint64)) if len(run.span) else False
+        mask &= np.isin(run.span, np.array(choice.spans, np.uint64)) if len(run.span) else False
     if choice.traces:
         wanted = np.frombuffer(b"".join(choice.traces), ">u8").reshape(-1, 2).astype(np.uint64)
-        kept &= kept_traces(run.trace, wanted) if len(run.trace) else False
+        mask &= kept_traces(run.trace, wanted) if len(run.trace) else False
     if choice.span_band is not None:
-        kept &= _of_spans_in(run, choice.span_band) if len(run.span) else False
-    return kept
+        mask &= _of_spans_in(run, choice.span_band) if len(run.span) else False
+    return mask
 
 
 def _of_spans_in(run: SampleRun, band: Band) -> NDArray[np.bool_]:
-    """Return bool[n], the samples of spans whose total within their row lies in the band."""
+    """Return the bool[n] mask of the samples whose span has a total (within its row) inside ``band``."""
     row = np.repeat(np.arange(len(run.count)), run.count)
     sample = np.arange(len(row)) + (run.offset - (np.cumsum(run.count) - run.count))[row]
     sample = sample[np.lexsort((run.span[sample], row))]
@@ -142,6 +146,6 @@ def _of_spans_in(run: SampleRun, band: Band) -> NDArray[np.bool_]:
     is_first = np.ones(len(row), np.bool_)
     is_first[1:] = (row[1:] != row[:-1]) | (span[1:] != span[:-1])
     totals = np.add.reduceat(run.value[sample], np.flatnonzero(is_first))
-    kept = np.zeros(len(run.node), np.bool_)
-    kept[sample] = band.holds(totals)[np.cumsum(is_first) - 1] & (span != 0)
-    return kept
+    mask = np.zeros(len(run.node), np.bool_)
+    mask[sample] = band.holds(totals)[np.cumsum(is_first) - 1] & (span != 0)
+    return mask

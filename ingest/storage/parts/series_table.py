@@ -1,8 +1,8 @@
-"""Series of a part by label: which series exist, and which satisfy a selector.
+"""An inverted index over the labels of a part's series.
 
-:class:`SeriesIndex` grows under one writer; :class:`SeriesTable` is a view of its first ``count`` series, which never
-changes. Postings (the ascending series indexes that carry a label pair) answer ``=`` by one lookup; every other
-operator is tried once per distinct value of its label, or per series that is left where these are fewer.
+:class:`SeriesIndex` grows and has a single writer; :class:`SeriesTable` is an immutable view of its first ``count``
+series. A posting lists the series that have one label pair, so ``=`` takes one lookup. Other operators are evaluated
+once per distinct value of the label, or once per remaining series if that is cheaper.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import I64, U64, Labels
 
-#: Bytes of a dictionary slot with its share of free slots: hash, key, value and index at the usual two thirds of load.
+#: Bytes per dict entry (hash, key, value and index), including free slots at the usual load of two thirds.
 _DICT_SLOT_BYTES = 100
-#: To try a matcher on the labels of a series takes as long as on so many values.
+#: Evaluating a matcher on one series' labels costs as much as evaluating it on this many values.
 _VALUES_A_SERIES = 2
 
 
@@ -41,9 +41,9 @@ class Series(Protocol):
         """Return uint64[series], the fingerprint of each."""
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
-        """Return the indexes of the series that satisfy every matcher, ascending.
+        """Return the ascending indexes of the series that match every matcher.
 
-        A series without a label has the empty string for its value, so ``label=""`` selects series that lack it.
+        A missing label counts as an empty string, so ``label=""`` selects the series without that label.
         """
 
     def label_names(self, series: I64 | None = None) -> list[str]:
@@ -54,7 +54,7 @@ class Series(Protocol):
 
 
 class _Posting:
-    """The series that carry one label pair. ``pair`` is the one copy of the pair that all labels share."""
+    """The series that have one label pair. ``pair`` is the interned tuple that all their label sets share."""
 
     __slots__ = ("ids", "pair")
 
@@ -64,7 +64,7 @@ class _Posting:
 
 
 class SeriesIndex:
-    """Every series of a part, numbered from 0 in the order they were added. One writer, any number of readers."""
+    """All series of a part, numbered from 0 in insertion order. Supports one writer and concurrent readers."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -87,11 +87,13 @@ class SeriesIndex:
             postings = [self._posting(pair) for pair in labels]
             for posting in postings:
                 posting.ids.append(index)
-            kept = tuple(posting.pair for posting in postings)
+            interned = tuple(posting.pair for posting in postings)
             self._fingerprints.append(fingerprint)
-            self._by_labels[kept] = index
-            self._labels.append(kept)
-            self.memory_bytes += sys.getsizeof(kept) + len(kept) * 4 + 16 + _DICT_SLOT_BYTES + sys.getsizeof(index)
+            self._by_labels[interned] = index
+            self._labels.append(interned)
+            self.memory_bytes += (
+                sys.getsizeof(interned) + len(interned) * 4 + 16 + _DICT_SLOT_BYTES + sys.getsizeof(index)
+            )
             return index
 
     def table(self) -> SeriesTable:
@@ -112,7 +114,7 @@ class SeriesIndex:
 
 
 class SeriesTable:
-    """A :class:`Series`: the first ``count`` series of an index; safe to read while the index grows."""
+    """A :class:`Series` view of the first ``count`` series of an index. It is safe to read while the index grows."""
 
     __slots__ = ("_count", "_index")
 
@@ -140,17 +142,17 @@ class SeriesTable:
 
     def select(self, matchers: Sequence[Matcher]) -> I64:
         """Return the indexes of the series that satisfy every matcher, ascending."""
-        keep = np.ones(self._count, np.bool_)
-        # Lookups first: they may leave fewer series than another matcher's label has values.
+        mask = np.ones(self._count, np.bool_)
+        # Apply the equality matchers first, so that the others may have fewer series to check.
         for matcher in sorted(matchers, key=_needs_trying):
             if not _needs_trying(matcher):
-                keep &= self._having(matcher.name, [matcher.value])
-            elif _VALUES_A_SERIES * np.count_nonzero(keep) < len(self._index._postings.get(matcher.name, ())):
-                left = np.flatnonzero(keep)
-                keep[left] = [matcher.matches(dict(self.labels(row)).get(matcher.name, "")) for row in left.tolist()]
+                mask &= self._having(matcher.name, [matcher.value])
+            elif _VALUES_A_SERIES * np.count_nonzero(mask) < len(self._index._postings.get(matcher.name, ())):
+                left = np.flatnonzero(mask)
+                mask[left] = [matcher.matches(dict(self.labels(row)).get(matcher.name, "")) for row in left.tolist()]
             else:
-                keep &= self._satisfying(matcher)
-        return np.flatnonzero(keep).astype(np.int64)
+                mask &= self._satisfying(matcher)
+        return np.flatnonzero(mask).astype(np.int64)
 
     def label_names(self, series: I64 | None = None) -> list[str]:
         """Return the sorted label names of these series, or of all."""
@@ -183,8 +185,8 @@ class SeriesTable:
         return ~differs if accepts_missing else differs
 
     def _having(self, name: str, values: Sequence[str]) -> NDArray[np.bool_]:
-        """Return which series have one of these values of a label."""
-        with self._index._lock:  # an array that is being read cannot grow
+        """Return a mask of the series whose label ``name`` has one of these values."""
+        with self._index._lock:  # an array cannot grow while its buffer is in use
             by_value = self._index._postings.get(name, {})
             ids = np.frombuffer(b"".join([by_value[one].ids for one in values if one in by_value]), np.uint32)
         having = np.zeros(self._count, np.bool_)

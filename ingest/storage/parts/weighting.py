@@ -1,4 +1,4 @@
-"""Rows of a part that count for different lengths of time, see :mod:`ingest.profiles.gauges`."""
+"""Time-weighting of a part's rows, for gauge profiles. See :mod:`ingest.profiles.gauges`."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from ingest.profiles.stacks.columns import I64, U64, Symbols
 from ingest.storage.parts.part import Part
 from ingest.storage.parts.sample_sums import SampleRun
 
-#: Resolution of a weight, relative to the largest: a value of 1 keeps six digits.
+#: Resolution of a weight relative to the largest one. A value of 1 retains six significant digits.
 _RESOLUTION: Final = 2.0**-20
-#: Weighted values add up to no more than this, which leaves room to add those of other parts.
+#: Upper bound for the sum of weighted values. It leaves headroom for adding the sums of other parts.
 _MAX_SUM: Final = 2.0**56
 
 
@@ -32,12 +32,12 @@ def processes(part: Part) -> U64:
 
 
 def unit_of(weights: NDArray[np.float64], total: I64) -> float:
-    """Return the weight that a value of 1 has when rows with these weights and totals are summed as integers."""
+    """Return the weight that one integer unit represents when rows with these weights and totals are summed."""
     return max(float(weights.max()) * _RESOLUTION, float((weights * total).sum()) / _MAX_SUM)
 
 
 def scaled_values(value: I64, factor: NDArray[np.float64] | float) -> I64:
-    """Return ``value * factor``, rounded. A factor of 1 keeps even those values exact that no float can represent."""
+    """Return ``value * factor``, rounded. Values with a factor of 1 stay exact, even beyond float precision."""
     return np.where(factor == 1, value, np.rint(value * factor).astype(np.int64))
 
 
@@ -62,7 +62,7 @@ class WeightedRows:
         return self.part.symbols_for(node_self)
 
     def known_sums(self, row_index: I64, node_self: I64) -> I64:
-        """Return all rows: stored sums are not weighted."""
+        """Return ``row_index`` unchanged, because precomputed sums are not weighted."""
         return row_index
 
     def runs(self, row_index: I64, with_spans: bool, with_traces: bool) -> Iterator[SampleRun]:

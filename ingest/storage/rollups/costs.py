@@ -1,6 +1,6 @@
-"""What libraries and functions cost in a compacted block as a whole, in a file of its roll-up.
+"""The roll-up file with the CPU time of each library and function over a whole compacted block.
 
-The file has the answers to the two lists as they are asked, and all calls in the order of their libraries.
+It contains the precomputed library and function lists, and all calls sorted by library.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ from ingest.storage.rollups.write_options import rollup_file
 
 SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()), *costs.SCHEMA])
 ROW_GROUP_ROWS: Final = 1 << 14
-#: Key of the footer: the number of profiles by profile type and service, as JSON.
+#: Footer key for the number of profiles per profile type and service, as JSON.
 _PROFILES: Final = "profiles"
-#: The same for the time of the oldest profile, in Unix nanoseconds. Files of version 0.7 lack it.
+#: Footer key for the time of the oldest profile (Unix nanoseconds), in the same shape. Version 0.7 did not write it.
 _FIRST_NS: Final = "first_ns"
 _BOUNDED: Final = ("profile_type", "view", "library")
 _ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller")]
 _compute: Any = pc
 
 
-def write_costs(block: Block, _kept: Collection[str], path: Path) -> None:
-    """Write the CPU time of ``block`` to ``path``. No label is kept but the service.
+def write_costs(block: Block, _retained: Collection[str], path: Path) -> None:
+    """Write the CPU time of ``block`` to ``path``. The service is the only label that is retained.
 
-    Raises BlockDamagedError, and OSError when the disk fails.
+    Raises BlockDamagedError, or OSError if the disk fails.
     """
     groups, series_group = groups_of(block.series.all_labels(), ())
     services = [group.service for group in groups]
@@ -83,17 +83,17 @@ def _samples(block: Block, series_service: I64) -> Iterator[GroupedSamples]:
 
 @dataclass(frozen=True, slots=True)
 class StoredCosts:
-    """Answer of one file."""
+    """The result of reading one costs file."""
 
     profiles: int
     table: Costs
-    first_ns: int | None  #: time of the oldest of these profiles; None without any, or if the file does not say
+    first_ns: int | None  #: time of the oldest of these profiles; None if there are none or the file lacks it
 
 
 def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choice: CostFilter) -> StoredCosts:
-    """Return the answer for the services that are wanted, from a path or an open file.
+    """Read the costs of the services that ``is_wanted`` accepts, from a path or an open file.
 
-    Raises pyarrow.ArrowException, OSError or ValueError for a damaged one.
+    Raises pyarrow.ArrowException, OSError or ValueError if the file is damaged.
     """
     file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)
     footer = file.metadata.metadata or {}
@@ -101,7 +101,7 @@ def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choi
     first_ns = json.loads(footer.get(_FIRST_NS.encode(), b"{}")).get(type_id, {})
     services = [name for name in profiles if is_wanted(name)]
     is_of_all = len(services) == len(profiles)
-    # The list of functions does not know services.
+    # The precomputed function list is not grouped by service, so a subset must be computed from the calls.
     view = choice.view if is_of_all or choice.view is CostView.LIBRARIES else CostView.CALLS
     bounds = {"profile_type": type_id, "view": str(view)}
     if choice.view is CostView.CALLS:

@@ -1,4 +1,4 @@
-"""Read flame graphs of a roll-up: first what they are of, then those that are wanted."""
+"""Reads the flame graphs of a roll-up: first their keys, then the selected trees."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ from ingest.storage.rollups.reader import lies_in
 
 @dataclass(frozen=True, slots=True)
 class RollupCell:
-    """Profiles that one tree is of. There may be several of the same: add them up."""
+    """The key and location of one stored tree. Several cells may have the same key; their values must be summed."""
 
     service: str
     profile_type: str
-    labels: Labels  #: those that were kept
+    labels: Labels  #: only the labels that the roll-up retains
     start_ns: int
     step_ns: int  #: an hour or a day
     profiles: int
-    group: int  #: of rows in the file
-    row: int  #: in its group
-    stands_ns: int | None = None  #: of a gauge: how long a value of 1 holds; None for sums, and in the oldest files
-    present: Coverage | None = None  #: likewise: the time that its profiles cover
+    group: int  #: row group in the file
+    row: int  #: row within the row group
+    stands_ns: int | None = None  #: gauges: the time that a value of 1 represents; None for sums and in old files
+    present: Coverage | None = None  #: gauges: the time that the profiles cover
 
 
 class FlameGraphFile:
-    """An open file. Everything raises pyarrow.ArrowException, OSError or ValueError for a damaged one."""
+    """An open flame graph file. Methods raise pyarrow.ArrowException, OSError or ValueError if it is damaged."""
 
     def __init__(self, source: Any) -> None:
         self._file = pq.ParquetFile(
@@ -47,15 +47,15 @@ class FlameGraphFile:
 
     @property
     def gauge_version(self) -> int:
-        """Version of the weights of gauges, see :data:`ingest.storage.rollups.schema.GAUGE_VERSION`."""
+        """The version of the gauge weighting; see :data:`ingest.storage.rollups.schema.GAUGE_VERSION`."""
         return int((self._file.metadata.metadata or {}).get(schema.GAUGE_VERSION_KEY.encode()) or 0)
 
     def cells(self, step_ns: int, profile_type: str | None, service: str | None) -> Iterator[RollupCell]:
-        """Yield the cells with trees for a length, a profile type and a service; None for all of these."""
+        """Yield the cells with this step, profile type and service. None matches any type or service."""
         for group in range(self._file.num_row_groups):
             if not self._may_have(group, (step_ns, profile_type, service)):
                 continue
-            # Trees and what they are of lie side by side: one read is cheaper than two.
+            # The trees are stored next to their keys, so one read is cheaper than two.
             table = self._tables[group] = self._file.read_row_group(group, use_threads=False)
             for row, one in enumerate(table.drop_columns(schema.TREES).to_pylist()):
                 key = one["service_name"], one["profile_type"]
@@ -67,14 +67,15 @@ class FlameGraphFile:
                     )
 
     def trees(self, cells: Sequence[RollupCell]) -> Iterator[StackProfile]:
-        """Yield the trees of some :meth:`cells`, by name: those of a row group as one, which may have siblings of one
-        name.
+        """Yield the function-name trees of these :meth:`cells`, combined into one tree per row group.
+
+        A combined tree may have siblings with the same name.
         """
         for group in sorted({cell.group for cell in cells}):
             yield self._tree(group, [cell.row for cell in cells if cell.group == group], None)[0]
 
     def gauge_trees(self, cells: Sequence[RollupCell]) -> Iterator[tuple[StackProfile, float]]:
-        """Yield the same for a gauge, each tree with the weight of a value of 1."""
+        """Like :meth:`trees` for a gauge. Each tree comes with the weight that a value of 1 represents."""
         for group in sorted({cell.group for cell in cells}):
             mine = [cell for cell in cells if cell.group == group]
             yield self._tree(group, [cell.row for cell in mine], [cell.stands_ns or 0 for cell in mine])
@@ -100,7 +101,7 @@ class FlameGraphFile:
         sums, unit = value[picked].astype(np.int64), 0.0
         sums[0] = at_root
         if stands_ns is not None:
-            of_root = stands_ns[:1]  # it has next to nothing
+            of_root = stands_ns[:1]  # the root's value is negligible, so any weight will do
             weights = np.repeat(np.array([*of_root, *stands_ns], np.float64), [len(one) for one in nodes])
             sums, unit = whole_numbers(sums * weights, min(stands_ns))
         _, text_offsets, text = names.buffers()
@@ -114,7 +115,7 @@ class FlameGraphFile:
         return tree, unit
 
     def _may_have(self, group: int, wanted: tuple[int, str | None, str | None]) -> bool:
-        """Return whether a row group can hold a wanted tree, by the bounds of its columns."""
+        """Return whether a row group's column statistics allow it to contain a matching tree."""
         columns = self._file.metadata.row_group(group)
         return all(
             value is None or lies_in(columns.column(at).statistics, value)

@@ -1,8 +1,8 @@
-"""Sum a compacted block to flame graphs, in a file that stays when the block goes.
+"""Writes the flame graph roll-up of a compacted block, a file that outlives the block.
 
-There is one for the block as a whole, with which questions over months are answered, and a smaller one for each hour.
-What is small in a tree is summed up as ``other`` below its caller, so sums stay exact. What does not fit into memory is
-written before it is complete: readers add up rows of the same key, as they do with those of several blocks.
+It has a tree for the whole block, which serves queries over months, and a smaller tree for each hour. Small nodes are
+summed into ``other`` under their caller, so totals stay exact. If the sums do not fit in memory, partial sums are
+written early: readers add up rows with the same key, as they do across blocks.
 """
 
 from __future__ import annotations
@@ -29,23 +29,23 @@ from ingest.storage.rollups.groups import groups_of, key_columns, sections_of
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 
-#: Most nodes of the tree of a whole block, besides those that stand for others: as many as a flame graph shows.
+#: Maximum nodes in the tree of a whole block, excluding ``other`` nodes. A flame graph shows no more than this.
 BLOCK_NODES: Final = 8192
-#: The same for one hour of a longer block.
+#: Maximum nodes in the tree of one hour of a longer block.
 HOUR_NODES: Final = 512
-#: Sums of a stack and an hour that are kept in memory before they are written: 16 bytes each, and as much to sort them.
+#: (Stack, hour) sums to buffer before writing. Each takes 16 bytes, and as much again for sorting.
 MAX_ENTRIES: Final = 1 << 20
-#: Nodes after which a row group ends, by the length of what its trees are of. Less would make footers large, more lets
-#: questions read much of other services; hours are read where nothing else is left.
+#: Nodes per row group, by the step of its trees. Smaller groups enlarge the footer, and larger ones make queries read
+#: more of other services. Hourly trees are read only when no other data is left, so their groups can be larger.
 ROW_GROUP_NODES: Final = {NS_PER_DAY: 1 << 13, NS_PER_HOUR: 1 << 17}
 
 
-def write_flamegraphs(block: Block, kept: Collection[str], path: Path) -> None:
-    """Write the flame graphs of ``block`` to ``path``, by service, profile type and the labels that are ``kept``.
+def write_flamegraphs(block: Block, retained: Collection[str], path: Path) -> None:
+    """Write the flame graphs of ``block`` to ``path``, grouped by service, profile type and the ``retained`` labels.
 
-    Raises BlockDamagedError, and OSError when the disk fails.
+    Raises BlockDamagedError, or OSError if the disk fails.
     """
-    sums = _Sums(block, kept)
+    sums = _Sums(block, retained)
     rows = block.row_groups()
     columns = schema.FLAMEGRAPHS, schema.FLAMEGRAPH_DICTIONARIES, schema.FLAMEGRAPH_STATISTICS
     with rollup_file(path, block, *columns) as writer:
@@ -59,11 +59,11 @@ def write_flamegraphs(block: Block, kept: Collection[str], path: Path) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """A row of the file; the columns have an entry for each node, the root first."""
+    """One row of the file. The arrays have one entry per node, starting with the root."""
 
     group: int
     time_ns: int
-    cells: tuple[int, int]  #: the first, and the one behind the last
+    cells: tuple[int, int]  #: half-open range
     profiles: int
     parents: U32
     names: U32
@@ -72,7 +72,7 @@ class _Tree:
 
 @dataclass(slots=True)
 class _RowGroup:
-    """Trees that wait until there are enough of them."""
+    """Buffers trees until they fill a row group."""
 
     step_ns: int
     trees: list[_Tree] = field(default_factory=list)
@@ -80,17 +80,17 @@ class _RowGroup:
 
 
 class _Sums:
-    """Sums by cell, which is a group and an hour, and by node of the tree by name."""
+    """Sums per cell (one group and hour) and per node of the function-name tree."""
 
-    def __init__(self, block: Block, kept: Collection[str]) -> None:
-        groups, self._series_group = groups_of(block.series.all_labels(), kept)
+    def __init__(self, block: Block, retained: Collection[str]) -> None:
+        groups, self._series_group = groups_of(block.series.all_labels(), retained)
         symbols = block.symbols()
         every = np.ones(symbols.node_count, np.int64)
-        # Native code without names keeps its places, so that it can be named when the file is read.
+        # Unsymbolized native frames retain their addresses, so that they can be symbolized when the file is read.
         tree, node_map = project_nodes_by_name(symbols, every, keep_places=True)
         self._node_map = node_map.astype(np.int64)
         names = function_names(tree.symbols)
-        self._other = len(names)  # a function of this name is the same to readers
+        self._other = len(names)  # readers cannot distinguish a real function with this name
         self._texts = pa.array([*names, OTHER, ""], pa.string())
         self._parents, self._names = tree.symbols.node_parent, tree.symbols.node_location.copy()
         self._names[0] = len(names) + 1
@@ -104,7 +104,7 @@ class _Sums:
         self.entries = 0
 
     def add(self, series: I64, time_ns: I64, samples: RowGroupSamples) -> None:
-        """Add the rows of a row group: the series and the time of each, and their samples."""
+        """Add the rows of a row group, given their series, timestamps and samples."""
         cells = self._series_group[series] * self._hours + time_ns // NS_PER_HOUR - self._first_hour
         self._profiles += np.bincount(cells, minlength=len(self._profiles)).astype(np.int64)
         keys = np.repeat(cells, np.diff(samples.offsets)) * len(self._parents) + self._node_map[samples.node]
@@ -112,7 +112,7 @@ class _Sums:
         self.entries += len(self._waiting[-1][0])
 
     def write(self, writer: Any) -> None:
-        """Write the trees that were added, and forget them."""
+        """Write the buffered sums as trees, and clear the buffer."""
         if not self._waiting:
             return
         keys, values = _summed(*(np.concatenate(column) for column in zip(*self._waiting, strict=True)))
@@ -132,7 +132,7 @@ class _Sums:
         self._profiles[:] = 0
 
     def _trees(self, cells: I64, nodes: I64, values: I64) -> Iterator[tuple[_Tree, bool]]:
-        """Yield the trees of one service and profile type, and whether each is of an hour."""
+        """Yield the trees of one service and profile type, each with a flag that is true for hourly trees."""
         used = np.zeros(len(self._parents), np.bool_)
         used[nodes] = True
         keep_ancestors(self._parents, used)
@@ -156,14 +156,16 @@ class _Sums:
             yield _Tree(group, time_ns, (cell, cell + 1), int(self._profiles[cell]), *cut), True
 
     def _cut(self, parents: U32, names: U32, places: U32, values: I64, most: int) -> tuple[U32, U32, I64]:
-        """Return parent, name and value of the nodes of a tree in which so many are told apart at most."""
+        """Truncate a tree to about ``most`` nodes, summing the rest into ``other``. Return parents, names
+        and values.
+        """
         sums = np.zeros((1, len(parents)), np.int64)
         np.add.at(sums[0], places, values)
         weights = node_totals(parents, sums[0])
-        node_map, kept_parents, kept_names = cut_nodes(
+        node_map, cut_parents, cut_names = cut_nodes(
             parents, names, weights, _least_weight(weights[1:], most), self._other, True
         )
-        return kept_parents, kept_names, moved_values(sums, node_map, len(kept_parents))[0]
+        return cut_parents, cut_names, moved_values(sums, node_map, len(cut_parents))[0]
 
     def _write_group(self, writer: Any, group: _RowGroup) -> None:
         trees = group.trees
@@ -191,7 +193,7 @@ class _Sums:
 
 
 def _summed(keys: I64, values: I64) -> tuple[I64, I64]:
-    """Return the different keys, ascending, and the sum of the values of each."""
+    """Return the sorted distinct keys, and the sum of the values for each."""
     order = np.argsort(keys)
     keys = keys[order]
     starts = np.flatnonzero(np.diff(keys, prepend=-1))
@@ -205,8 +207,10 @@ def _runs(column: I64) -> Iterator[tuple[int, int]]:
 
 
 def _least_weight(weights: I64, most: int) -> int:
-    """Return the weight from which on nodes are kept. Values are often multiples of a period: where too many nodes
-    weigh the same, none of these is kept.
+    """Return the minimum weight that a node needs to be among the top ``most``.
+
+    Values are often multiples of a period, so ties are common. If too many nodes tie at the threshold, all of them are
+    dropped.
     """
     if len(weights) <= most:
         return 0

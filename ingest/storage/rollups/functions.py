@@ -1,8 +1,8 @@
-"""Sum a compacted block by function and hour, in a file that stays when the block goes.
+"""Writes the per-function, per-hour roll-up of a compacted block, a file that outlives the block.
 
-Everything that is summed can be added up: the values of a function and the number of profiles it is in. So the samples
-are read a row group at a time, and what does not fit into memory is written before it is complete: readers add up rows
-of the same key, as they do with those of several blocks.
+All stored figures are additive: a function's values, and the number of profiles that contain it. So samples are read
+one row group at a time, and partial sums are written early if they do not fit in memory. Readers add up rows with the
+same key, as they do across blocks.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ from ingest.storage.rollups.groups import RollupGroup, groups_of, key_columns
 from ingest.storage.rollups.write_options import rollup_file
 from ingest.time_units import NS_PER_HOUR
 
-#: Sums kept in memory before they are written: 40 bytes each, and as much again to sort them.
+#: Sums to buffer before writing. Each takes 40 bytes, and as much again for sorting.
 MAX_ENTRIES: Final = 1 << 20
 ROW_GROUP_ROWS: Final = 1 << 14
 
 
-def write_functions(block: Block, kept: Collection[str], path: Path) -> None:
-    """Write the sums of ``block`` to ``path``, by service, profile type, hour and the labels that are ``kept``.
+def write_functions(block: Block, retained: Collection[str], path: Path) -> None:
+    """Write the function sums of ``block`` to ``path``, by service, profile type, hour and the ``retained`` labels.
 
-    Raises BlockDamagedError, and OSError when the disk fails.
+    Raises BlockDamagedError, or OSError if the disk fails.
     """
-    groups, series_group = groups_of(block.series.all_labels(), kept)
+    groups, series_group = groups_of(block.series.all_labels(), retained)
     sums = _Sums(groups, series_group, block)
     rows = block.row_groups()
     with rollup_file(path, block, schema.SCHEMA, schema.DICTIONARIES, schema.STATISTICS) as writer:
@@ -53,7 +53,7 @@ def write_functions(block: Block, kept: Collection[str], path: Path) -> None:
 
 
 class _Sums:
-    """Sums by cell, which is a group and an hour, and by function."""
+    """Sums per cell (one group and hour) and per function."""
 
     def __init__(self, groups: list[RollupGroup], series_group: I64, block: Block) -> None:
         symbols, self._node_map = tree_by_name(block.symbols())
@@ -67,9 +67,9 @@ class _Sums:
         )  # fmt: skip
         self._first_hour = block.min_time_ns // NS_PER_HOUR
         self._hours = block.max_time_ns // NS_PER_HOUR - self._first_hour + 1
-        # In the order of the text, so that the bounds of a row group tell which functions are in it.
+        # Sort functions by name, so that a row group's statistics show which functions it contains.
         order = sorted(range(len(names)), key=names.__getitem__)
-        self._rank = np.zeros(len(names) + 1, np.int64)  # that of the profiles as a whole is 0
+        self._rank = np.zeros(len(names) + 1, np.int64)  # rank 0 is the total of all functions
         self._rank[order] = np.arange(1, len(names) + 1)
         self._texts = pa.array([None, *(names[at] for at in order)], pa.string())
         self._keys = key_columns(groups)
@@ -78,7 +78,7 @@ class _Sums:
         self.entries = 0
 
     def add(self, row_group: I64, time_ns: I64, samples: Any) -> None:
-        """Add the rows of a row group: the group and the time of each, and their samples."""
+        """Add the rows of a row group, given their roll-up groups, timestamps and samples."""
         cells = row_group * self._hours + time_ns // NS_PER_HOUR - self._first_hour
         nodes = self._node_map[samples.node]
         found = function_sums(
@@ -90,7 +90,7 @@ class _Sums:
         self.entries += len(found)
 
     def combine(self) -> None:
-        """Sum the entries with the same cell and function, and put them in the order of the file."""
+        """Sum the entries with the same cell and function, and sort them into file order."""
         found = np.concatenate([np.zeros((0, COLUMNS), np.int64), *self._waiting])
         found = found[np.lexsort((found[:, 0], found[:, 1]))]
         is_first = np.ones(len(found), np.bool_)
@@ -102,7 +102,7 @@ class _Sums:
         self._waiting, self.entries = [summed], len(summed)
 
     def write(self, writer: Any) -> None:
-        """Write the result of :meth:`combine`, and forget it."""
+        """Write the result of :meth:`combine`, and clear the buffer."""
         [entries] = self._waiting
         for rows in _row_groups(entries):
             cell, function, self_value, total_value, profiles = rows.T
@@ -126,9 +126,7 @@ class _Sums:
 
 
 def _row_groups(entries: I64) -> Iterator[I64]:
-    """Yield the entries of each row group. The profiles as a whole, which most readers want, share it with
-    no function.
-    """
+    """Split entries into row groups. The profile totals, which most readers need, get groups of their own."""
     wholes = int(np.count_nonzero(entries[:, 1] == 0))
     for part in (entries[:wholes], entries[wholes:]):
         for start in range(0, len(part), ROW_GROUP_ROWS):

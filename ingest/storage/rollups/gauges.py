@@ -1,10 +1,10 @@
-"""Weights of the gauge profiles in a block's roll-up, see :mod:`ingest.profiles.gauges`.
+"""Time weights for the gauge profiles in a block's roll-up. See :mod:`ingest.profiles.gauges`.
 
-Each hour of a roll-up must be valid by itself, so holds are cut at whole hours. The time that a profile holds into the
-next hour goes to the first profile of its process in that hour.
+A profile's hold is the interval for which its values are valid. Each hour of a roll-up must be usable on its own, so
+holds are cut at full hours. The part that reaches into the next hour goes to the process's first profile in that hour.
 
-Samples are summed in a fine unit and then converted to the mean hold of their cell. So the values of a cell add up to
-the plain sum of its profiles, which is what readers that do not know the weights expect.
+Samples are summed in a fine unit and then converted to the mean hold of their cell. The values of a cell therefore add
+up to the plain sum of its profiles, which is what readers that ignore the weights expect.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from ingest.time_units import NS_PER_HOUR
 
 
 class GaugeCells:
-    """Weights and coverage by cell. A cell is one hour of one group; cells of other types than gauges have none."""
+    """Gauge weights and coverage per cell. A cell is one hour of one group; only gauge cells have entries."""
 
     def __init__(self, block: Block, groups: Sequence[RollupGroup], series_group: I64, hours: int) -> None:
-        """``series_group`` is int64[series]. The block has ``hours`` hours, from that of its first profile on."""
+        """``series_group`` is int64[series]. ``hours`` is the number of clock hours that the block's profiles span."""
         self._hours = hours
-        self._unit_ns = np.zeros(len(groups))  # of the weighted samples
+        self._unit_ns = np.zeros(len(groups))  # unit of the weighted samples, per group
         self._totals, self._integrals = np.zeros((2, len(groups) * hours))
         self._first_rows = np.cumsum([0, *(one.rows for one in block.row_groups().extents)])
         process = processes(block)
@@ -79,7 +79,7 @@ class GaugeCells:
         return replace(samples, value=scaled_values(samples.value, factor))
 
     def factor(self, first: int, end: int) -> float:
-        """Return the factor that converts sums of weighted samples in a range of one group's cells to stored values."""
+        """Return the factor that converts weighted sums to stored values, for a range of one group's cells."""
         mean_ns = self._mean_hold_ns(first, end)
         return float(self._unit_ns[first // self._hours] / mean_ns) if mean_ns else 1.0
 
@@ -100,9 +100,10 @@ class GaugeCells:
 
 
 def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
-    """Return start and end of each row's hold within its hour.
+    """Return the start and end of each row's hold, limited to its hour.
 
-    The block before is not known: a process that begins within one hold of ``first_hour_ns`` is taken to continue.
+    The previous block is not available, so a process that starts within one hold of ``first_hour_ns`` is assumed to
+    have been running already.
     """
     end_ns = hold_ends(process, time_ns, duration_ns)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)

@@ -1,4 +1,4 @@
-"""Groups of profiles that a roll-up sums: by service, type and the labels that are kept."""
+"""Groups series for a roll-up by service, profile type and the retained labels."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ class RollupGroup:
     labels: Labels
 
 
-def groups_of(series: Sequence[Labels], kept: Collection[str]) -> tuple[list[RollupGroup], I64]:
-    """Return the groups in order, and int64[series] that of each series."""
+def groups_of(series: Sequence[Labels], retained: Collection[str]) -> tuple[list[RollupGroup], I64]:
+    """Return the sorted groups, and int64[series] with the group of each series."""
     found = [
         RollupGroup(
             label_value(labels, LABEL_PRIVATE_SERVICE_NAME),
             label_value(labels, LABEL_PROFILE_TYPE),
-            tuple(pair for pair in labels if pair[0] in kept),
+            tuple(pair for pair in labels if pair[0] in retained),
         )
         for labels in series
     ]
@@ -39,7 +39,7 @@ def groups_of(series: Sequence[Labels], kept: Collection[str]) -> tuple[list[Rol
 
 
 def sections_of(groups: Sequence[RollupGroup]) -> I64:
-    """Return int64[groups], which ascend: a number for each service and profile type."""
+    """Return int64[groups]: an ascending number for each (service, profile type) in the sorted ``groups``."""
     sections = [(group.service, group.profile_type) for group in groups]
     return np.cumsum([at > 0 and one != sections[at - 1] for at, one in enumerate(sections)], dtype=np.int64)
 

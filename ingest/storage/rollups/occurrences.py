@@ -1,4 +1,4 @@
-"""Find out where functions run, from files of sums by function: in which services and releases, and when."""
+"""Searches function roll-ups for the services, releases and hours in which a function ran."""
 
 from __future__ import annotations
 
@@ -14,29 +14,30 @@ _compute: Any = pc
 _OTHERS: Final = ["service_name", "profile_type", "labels", "time_ns", "profiles"]
 _KEYS: Final = ["function", "service_name", "profile_type"]
 _SUMS: Final = [("first_ns", "min"), ("last_ns", "max"), ("profiles", "sum")]
-#: What a column begins with that has the values of a label.
+#: Name prefix of the result columns that contain label values.
 LABEL: Final = "label "
 
 
 @dataclass(frozen=True, slots=True)
 class FunctionSearch:
-    """Functions that are looked for. Times are Unix nanoseconds; hours from ``start_ns`` to ``end_ns`` are read."""
+    """A search for functions by name, in the hours from ``start_ns`` to ``end_ns`` (Unix nanoseconds)."""
 
     name: str
-    is_prefix: bool  #: whether names may go on behind it
+    is_prefix: bool  #: whether ``name`` is a prefix rather than a full name
     start_ns: int  #: start of an hour
     end_ns: int  #: exclusive
 
 
 def read_occurrences(source: Any, sought: FunctionSearch, labels: Sequence[str]) -> Any | None:
-    """Return a table of the functions by service, profile type and the ``labels``, from a path or an open file.
+    """Return a table of the matching functions by service, profile type and ``labels``, or None if no name matches.
 
-    ``first_ns`` and ``last_ns`` are the starts of the first and the last hour, ``profiles`` those that have the
-    function. None without any. Raises pyarrow.ArrowException or OSError for a damaged file.
+    ``source`` is a path or an open file. ``first_ns`` and ``last_ns`` are the starts of the first and last hour, and
+    ``profiles`` counts the profiles that contain the function. Raises pyarrow.ArrowException or OSError if the file is
+    damaged.
     """
     file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)
     groups = [at for at in range(file.metadata.num_row_groups) if _may_have(file.metadata.row_group(at), sought)]
-    # Names first: in most files this is all that is read for a function which seldom runs.
+    # Read the names first: for a function that rarely runs, most files need nothing else.
     names = file.read_row_groups(groups, columns=["function"])["function"]
     has_name = (_compute.starts_with if sought.is_prefix else _compute.equal)(names, sought.name)
     if not _compute.any(has_name).as_py():
@@ -52,7 +53,7 @@ def read_occurrences(source: Any, sought: FunctionSearch, labels: Sequence[str])
 
 
 def added(tables: Sequence[Any]) -> Any:
-    """Return several tables added up."""
+    """Combine occurrence tables, aggregating the rows that have the same key."""
     table = pa.concat_tables(tables)
     keys = [name for name in table.column_names if name not in dict(_SUMS)]
     summed = table.group_by(keys, use_threads=False).aggregate(_SUMS)
@@ -60,12 +61,12 @@ def added(tables: Sequence[Any]) -> Any:
 
 
 def _may_have(group: Any, sought: FunctionSearch) -> bool:
-    """Return whether a row group can hold one of the functions, by the bounds of its names."""
+    """Return whether a row group's name statistics allow it to contain a matching function."""
     [names] = [
         group.column(at).statistics for at in range(group.num_columns) if group.column(at).path_in_schema == "function"
     ]
     if names is None or not names.has_min_max:
-        return names is None or names.num_values > 0  # without any there are only profiles as a whole
-    # Whatever begins with the name lies between it and itself with the last of all characters behind.
+        return names is None or names.num_values > 0  # a group without names has only profile totals
+    # Every name with this prefix sorts between the prefix and the prefix plus the highest code point.
     first, last = sought.name, sought.name + "\U0010ffff" * sought.is_prefix
     return bool(names.min <= last and first <= names.max)

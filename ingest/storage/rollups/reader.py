@@ -1,4 +1,4 @@
-"""Reads the sums of one function, or of the profiles as a whole, from a file of sums by function."""
+"""Reads the hourly sums of one function, or the profile totals, from a function roll-up."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _compute: Any = pc
 
 @dataclass(frozen=True, slots=True)
 class RollupQuery:
-    """A query. Times are Unix nanoseconds; hours that overlap ``start_ns <= time < end_ns`` are read."""
+    """Selects the hours that overlap ``start_ns <= time < end_ns`` (Unix nanoseconds) in a function roll-up."""
 
-    function: str | None  #: None for the profiles as a whole
+    function: str | None  #: None for only the profile totals
     profile_type: str
     service: str | None  #: None for all
     start_ns: int
@@ -31,26 +31,26 @@ class RollupQuery:
 
 @dataclass(frozen=True, slots=True)
 class HourSums:
-    """Sums of one hour, service and set of kept labels. There may be several of the same: add them up."""
+    """The sums for one hour, service and set of retained labels. Entries with the same key must be added up."""
 
     service: str
     labels: Labels
     time_ns: int  #: start of the hour
-    is_whole: bool  #: of all profiles, with or without the function
+    is_whole: bool  #: the total of all profiles, rather than one function
     self_value: int
     total_value: int
     profiles: int
-    stands_ns: int | None = None  #: of a gauge: how long a value of 1 holds; None for sums, and in the oldest files
-    present: Coverage | None = None  #: likewise: the time that its profiles cover
+    stands_ns: int | None = None  #: gauges: the time that a value of 1 represents; None for sums and in old files
+    present: Coverage | None = None  #: gauges: the time that the profiles cover
 
 
 class RollupDamagedError(Exception):
-    """A file is no roll-up, or a damaged one."""
+    """The file is damaged, or is not a roll-up."""
 
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """Tenant and times of the profiles in a file: Unix nanoseconds, inclusive."""
+    """The tenant and the inclusive time range (Unix nanoseconds) of the profiles in a roll-up file."""
 
     tenant: str
     min_time_ns: int
@@ -59,11 +59,11 @@ class Owner:
 
 
 def read_owner(source: Any) -> Owner:
-    """Return the owner in the footer of a file. Raises RollupDamagedError."""
+    """Read the tenant and time range from a file's footer. Raises RollupDamagedError."""
     try:
-        said = pq.read_metadata(source).metadata or {}
-        values = {name: said[name.encode()].decode() for name in schema.OWNER}
-        version = said.get(schema.GAUGE_VERSION_KEY.encode(), b"0")
+        footer = pq.read_metadata(source).metadata or {}
+        values = {name: footer[name.encode()].decode() for name in schema.OWNER}
+        version = footer.get(schema.GAUGE_VERSION_KEY.encode(), b"0")
         times_ns = int(values["min_time_ns"]), int(values["max_time_ns"])
         return Owner(values["tenant"], *times_ns, int(version) if version else None)
     except (pa.ArrowException, OSError, KeyError, ValueError) as error:
@@ -71,11 +71,11 @@ def read_owner(source: Any) -> Owner:
 
 
 def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
-    """Yield the sums of a function, and those of all profiles beside them, from a path or an open file.
+    """Yield the hourly sums of a function together with the profile totals, from a path or an open file.
 
-    Raises pyarrow.ArrowException or OSError for a damaged file.
+    Raises pyarrow.ArrowException or OSError if the file is damaged.
     """
-    file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)  # few reads, all at once
+    file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=True)  # coalesces the reads
     groups = [at for at in range(file.metadata.num_row_groups) if _may_have(file.metadata.row_group(at), wanted)]
     if not groups:
         return
@@ -108,7 +108,7 @@ def read_function(source: Any, wanted: RollupQuery) -> Iterator[HourSums]:
 
 
 def _may_have(group: Any, wanted: RollupQuery) -> bool:
-    """Return whether a row group can hold a wanted row, by the bounds of its columns."""
+    """Return whether a row group's column statistics allow it to contain a matching row."""
     columns = {group.column(at).path_in_schema: group.column(at).statistics for at in range(group.num_columns)}
     functions = columns["function"]
     has_whole = functions is None or functions.null_count > 0

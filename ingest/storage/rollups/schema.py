@@ -1,4 +1,4 @@
-"""The columns of the files of a roll-up, which ``docs/rollup.md`` describes."""
+"""The Parquet schemas of the roll-up files. See ``docs/rollup.md``."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ def _field(name: str, of: Any, nullable: bool = False) -> Any:
     return pa.field(name, of, nullable=nullable)
 
 
-#: Raised when gauges are weighted differently, so that compaction rebuilds the roll-ups.
+#: Increment this when the weighting of gauges changes, so that compaction rebuilds the roll-ups.
 GAUGE_VERSION: Final = 1
-#: Its key in the footer. The value is empty in a file without gauges; a file without the key has version 0.
+#: Footer key of the version. The value is empty in a file without gauges; a missing key means version 0.
 GAUGE_VERSION_KEY: Final = "gauge_version"
-#: Weight of a value of 1, and covered time. Null for other types than gauges; the oldest files lack the columns.
+#: The weight of a value of 1, and the covered time. Null except for gauges; the oldest files lack these columns.
 GAUGES: Final = [
     _field("stands_ns", pa.int64(), nullable=True),
     _field("present", pa.list_(_field("element", pa.int64())), nullable=True),
@@ -38,9 +38,9 @@ SCHEMA: Final = pa.schema(
         *GAUGES,
     ]
 )
-#: Keys of the footer that say whose profiles these are.
+#: Footer keys for the tenant and time range of the profiles.
 OWNER: Final = ("tenant", "min_time_ns", "max_time_ns")
-#: Columns whose minimum and maximum tell which row groups a reader needs.
+#: Columns with min/max statistics, which let readers skip row groups.
 STATISTICS: Final = ["service_name", "profile_type", "function", "time_ns"]
 DICTIONARIES: Final = ["service_name", "profile_type", "function", "labels.key_value.key", "labels.key_value.value"]
 
@@ -63,7 +63,7 @@ FLAMEGRAPHS: Final = pa.schema(
         *GAUGES,
     ]
 )
-#: The columns that hold trees; the others say what of.
+#: The columns that contain the trees. The other columns describe them.
 TREES: Final = ["parents", "functions", "values"]
 FUNCTION_NAMES: Final = "functions.list.element"
 FLAMEGRAPH_STATISTICS: Final = ["service_name", "profile_type", "step_ns"]

@@ -26,9 +26,9 @@ def has_gauges(block: Block) -> bool:
 def rollup_file(
     path: Path, block: Block, schema: Any, dictionaries: Sequence[str], statistics: Sequence[str]
 ) -> Iterator[Any]:
-    """Open a writer of a file about ``block``, whose footer says whose profiles these are.
+    """Open a Parquet writer for a roll-up of ``block``. The footer records the block's tenant and time range.
 
-    ``dictionaries`` and ``statistics`` name the columns that have such.
+    ``dictionaries`` and ``statistics`` list the columns that get dictionary encoding and statistics.
     """
     with pq.ParquetWriter(
         path,

@@ -1,8 +1,8 @@
-"""Checkpoints of a log: what is still needed of its oldest segments, in a directory that takes their place.
+"""WAL checkpoints: a directory that replaces the oldest segments and contains their records that are still needed.
 
-``checkpoint.<N>`` has the layout of a log and stands for the segments up to N. It gets its name when it is complete and
-flushed; only then are those segments and older checkpoints deleted. So at every moment the newest checkpoint and the
-segments after its N hold everything, and a crash anywhere leaves at most files that the next start removes.
+``checkpoint.<N>`` has the layout of a WAL and replaces the segments up to N. It gets its name once it is complete and
+fsynced; only then are those segments and older checkpoints deleted. So the newest checkpoint plus the segments after N
+always contain all data, and a crash can only leave extra files, which the next startup removes.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from ingest.storage.wal.format import segment_name
 from ingest.storage.wal.reader import QUARANTINE, Replay, ReplayReport, WalRecord, replay
 from ingest.storage.wal.writer import WalWriter, list_segments
 
-#: Records written in one call; a batch lies in one segment.
+#: Records per append. A batch is never split between segments.
 _BATCH_RECORDS: Final = 32
 _NAME: Final = re.compile(r"checkpoint\.([0-9]{8})")
-#: The segment that records of a checkpoint are said to lie in: before every real one.
+#: Segment number reported for the records of a checkpoint. It sorts before all real segments.
 CHECKPOINT_SEGMENT: Final = 0
 
 
 def checkpoint_name(number: int) -> str:
-    """Name of the directory that stands for the segments up to ``number``."""
+    """Return the directory name of the checkpoint that replaces the segments up to ``number``."""
     return f"checkpoint.{number:08d}"
 
 
 def list_checkpoints(directory: Path) -> list[int]:
-    """Numbers of the complete checkpoints of a log, ascending."""
+    """Return the numbers of the complete checkpoints, in ascending order."""
     if not directory.is_dir():
         return []
     found = (_NAME.fullmatch(entry.name) for entry in directory.iterdir() if entry.is_dir())
@@ -42,9 +42,10 @@ def list_checkpoints(directory: Path) -> list[int]:
 
 
 def last_replaced(finished: list[int]) -> int | None:
-    """Return the N of the next checkpoint: two thirds of the segments that are no longer written, as Prometheus takes.
+    """Return the last segment that the next checkpoint should replace, or None if there are too few segments.
 
-    The youngest third is left alone because most of it is still needed. None when there are too few to gain anything.
+    As in Prometheus, a checkpoint covers the oldest two thirds of the finished segments. Most records in the newest
+    third are still needed.
     """
     if not finished:
         return None
@@ -56,16 +57,16 @@ def last_replaced(finished: list[int]) -> int | None:
 def write_checkpoint(
     directory: Path, number: int, records: Iterable[tuple[int, Buffer]], segment_bytes: int, files: Files
 ) -> None:
-    """Write records, (kind, payload) in the order of the log, as the checkpoint that stands for segments <= ``number``.
+    """Write (kind, payload) records, in WAL order, as the checkpoint that replaces the segments up to ``number``.
 
-    Deletes nothing of the log. Raises WalError or OSError; then there is no such checkpoint, unless only the flush of
-    its name failed, which leaves a complete one that does no harm.
+    No segment is deleted. After a WalError or OSError the checkpoint does not exist, unless only the fsync after the
+    rename failed. In that case it is complete and harmless.
     """
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
     shutil.rmtree(temporary, ignore_errors=True)
     if final.exists():
-        discard_checkpoint(directory, number, files)  # the flush of its name failed the last time
+        discard_checkpoint(directory, number, files)  # the previous attempt failed to fsync the rename
     try:
         writer = WalWriter(temporary, segment_bytes, files)
         waiting = iter(records)
@@ -80,7 +81,7 @@ def write_checkpoint(
 
 
 def discard_checkpoint(directory: Path, number: int, files: Files) -> None:
-    """Delete a checkpoint. A crash leaves it whole or under a name that the next start removes. Raises OSError."""
+    """Delete a checkpoint. A crash leaves it intact or under a name that startup removes. Raises OSError."""
     final = directory / checkpoint_name(number)
     temporary = final.with_name(final.name + TMP_SUFFIX)
     shutil.rmtree(temporary, ignore_errors=True)
@@ -89,9 +90,9 @@ def discard_checkpoint(directory: Path, number: int, files: Files) -> None:
 
 
 def settle_checkpoints(directory: Path, files: Files) -> int:
-    """Finish what a crash interrupted: remove what is void; return the N of the newest checkpoint, 0 without one.
+    """Remove the obsolete files that a crash left behind, and return the newest checkpoint's number (0 if none).
 
-    Call it at start only. A disk that refuses leaves the files where they are; nothing reads them.
+    Call this only at startup. Files that cannot be deleted are left in place; they are never read.
     """
     if not directory.is_dir():
         return 0
@@ -103,7 +104,7 @@ def settle_checkpoints(directory: Path, files: Files) -> int:
         return 0
     newest = checkpoints[-1]
     with suppress(OSError):
-        fsync_dir(directory, files)  # its name is durable before anything it stands for goes
+        fsync_dir(directory, files)  # the checkpoint must be durable before its segments are deleted
         for number in list_segments(directory):
             if number <= newest:
                 files.unlink(directory / segment_name(number))
@@ -113,14 +114,15 @@ def settle_checkpoints(directory: Path, files: Files) -> int:
 
 
 class LogReplay:
-    """Iterator over the records of a whole log: its checkpoint, then the segments after it. ``report`` as of a replay.
+    """Iterates over a whole WAL: first the checkpoint, then the segments after it.
 
-    Records of the checkpoint have the segment CHECKPOINT_SEGMENT.
+    Records from the checkpoint have the segment number CHECKPOINT_SEGMENT.
     """
 
     def __init__(self, directory: Path, checkpoint: int, repair: bool, files: Files, up_to: int | None = None) -> None:
-        """``checkpoint`` is the N to begin with, 0 for none; ``up_to`` the last segment to read. ``repair`` as in
-        :func:`ingest.storage.wal.reader.replay`.
+        """Read the checkpoint numbered ``checkpoint`` (0 for none), then the segments through ``up_to``.
+
+        For ``repair``, see :func:`ingest.storage.wal.reader.replay`.
         """
         self._parts: list[Replay] = []
         if checkpoint:
@@ -138,7 +140,7 @@ class LogReplay:
 
     @property
     def report(self) -> ReplayReport:
-        """Counts and damages up to here; damages of a checkpoint name its own segments."""
+        """Counts and corruption found so far. Corruption in a checkpoint has that checkpoint's own segment numbers."""
         reports = [part.report for part in self._parts]
         return ReplayReport(
             segments=sum(one.segments for one in reports),

@@ -1,6 +1,6 @@
-"""Bytes of the write-ahead log: segment header, record header, file names. The layout is drawn in docs/wal.md.
+"""The binary format of the WAL: segment header, record header and file names. See docs/wal.md for the layout.
 
-Nothing here touches a file. Payloads are opaque: what a record means is known to the head.
+This module does no I/O. Payloads are opaque; only the head interprets them.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from typing import Final
 
 from ingest.storage.files.fs import Buffer
 
-#: 64 MiB: a segment is the unit of deletion, and a head lives in few of them.
+#: Segments are the unit of deletion. At 64 MiB, a head spans only a few of them.
 DEFAULT_SEGMENT_BYTES: Final = 64 << 20
 
 FORMAT_VERSION: Final = 1
 SEGMENT_MAGIC: Final = b"phlrwal\n"
 SEGMENT_HEADER_BYTES: Final = 32
-RECORD_MARKER: Final = b"\xf5rec"  # 0xf5 occurs in no UTF-8 text, so a search does not stop in symbol tables
+RECORD_MARKER: Final = b"\xf5rec"  # 0xf5 never occurs in UTF-8, so symbol tables cause no false matches
 RECORD_HEADER_BYTES: Final = 32
 SALT_BYTES: Final = 8
 MAX_PAYLOAD_BYTES: Final = 0xFFFF_FFFF
@@ -32,17 +32,17 @@ _NAME: Final = re.compile(r"[0-9]{8}\.wal")
 
 
 class RecordKind(IntEnum):
-    """Kinds the ingester writes. The log carries any number from 0 to 255."""
+    """The record kinds that the ingester writes. The format allows any number from 0 to 255."""
 
-    PUSH = 1  #: push records as they came, concatenated
+    PUSH = 1  #: concatenated push records, as received
     HEAD_OPEN = 2
     HEAD_SEALED = 3
-    HEAD_WRITTEN = 4  #: in checkpoints: the head's pushes that follow are in a block
+    HEAD_WRITTEN = 4  #: only in checkpoints: the following pushes of this head are already in a block
 
 
 @dataclass(frozen=True, slots=True)
 class SegmentHeader:
-    """Content of a segment's first 32 bytes, after their CRC was checked."""
+    """The first 32 bytes of a segment, decoded and CRC-checked."""
 
     version: int
     salt: bytes
@@ -50,7 +50,7 @@ class SegmentHeader:
 
 @dataclass(frozen=True, slots=True)
 class RecordHeader:
-    """Content of the 32 bytes before a payload, after their CRC was checked."""
+    """The 32 bytes before a payload, decoded and CRC-checked."""
 
     salt: bytes
     kind: int
@@ -60,32 +60,32 @@ class RecordHeader:
 
 
 def checksum(data: Buffer) -> int:
-    """CRC-32 (zlib's polynomial) of the bytes.
+    """Return the CRC-32 of ``data``, with zlib's polynomial.
 
-    Rejected: CRC-32C, which would need a dependency. zlib is in the standard library, runs at 2 GB/s and more here,
-    releases the GIL, and finds the same classes of error at these lengths.
+    CRC-32C would need a dependency. zlib is in the standard library, runs at over 2 GB/s, releases the GIL, and detects
+    the same classes of error at these lengths.
     """
     return zlib.crc32(data)
 
 
 def segment_name(number: int) -> str:
-    """File name of segment ``number``, which counts from 1."""
+    """Return the file name of a segment. Segments are numbered from 1."""
     return f"{number:08d}.wal"
 
 
 def segment_number(name: str) -> int | None:
-    """Inverse of ``segment_name``; None for the name of any other file."""
+    """Return the number in a segment's file name, or None if the file is not a segment."""
     return int(name[:8]) if _NAME.fullmatch(name) and int(name[:8]) else None
 
 
 def encode_segment_header(salt: bytes) -> bytes:
-    """Return the 32 bytes a segment begins with. ``salt`` is 8 random bytes that all its records repeat."""
+    """Return the 32-byte segment header. ``salt`` is 8 random bytes, which each record of the segment repeats."""
     body = _SEGMENT.pack(SEGMENT_MAGIC, FORMAT_VERSION, 0, salt, 0)[:-4]
     return body + _CRC.pack(checksum(body))
 
 
 def decode_segment_header(data: Buffer) -> SegmentHeader | None:
-    """Read a segment header; None when it is short or damaged. The version may be one unknown here."""
+    """Decode a segment header, or return None if it is truncated or corrupt. The version is not checked."""
     if len(data) < SEGMENT_HEADER_BYTES:
         return None
     magic, version, _, salt, crc = _SEGMENT.unpack_from(data)
@@ -95,15 +95,15 @@ def decode_segment_header(data: Buffer) -> SegmentHeader | None:
 
 
 def encode_record_header(salt: bytes, kind: int, sequence: int, payload: Buffer) -> bytes:
-    """Return the 32 bytes that go before ``payload``. ``sequence`` counts the records of the segment from 1."""
+    """Return the 32-byte header for ``payload``. ``sequence`` numbers the records of a segment from 1."""
     body = _RECORD.pack(RECORD_MARKER, salt, kind, sequence, len(payload), checksum(payload), 0)[:-4]
     return body + _CRC.pack(checksum(body))
 
 
 def decode_record_header(data: Buffer, offset: int, salt: bytes | None) -> RecordHeader | None:
-    """Read the record header at ``offset`` of ``data``; None when there is no whole one of this segment.
+    """Decode the record header at ``offset``, or return None if it is truncated, corrupt or has the wrong salt.
 
-    ``salt`` None accepts any salt: the segment header, which would tell it, is damaged.
+    Pass ``salt=None`` to accept any salt when the segment header is corrupt.
     """
     if offset + RECORD_HEADER_BYTES > len(data):
         return None

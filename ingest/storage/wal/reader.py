@@ -1,11 +1,11 @@
-"""Reading the write-ahead log back after a restart.
+"""Replays the WAL after a restart.
 
-Damage never stops a replay. Whatever does not verify is reported with its place and length, a copy is kept in
-``quarantine/``, and reading goes on at the next record whose header verifies. A tail that does not verify in the newest
-segment is cut off, as that is what a crash leaves.
+Corruption never stops a replay. A range that fails verification is reported with its offset and length and copied to
+``quarantine/``, and reading continues at the next valid record header. An invalid tail of the newest segment is the
+normal result of a crash, and is truncated.
 
-Memory stays within one window plus one record, whatever the size of a segment. Segments are read, not mapped: a bad
-sector under a mapping kills the process with SIGBUS, while a failed read can be reported and passed over.
+Memory use is at most one read window plus one record, regardless of segment size. Segments are read rather than
+memory-mapped: a bad sector in a mapping kills the process with SIGBUS, while a failed read can be reported and skipped.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ from ingest.storage.wal.writer import list_segments
 #: How much of a segment is read at once.
 WINDOW_BYTES: Final = 1 << 20
 
-#: Upper bound of what ``quarantine/`` holds; further damage is reported but not copied.
+#: Size limit of ``quarantine/``. Further corruption is reported but not copied.
 QUARANTINE_BYTES: Final = 256 << 20
 
 QUARANTINE: Final = "quarantine"
 
-#: After a failed read the same bytes are tried again in pieces of this size, a page, to lose no more than needed.
+#: A failed read is retried one page at a time, to lose as little data as possible.
 _PIECE_BYTES: Final = 4096
 
-#: How much is searched at once for the next record; smaller than a window, so that the search stays inside it.
+#: Bytes scanned at a time for the next record. Smaller than a window, so that the scan stays inside it.
 _SCAN_BYTES: Final = 256 << 10
 
 
@@ -61,24 +61,24 @@ class Damage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WalRecord:
-    """One verified record. ``data`` is aligned to 8 bytes in memory; holding it may hold a window of 1 MiB."""
+    """One verified record. ``data`` is 8-byte aligned, and a reference to it may pin a 1 MiB read window."""
 
     kind: int
     data: memoryview
     segment: int
-    offset: int  #: of the record header in the segment
+    offset: int  #: position of the record header in the segment
 
 
 @dataclass(frozen=True, slots=True)
 class WalDamage:
-    """A range of a segment that holds no verified record. ``length`` may span several lost records."""
+    """A range of a segment that contains no valid record. It may span several lost records."""
 
     segment: int
     offset: int
     length: int
     what: Damage
-    truncated: bool = False  #: the range was the tail of the newest segment and was cut off
-    quarantined: Path | None = None  #: where a copy of the range is
+    truncated: bool = False  #: the range was the tail of the newest segment and has been removed
+    quarantined: Path | None = None  #: path of the range's copy
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,12 +89,12 @@ class ReplayReport:
     records: int
     payload_bytes: int
     damages: tuple[WalDamage, ...]
-    missing_segments: tuple[int, ...]  #: numbers that lie between two segments that exist
-    unreadable_bytes: int  #: bytes the disk refused to give; they were taken as zeros
+    missing_segments: tuple[int, ...]  #: gaps in the segment numbers
+    unreadable_bytes: int  #: bytes that could not be read and were treated as zeros
 
 
 class Replay:
-    """Iterator over the records of a log, oldest first. ``report`` tells what was met, complete at the end."""
+    """Iterates over the records of a WAL, oldest first. ``report`` is complete once the iterator is exhausted."""
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class Replay:
 
     @property
     def report(self) -> ReplayReport:
-        """Counts and damages up to here."""
+        """Counts and corruption found so far."""
         present = set(self._numbers)
         span = range(self._numbers[0], self._numbers[-1]) if self._numbers else ()
         return ReplayReport(
@@ -160,17 +160,17 @@ class Replay:
                 self._files.close(fd)
 
     def _settle(self, damage: WalDamage, segment: _Segment, fd: int) -> WalDamage:
-        """Store a copy of the damaged range and cut it off when it is the tail of the newest segment."""
+        """Quarantine a copy of the damaged range, and truncate it if it is the tail of the newest segment."""
         if not self._repair:
             return damage
         at_end = damage.offset + damage.length == segment.size
-        # Nothing of value can be in zeros, in a record met before, or in one that was still being written.
+        # Zeros, repeated records and a partly written last record contain nothing worth recovering.
         worthless = damage.what in (Damage.ZEROS, Damage.REPEATED) or (damage.what is Damage.TORN and at_end)
         if not worthless:
             damage = replace(damage, quarantined=self._copy(damage, segment))
         is_newest = damage.segment == self._numbers[-1] and damage.what is not Damage.UNKNOWN_VERSION
         if at_end and is_newest and (worthless or damage.quarantined is not None):
-            # A disk that refuses leaves the tail where it is: it was reported, and nothing is ever appended to it.
+            # If truncation fails, the tail can stay: it has been reported, and this segment is never appended to.
             with suppress(OSError):
                 self._files.truncate(fd, damage.offset)
                 self._files.sync(fd)
@@ -182,7 +182,7 @@ class Replay:
         target = folder / f"{self._quarantine_prefix}{damage.segment:08d}-{damage.offset}.bin"
         try:
             if target.is_file() and target.stat().st_size == damage.length:
-                return target  # an earlier start met the same damage
+                return target  # already copied by an earlier replay
             if directory_bytes(folder) + damage.length > self._quarantine_bytes:
                 return None
             folder.mkdir(exist_ok=True)
@@ -205,17 +205,17 @@ def replay(
     quarantine_bytes: int = QUARANTINE_BYTES,
     files: Files = DISK,
 ) -> Replay:
-    """Read the segments from ``from_segment`` to ``up_to``, in order. A missing or empty directory gives no records.
+    """Read the segments from ``from_segment`` to ``up_to`` in order. A missing or empty directory yields no records.
 
-    ``quarantine`` is where copies of damage go, by default a folder of the directory. ``repair`` cuts off a damaged
-    tail and keeps copies of damage; without it nothing on the disk changes. Repair only a log that nobody is writing
-    to. Raises OSError when a segment cannot be opened.
+    With ``repair``, a corrupt tail is truncated and corrupt ranges are copied to ``quarantine`` (by default a
+    subdirectory). Never repair a WAL that is being written. Without ``repair``, nothing on disk changes. Raises OSError
+    if a segment cannot be opened.
     """
     return Replay(directory, from_segment, up_to, repair, quarantine, quarantine_bytes, files)
 
 
 class _Segment:
-    """One open segment: a sliding window over its bytes and the walk from record to record."""
+    """Reads the records of one open segment through a sliding window."""
 
     def __init__(self, files: Files, fd: int, number: int) -> None:
         self._files = files
@@ -226,12 +226,12 @@ class _Segment:
         self._window = memoryview(b"")
         self._window_start = 0
         self._salt: bytes | None = None
-        self._sequence = 0  # of the last good record; later ones must be higher, so a repeated record is found out
+        self._sequence = 0  # last valid record; sequences must increase, which detects repeated records
 
     def walk(self) -> Iterator[WalRecord | WalDamage]:
-        """Yield each verified record and each range between them, which together cover the file after its header."""
+        """Yield the valid records and the damaged ranges between them. Together they cover all but the header."""
         offset = 0
-        if self.size:  # a crash between creation and first write leaves no bytes, which is no damage
+        if self.size:  # a crash before the first write leaves an empty file, which is not corruption
             header = decode_segment_header(self.view(0, min(SEGMENT_HEADER_BYTES, self.size)))
             if header is not None and header.version != FORMAT_VERSION:
                 yield WalDamage(self._number, 0, self.size, Damage.UNKNOWN_VERSION)
@@ -255,7 +255,7 @@ class _Segment:
             offset = end
 
     def view(self, offset: int, count: int) -> memoryview:
-        """Return exactly ``count`` bytes, all inside the file."""
+        """Return exactly ``count`` bytes from ``offset``. The range must be inside the file."""
         start = offset - self._window_start
         if start < 0 or start + count > len(self._window):
             wanted = min(max(count, WINDOW_BYTES), self.size - offset)
@@ -279,7 +279,7 @@ class _Segment:
         if checksum(data) != header.payload_crc:
             return Damage.PAYLOAD
         if (offset - self._window_start) % 8:
-            data = memoryview(bytes(data))  # columns are read in place and must lie on 8 bytes
+            data = memoryview(bytes(data))  # columns are read in place and need 8-byte alignment
         return header, data
 
     def _next_header(self, offset: int) -> int:
@@ -292,7 +292,7 @@ class _Segment:
                 if decode_record_header(piece, place, self._salt) is not None:
                     return offset + place
                 place = piece.find(marker, place + 1)
-            # A header may begin in the last bytes of this piece: the next one starts there.
+            # Overlap the pieces, because a header may start in the last bytes of this one.
             offset += len(piece) - RECORD_HEADER_BYTES + 1
         return self.size
 
@@ -321,7 +321,7 @@ class _Segment:
         data = self._files.pread(self._fd, count, offset)
         while len(data) < count:
             more = self._files.pread(self._fd, count - len(data), offset + len(data))
-            if not more:  # the file shrank under the reader
+            if not more:  # the file was truncated while it was being read
                 more = bytes(count - len(data))
             data += more
         return data

@@ -1,11 +1,11 @@
-"""Appending to the write-ahead log.
+"""Appends records to the WAL.
 
-The writer never opens an old segment for writing, so a crash can only damage the tail of the newest one. A batch lies
-in one segment and a failed batch is cut off again; a batch is durable once ``sync`` returned.
+The writer never reopens an old segment, so a crash can only damage the tail of the newest one. A batch is written to a
+single segment, and is truncated again if the write fails. It is durable once ``sync`` has returned.
 
-After a failed flush nothing is retried on the same file: the kernel marks the pages clean and drops the error, so a
-second fsync would succeed without having written anything (the PostgreSQL "fsyncgate" of 2018). The segment is left
-behind, the next append begins another one, and everything not yet synced counts as lost.
+A failed fsync is never retried on the same file: the kernel marks the pages clean and drops the error, so a second
+fsync would succeed without writing anything (the PostgreSQL "fsyncgate" of 2018). Instead, the segment is abandoned,
+the next append starts a new one, and all unsynced records count as lost.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from ingest.storage.wal.format import (
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """Start of a batch: the segment and the byte in it."""
+    """The segment number and byte offset at which a batch starts."""
 
     segment: int
     offset: int
@@ -44,13 +44,13 @@ class _OpenSegment:
     number: int
     fd: int
     salt: bytes
-    end: int  #: bytes up to the last whole record
-    sequence: int = 0  #: of the last record
-    dirty: bool = True  #: holds bytes that were not yet flushed
+    end: int  #: offset after the last complete record
+    sequence: int = 0  #: sequence number of the last record
+    dirty: bool = True  #: has unsynced bytes
 
 
 def list_segments(directory: Path) -> list[int]:
-    """Numbers of the segments in ``directory``, ascending. Other files and a missing directory count as nothing."""
+    """Return the segment numbers in ascending order. Other files are ignored, and ``directory`` need not exist."""
     if not directory.is_dir():
         return []
     numbers = (segment_number(entry.name) for entry in directory.iterdir() if entry.is_file())
@@ -58,9 +58,9 @@ def list_segments(directory: Path) -> list[int]:
 
 
 class WalWriter:
-    """Appends records to segments. Not thread-safe: the group commit above calls it from one thread at a time.
+    """Appends records to segments. Not thread-safe: the group commit calls it from one thread at a time.
 
-    A segment file is created by the first append that needs it, so that opening a log works on a full disk.
+    A segment file is created by the first append that needs it, so a WAL can be opened on a full disk.
     """
 
     def __init__(
@@ -71,8 +71,10 @@ class WalWriter:
         random_bytes: Callable[[int], bytes] = os.urandom,
         after: int = 0,
     ) -> None:
-        """Open the log in ``directory``, which is created. ``segment_bytes`` is exceeded by a larger batch only. New
-        segments have numbers above ``after``, even when there is none that is older.
+        """Open the WAL in ``directory``, creating the directory if needed.
+
+        A segment exceeds ``segment_bytes`` only if a single batch does. New segments are numbered above ``after``, even
+        if no older segment exists.
         """
         directory.mkdir(parents=True, exist_ok=True)
         self._directory = directory
@@ -96,16 +98,16 @@ class WalWriter:
 
     @property
     def finished_segments(self) -> list[int]:
-        """Segments that are never written again, ascending."""
+        """The numbers of the segments that are closed for writing, in ascending order."""
         return [number for number in self._segments if self._open is None or number != self._open.number]
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all segments on the disk."""
+        """Total size of all segments on disk."""
         return self.bytes_up_to(self._next)
 
     def bytes_up_to(self, segment: int) -> int:
-        """Bytes of the segments not higher than ``segment`` on the disk. May be called from any thread."""
+        """Return the total size of the segments up to and including ``segment``. Thread-safe."""
         total = 0
         for number in list(self._segments):
             with suppress(FileNotFoundError):
@@ -113,10 +115,10 @@ class WalWriter:
         return total
 
     def append(self, records: Sequence[tuple[int, Buffer]]) -> Position:
-        """Write a batch of (kind, payload) and return where it begins. It is not durable before ``sync``.
+        """Write a batch of (kind, payload) records and return its position. The batch is not durable until ``sync``.
 
-        Raises WalFullError or WalWriteError; then no record of the batch may be acknowledged, though after a crash some
-        of them may be replayed. Raises ValueError for a kind outside 0..255 or a payload of 4 GiB.
+        After a WalFullError or WalWriteError no record of the batch may be acknowledged, although some may be replayed
+        after a crash. Raises ValueError for a kind outside 0..255 or a payload of 4 GiB or more.
         """
         payloads = [(kind, memoryview(payload).cast("B")) for kind, payload in records]
         batch_bytes = sum(RECORD_HEADER_BYTES + len(payload) for _, payload in payloads)
@@ -134,10 +136,10 @@ class WalWriter:
         return Position(segment.number, start)
 
     def sync(self) -> None:
-        """Flush: after a normal return everything appended is durable.
+        """Make all appended records durable.
 
-        Raises WalFullError or WalWriteError when something appended since the last call to ``sync`` is not, or may not
-        be: also once after a flush failed while a segment was cut, although the newer segment is sound.
+        Raises WalFullError or WalWriteError if any record appended since the last ``sync`` may not be durable. That
+        includes an fsync that failed when a segment was cut: it is reported once, even if the new segment is fine.
         """
         self._flush()
         lost, self._lost = self._lost, None
@@ -145,17 +147,17 @@ class WalWriter:
             raise self._error("flush of the log failed", lost) from lost
 
     def cut(self) -> int:
-        """Finish the segment that is being written and return the number of the one that follows.
+        """Finish the current segment and return the number of the next one.
 
-        Records appended from now on lie in that segment or a later one. A flush that fails is reported by ``sync``.
+        Later records go to that segment or a newer one. If the fsync fails, ``sync`` reports it.
         """
         self._retire()
         return self._next
 
     def truncate_before(self, segment: int) -> int:
-        """Delete the segments lower than ``segment``, the oldest first, and return how many were deleted.
+        """Delete the segments below ``segment``, oldest first, and return how many were deleted.
 
-        The segment being written stays. Raises WalWriteError; a later call goes on where this one stopped.
+        The current segment is never deleted. After a WalWriteError, the call can be repeated to continue.
         """
         limit = min(segment, self.last_segment)
         doomed = [number for number in self._segments if number < limit]
@@ -171,7 +173,7 @@ class WalWriter:
         return len(doomed)
 
     def close(self) -> None:
-        """Flush and close. Raises like ``sync``. The writer may be used again and then begins another segment."""
+        """Fsync and close the segment, raising like ``sync``. A later append starts a new segment."""
         self._retire()
         self.sync()
 
@@ -190,7 +192,7 @@ class WalWriter:
             raise self._error(f"cannot create segment {number}", error) from error
         try:
             write_all(self._files, fd, [encode_segment_header(salt)])
-            # The name must be durable before a record in the file is; the header is flushed with the first record.
+            # The directory entry must be durable before any record is. The header is synced with the first record.
             fsync_dir(self._directory, self._files)
         except OSError as error:
             self._abandon(number, fd)
@@ -201,7 +203,7 @@ class WalWriter:
         return self._open
 
     def _abandon(self, number: int, fd: int) -> None:
-        """Take back a segment that could not be begun, so that its number can be used by the next attempt."""
+        """Delete a segment whose creation failed, so that the next attempt can reuse its number."""
         with suppress(OSError):
             self._files.close(fd)
         try:
@@ -221,12 +223,12 @@ class WalWriter:
             except OSError:
                 usable = False
             if not usable:
-                # A file that failed other than by lack of room is not trusted with more records.
+                # After any error other than a full disk, do not append to this file again.
                 self._retire()
             raise self._error(f"append to segment {segment.number} failed", error) from error
 
     def _flush(self) -> None:
-        """Flush the open segment; a failure is kept for ``sync`` and the segment is left behind."""
+        """Fsync the open segment. On failure, abandon it and save the error for ``sync`` to raise."""
         segment = self._open
         if segment is None or not segment.dirty:
             return
