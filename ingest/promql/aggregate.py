@@ -1,4 +1,4 @@
-"""Aggregations such as ``sum by (job) (x)``: the members of a group at one step are a window for the kernels."""
+"""Aggregation operators such as ``sum by (job) (x)``. The kernels treat a group's members at one step as a window."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from ingest.promql.series import (
     with_label,
 )
 
-#: A label set without metric name -> that of its group.
+#: Maps the labels of a series to the labels of its group.
 Grouping = Callable[[Labels], Labels]
 
 _REDUCING: Final[Mapping[str, int]] = {
@@ -37,33 +37,33 @@ _REDUCING: Final[Mapping[str, int]] = {
     "stdvar": kernels.STDVAR,
     "stddev": kernels.STDVAR,
 }
-#: Aggregations that can be had from those of parts of their series, and by which one.
+#: Aggregations that can be computed page by page, and the operation that combines the partial results.
 FOLDED: Final[Mapping[str, str]] = {"sum": "sum", "min": "min", "max": "max", "count": "sum", "group": "group"}
 _MOST: Final = 2**62
-#: Aggregations that do not compute with values.
+#: Aggregations that do no arithmetic, and so treat floats and histograms alike.
 _OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio", "limitk"})
 
 
 def grouping(names: Sequence[str], *, are_dropped: bool) -> Grouping:
-    """Return the grouping of labels for ``by`` or ``without``."""
+    """Return the grouping function for ``by (names)``, or for ``without (names)`` if ``are_dropped``."""
     if are_dropped:
         dropped = frozenset((*names, METRIC_NAME_LABEL))
         return lambda labels: tuple([pair for pair in labels if pair[0] not in dropped])
-    kept = frozenset(names)
-    return lambda labels: tuple([pair for pair in labels if pair[0] in kept])
+    retained = frozenset(names)
+    return lambda labels: tuple([pair for pair in labels if pair[0] in retained])
 
 
 class Members:
-    """The values of a vector, those of one group at one step beside each other."""
+    """The values of a vector, rearranged so that each group's values at each step are contiguous."""
 
     def __init__(self, vector: Vector, group_of: Grouping) -> None:
         self.labels, groups = _groups(vector, group_of)
-        self.groups = groups  #: number of the group of each row of the vector
-        self.order = np.argsort(groups, kind="stable")  #: rows of the vector by group
+        self.groups = groups  #: group number of each row of the vector
+        self.order = np.argsort(groups, kind="stable")  #: the vector's rows, sorted by group
         present = vector.present[self.order].T
         self.values: F64 = vector.values[self.order].T[present]
         self._present = present
-        # How many values come before each cell of (step, row), and where in a step each group begins.
+        # The number of values before each (step, row) cell, and the first row of each group.
         before = np.concatenate(([0], np.cumsum(present)))
         starts = np.concatenate(([0], np.cumsum(np.bincount(groups, minlength=len(self.labels)))))
         cells = np.arange(present.shape[0]) * present.shape[1]
@@ -71,13 +71,13 @@ class Members:
         self.high: I64 = before[cells[None, :] + starts[1:, None]]
 
     def result(self, values: F64) -> Vector:
-        """Return one value for each group and step that has members."""
+        """Wrap per-group ``values`` in a vector that is present wherever a group has members."""
         return Vector(self.labels, values, self.high > self.low)
 
-    def rows(self, kept: Flags) -> Flags:
-        """Return by row and step of the vector what is said of each value."""
+    def rows(self, mask: Flags) -> Flags:
+        """Convert a mask over ``values`` into a (row, step) mask over the original vector."""
         flags = np.zeros(self._present.shape, np.bool_)
-        flags[self._present] = kept
+        flags[self._present] = mask
         by_row = np.zeros(flags.T.shape, np.bool_)
         by_row[self.order] = flags.T
         return by_row
@@ -86,7 +86,7 @@ class Members:
 def aggregate(
     operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping, notes: Notes
 ) -> Vector:
-    """Return the aggregation of a vector. Raises QueryError for a parameter that makes no sense."""
+    """Apply an aggregation operator to a vector. Raises QueryError if the parameter is invalid."""
     if vector.histograms is None or operation in _OF_ANY_VALUE:
         return _aggregate(operation, parameter, vector, group_of)
     floats = _aggregate(operation, parameter, vector.floats(), group_of)
@@ -104,9 +104,10 @@ def folded(
     notes: Notes,
     stack: Callable[[Iterable[Vector]], Vector],
 ) -> Vector:
-    """Return the aggregation of one part or more. Of each only its groups are kept, unless it has histograms.
+    """Aggregate one or more pages of series incrementally, retaining only the per-group results.
 
-    Whether those can be added up depends on all members of a group. ``stack`` refuses to keep too much.
+    Pages with histograms are retained whole, because whether histograms can be added depends on all members of a group.
+    ``stack`` concatenates vectors and enforces the size limits.
     """
     found: Vector | None = None
     for part in parts:
@@ -123,7 +124,7 @@ def folded(
 def _with_totals(
     floats: Vector, vector: Vector, placed: IndexedHistograms, group_of: Grouping, notes: Notes, *, are_means: bool
 ) -> Vector:
-    """Return the results for floats with those for histograms. A group that has both at a step has none."""
+    """Add the histogram sums or means to the float results. A group with both kinds at a step has no result."""
     members = Members(Vector(vector.labels, placed.rows.astype(np.float64), vector.is_histogram), group_of)
     has_histograms = members.high > members.low
     cells = has_histograms & ~floats.present
@@ -166,39 +167,39 @@ def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, g
 
 
 def _sums(vector: Vector, group_of: Grouping) -> Vector:
-    """Return the most usual aggregation, without putting its members in order first."""
+    """A fast path for ``sum``, the most common aggregation, that does not sort the members first."""
     labels, groups = _groups(vector, group_of)
     shape = len(labels), vector.values.shape[1]
     sums, present = np.zeros(shape), np.zeros(shape, np.bool_)
-    # The kernel is compiled for arrays of its own kind alone, not for views that repeat a row.
+    # The kernel is compiled for contiguous, writable arrays only, not for broadcast views.
     values, flags = np.require(vector.values, np.float64, ["C", "W"]), np.require(vector.present, np.bool_, ["C", "W"])
     kernels.sum_rows(values, flags, groups, sums, np.zeros(shape), present)
     return Vector(labels, sums, present)
 
 
 def _groups(vector: Vector, group_of: Grouping) -> tuple[list[Labels], I64]:
-    """Return the labels of the groups, and the number of the group of each row."""
+    """Return the labels of each group, and the group number of each row."""
     numbers: dict[Labels, int] = {}
     groups = np.array([numbers.setdefault(group_of(one), len(numbers)) for one in vector.labels], np.int64)
     return list(numbers), groups
 
 
 def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Grouping) -> Vector:
-    """Return some members of each group, under their own names."""
+    """Evaluate topk, bottomk, limitk or limit_ratio. The selected series retain their labels."""
     if np.isnan(parameter).any():
         raise QueryError("Ratio value is NaN" if operation == "limit_ratio" else "Parameter value is NaN")
     if operation == "limit_ratio":
-        kept = np.array([_falls_into(one, parameter) for one in vector.labels]).reshape(vector.present.shape)
-        present = vector.present & kept
-        return vector.where(kept).selected(np.flatnonzero(present.any(axis=1)))
+        mask = np.array([_falls_into(one, parameter) for one in vector.labels]).reshape(vector.present.shape)
+        present = vector.present & mask
+        return vector.where(mask).selected(np.flatnonzero(present.any(axis=1)))
     members = Members(vector, group_of)
     counts = np.clip(parameter, 0, _MOST).astype(np.int64)
     keys = {"topk": -members.values, "bottomk": members.values}.get(operation, np.zeros(len(members.values)))
-    kept_members = np.zeros(len(members.values), np.bool_)
-    kernels.keep_first(keys, members.low, members.high, counts, kept_members)
-    chosen = members.rows(kept_members)
+    is_chosen = np.zeros(len(members.values), np.bool_)
+    kernels.keep_first(keys, members.low, members.high, counts, is_chosen)
+    chosen = members.rows(is_chosen)
     rows = np.flatnonzero(chosen.any(axis=1))
-    if chosen.shape[1] == 1 and operation != "limitk":  # one group after the other, each by value
+    if chosen.shape[1] == 1 and operation != "limitk":  # instant query: order by group, then by value
         there, first = np.flatnonzero(vector.present[:, 0]), np.zeros(len(members.labels), np.int64)
         first[members.groups[there[::-1]]] = there[::-1]
         by_value = vector.values[rows, 0] * (-1 if operation == "topk" else 1)
@@ -207,14 +208,14 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
 
 
 def _falls_into(labels: Labels, ratio: Scalar) -> Flags:
-    """Return for each step whether a series belongs to this part of all; a negative ratio selects the others."""
+    """Return for each step whether ``limit_ratio`` selects a series. A negative ratio selects the complement."""
     digest = hashlib.blake2b("\0".join(part for pair in labels for part in pair).encode(), digest_size=8).digest()
     place = int.from_bytes(digest, "big") / 2**64
     return np.where(ratio >= 0, place < ratio, place >= 1 + ratio)
 
 
 def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
-    """Return the number of members of each group with the same value, which becomes a label."""
+    """Evaluate ``count_values``: count each group's members per value, and put the value in the label ``name``."""
     if not name or any("\ud800" <= character <= "\udfff" for character in name):
         raise QueryError(f"invalid label name {name!r}")
     found, value_of = np.unique(vector.values[vector.present], return_inverse=True)
@@ -236,7 +237,7 @@ def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
 
 
 def _histogram_texts(table: Histograms) -> list[str]:
-    """Return histograms as Prometheus has them in a label."""
+    """Format histograms as Prometheus does in a label value."""
     texts = [
         [f"count:{_short(count)}", f"sum:{_short(total)}"] for count, total in table.heads[:, [COUNT, SUM]].tolist()
     ]
@@ -249,12 +250,12 @@ def _histogram_texts(table: Histograms) -> list[str]:
 
 
 def _short(value: float) -> str:
-    """Return a number as Go's ``%g`` does."""
+    """Format a number like Go's ``%g``."""
     return repr(value) if 0 < abs(value) < 1e-4 or 1e21 <= abs(value) < np.inf else number_text(value)
 
 
 def number_text(value: float) -> str:
-    """Return a number in as few digits as tell it from others, without an exponent."""
+    """Format a number with the fewest digits that round-trip, and without an exponent."""
     text = repr(float(value))
     if "n" in text:
         return {"nan": "NaN", "inf": "+Inf", "-inf": "-Inf"}[text]

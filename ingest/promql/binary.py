@@ -1,4 +1,4 @@
-"""Operators between numbers and vectors, with the ways in which series of two vectors find each other."""
+"""Binary operators on scalars and vectors, including vector matching."""
 
 from __future__ import annotations
 
@@ -50,33 +50,37 @@ class Matching:
     """Rule by which an operator matches the series of two vectors."""
 
     names: Sequence[str] = ()
-    is_on: bool = False  #: by these labels alone; else by all others
-    many: str = ""  #: the side of which several may match one: ``left``, ``right`` or neither
-    included: Sequence[str] = ()  #: labels that are taken from the other side
-    fill_left: float | None = None  #: the value where that side has none
+    is_on: bool = False  #: true for ``on``, false for ``ignoring``
+    many: str = ""  #: the "many" side: ``left``, ``right``, or empty for one-to-one
+    included: Sequence[str] = ()  #: labels copied from the "one" side
+    fill_left: float | None = None  #: default value where this side has no match
     fill_right: float | None = None
 
     def key(self, labels: Labels) -> Labels:
-        """Return the labels that have to be equal."""
+        """Return the labels that two series must share in order to match."""
         return only(labels, self.names) if self.is_on else without(labels, (*self.names, METRIC_NAME_LABEL))
 
 
 def between_numbers(operator: str, left: F64, right: F64) -> F64:
-    """Return a result for each step; a comparison gives 0 or 1."""
+    """Apply an operator to two scalars at each step. A comparison gives 0 or 1."""
     with np.errstate(all="ignore"):
         result: F64 = ({**ARITHMETIC, **COMPARISONS}[operator](left, right)).astype(np.float64)
     return result
 
 
 def with_number(operator: str, vector: Vector, number: F64, notes: Notes, *, is_left: bool, as_number: bool) -> Vector:
-    """Return a vector combined with a number; ``is_left``: the number stands on the left."""
+    """Apply an operator to a vector and a scalar. ``is_left`` means that the scalar is the left operand."""
     sides = Operand(vector.values, vector.histograms), Operand(number)
     left, right = sides[::-1] if is_left else sides
     return _result(vector, operator, left, right, notes, as_number)
 
 
 def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes, as_number: bool) -> Vector:
-    """``named`` has the labels, the cells in which both sides have a value, and what a comparison keeps."""
+    """Apply an operator to aligned operands.
+
+    ``named`` provides the result's labels, the cells in which both sides are present, and the values that a filtering
+    comparison returns.
+    """
     with np.errstate(all="ignore"):
         values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
     is_filter = operator in COMPARISONS and not as_number
@@ -106,9 +110,9 @@ def of_sets(operator: str, left: Vector, right: Vector, matching: Matching) -> V
 
 
 def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
-    """Return for each cell of a vector whether the other has a series that matches at that step."""
+    """Return for each cell of ``vector`` whether ``other`` has a matching series at that step."""
     is_matched = np.zeros_like(vector.present)
-    if not other.present.any():  # as with most alerts at most times
+    if not other.present.any():  # the common case in alerting rules
         return is_matched
     others = _by_key(other, matching)
     for key, rows in _by_key(vector, matching).items():
@@ -120,15 +124,18 @@ def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
 def between_vectors(
     operator: str, left: Vector, right: Vector, matching: Matching, notes: Notes, *, as_number: bool
 ) -> Vector:
-    """Return a vector of the series that match. Raises QueryError where they do so in more ways than the query says."""
+    """Apply an operator to the matching series of two vectors.
+
+    Raises QueryError if there are more matches than the query's cardinality allows.
+    """
     if matching.fill_left is not None or matching.fill_right is not None:
         left, right = _filled(left, right, matching)
     one, other = (left, right) if matching.many == "right" else (right, left)
     side = "left" if matching.many == "right" else "right"
     ones, others = _by_key(one, matching), _by_key(other, matching)
-    is_asked = left.present.any(axis=0) & right.present.any(axis=0)  # beside nothing, series need not be told apart
+    has_both = left.present.any(axis=0) & right.present.any(axis=0)  # duplicates matter only at these steps
     for key, rows in ones.items():
-        if len(rows) > 1 and (one.present[rows].sum(axis=0)[is_asked] > 1).any():
+        if len(rows) > 1 and (one.present[rows].sum(axis=0)[has_both] > 1).any():
             raise QueryError(_duplicates(key, [one.labels[row] for row in rows], side))
     if not matching.many:
         for key, rows in others.items():
@@ -166,7 +173,7 @@ def _joined(labels: Labels, of_one: Labels, matching: Matching) -> Labels:
 
 
 def _duplicates(key: Labels, found: Sequence[Labels], side: str) -> str:
-    """Return the complaint about duplicates, with two of the series: there may be thousands."""
+    """Return the error message for duplicate series. It lists only two, because there may be thousands."""
     return (
         f"found duplicate series for the match group {braced(key)} on the {side} hand-side of the operation: "
         f"[{', '.join(sorted(map(braced, found))[:2])}];many-to-many matching not allowed: "
@@ -175,12 +182,12 @@ def _duplicates(key: Labels, found: Sequence[Labels], side: str) -> str:
 
 
 def braced(labels: Labels) -> str:
-    """Return labels as a query has them."""
+    """Format labels in PromQL selector syntax."""
     return "{" + ", ".join(f'{name}="{value}"' for name, value in labels) + "}"
 
 
 def _filled(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
-    """Give each side a value where only the other has one."""
+    """Apply the fill values wherever only the other side has a value."""
     return (
         _with_missing(left, right, matching, matching.fill_left),
         _with_missing(right, left, matching, matching.fill_right),

@@ -1,4 +1,4 @@
-"""Histograms whose buckets are series with the label ``le``: quantiles and fractions."""
+"""Quantiles and fractions of classic histograms, whose buckets are series with an ``le`` label."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.promql.notes import Notes
 from ingest.promql.series import F64, Flags, Labels, Scalar, Vector, without
 
 _BUCKET: Final = "le"
-#: Counts of neighbours that differ by less, relative to them, are equal: sums of rates are not exact.
+#: Relative tolerance within which adjacent bucket counts are equal, because sums of rates have rounding errors.
 _TOLERANCE: Final = 1e-12
 
 _MIXED: Final = "vector contains a mix of classic and native histograms for metric name"
@@ -22,12 +22,15 @@ _NOT_RISING: Final = (
     "(see https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)"
 )
 
-#: (upper bounds in order, cumulated counts by bucket and step, steps) -> a result for each of these steps
+#: (sorted upper bounds, cumulative counts by bucket and step, step indexes) -> one result per step
 _Compute = Callable[[F64, F64, np.typing.NDArray[np.intp]], F64]
 
 
 def apart(vector: Vector, notes: Notes) -> tuple[Vector, Flags]:
-    """Return the floats of a vector, and the cells of its native histograms. What is both at a step is in neither."""
+    """Split a vector into its floats and a mask of its native histograms.
+
+    A histogram that is both classic and native at a step is dropped from both, with a warning.
+    """
     floats, native = vector.floats(), vector.is_histogram
     if not native.any():
         return floats, native
@@ -43,22 +46,22 @@ def apart(vector: Vector, notes: Notes) -> tuple[Vector, Flags]:
 
 
 def histogram_quantile(part: Scalar, vector: Vector, notes: Notes) -> Vector:
-    """Return a quantile of each histogram, taken from within its bucket as if that were evenly filled."""
+    """Return a quantile of each histogram, interpolating linearly within its bucket."""
     return _each(vector, lambda bounds, counts, steps: _quantile(bounds, counts, part[steps]), notes, _NOT_RISING)
 
 
 def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) -> Vector:
-    """Return the part of each histogram's observations that lie between two numbers."""
+    """Return the fraction of each histogram's observations between ``low`` and ``high``."""
     return _each(vector, lambda bounds, counts, steps: _fraction(bounds, counts, low[steps], high[steps]), notes)
 
 
 def _each(vector: Vector, compute: _Compute, notes: Notes, if_falling: str = "") -> Vector:
-    """Return the results under the names of their metrics."""
+    """Apply ``compute`` to each histogram. The results retain their metric names."""
     labels, results, flags = [], [], []
     for name, rows, bounds in _histograms(vector, notes):
         present = vector.present[rows]
         result = np.zeros(present.shape[1])
-        # Buckets come and go with their series; mostly all of them are there at every step.
+        # The set of buckets can differ between steps, although it rarely does.
         patterns, pattern_of = np.unique(present, axis=1, return_inverse=True)
         for number in np.flatnonzero(patterns.any(axis=0)):
             steps = np.flatnonzero(pattern_of.ravel() == number)
@@ -77,15 +80,15 @@ def _each(vector: Vector, compute: _Compute, notes: Notes, if_falling: str = "")
 
 
 def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int], F64]]:
-    """Yield the labels of each histogram, its rows by their upper bounds, and these."""
+    """Yield each histogram's labels, its rows sorted by upper bound, and those bounds."""
     found: dict[Labels, list[tuple[float, int]]] = defaultdict(list)
     for row, labels in enumerate(vector.labels):
         text = dict(labels).get(_BUCKET, "")
         try:
             bucket = float(text), row
         except ValueError:
-            sentence = f'bucket label "{_BUCKET}" is missing or has a malformed value of "{text}" for metric name'
-            notes.warn_of(sentence, [labels], vector.present[row : row + 1])
+            message = f'bucket label "{_BUCKET}" is missing or has a malformed value of "{text}" for metric name'
+            notes.warn_of(message, [labels], vector.present[row : row + 1])
         else:
             found[without(labels, (_BUCKET,))].append(bucket)
     for name, buckets in found.items():
@@ -94,7 +97,10 @@ def _histograms(vector: Vector, notes: Notes) -> Iterator[tuple[Labels, list[int
 
 
 def _merged(bounds: F64, counts: F64) -> tuple[F64, F64, bool]:
-    """Add up buckets with the same bound, and make counts rise: rates of single series need not. Say if one fell."""
+    """Merge buckets with equal bounds and force the counts to be monotonic, which per-series rates need not be.
+
+    Returns the bounds, the counts, and whether any count had to be raised.
+    """
     upper, into = np.unique(bounds, return_inverse=True)
     merged = np.zeros((len(upper), counts.shape[1]))
     np.add.at(merged, into, counts)
@@ -129,7 +135,7 @@ def _fraction(bounds: F64, counts: F64, low: Scalar, high: Scalar) -> F64:
 
 
 def _below(bounds: F64, counts: F64, limit: Scalar) -> F64:
-    """Return the number of observations below a limit for each step. An endless bucket is not divided."""
+    """Return the number of observations below ``limit`` at each step. Unbounded buckets are not interpolated."""
     steps = np.arange(counts.shape[1])
     bucket = np.minimum(np.searchsorted(bounds, limit, side="left"), len(bounds) - 1)
     before = np.where(bucket > 0, counts[bucket - 1, steps], 0)
@@ -143,5 +149,5 @@ def _below(bounds: F64, counts: F64, limit: Scalar) -> F64:
 
 
 def has_label(vector: Vector, name: str) -> bool:
-    """Return whether any series has a label other than the metric's name and the bucket's bound."""
+    """Return whether any series has the label ``name``. Always false for the metric name and ``le``."""
     return name not in (METRIC_NAME_LABEL, _BUCKET) and any(name in dict(one) for one in vector.labels)

@@ -55,32 +55,32 @@ def _steps(start_ms: int, end_ms: int, step_ms: int) -> I64:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """Moments of a query, in Unix milliseconds: its start and every step until its end."""
+    """The evaluation timestamps of a query in Unix milliseconds: the start, and every step up to the end."""
 
     start_ms: int
     end_ms: int
-    step_ms: int = 0  #: 0 = once
+    step_ms: int = 0  #: 0 for an instant query
 
     @property
     def steps(self) -> I64:
-        """The times."""
+        """The evaluation timestamps, as an array."""
         return _steps(self.start_ms, self.end_ms, self.step_ms or 1 + self.end_ms - self.start_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Settings of the server for queries."""
+    """Server-side defaults and limits for queries."""
 
-    lookback_ms: int = 300_000  #: how long a sample stands for its series
-    subquery_step_ms: int = 60_000  #: of subqueries that name none
-    max_values: int = 20_000_000  #: of one vector: its series times its steps
-    max_seconds: float = 120.0  #: for a query that is evaluated in parts, as long as Prometheus takes by default
+    lookback_ms: int = 300_000  #: how far back an instant selector looks for a sample
+    subquery_step_ms: int = 60_000  #: default step of subqueries
+    max_values: int = 20_000_000  #: limit for series times steps in one vector
+    max_seconds: float = 120.0  #: timeout for a query that is evaluated in parts; Prometheus' default
 
 
 DEFAULTS: Final = Settings()
-#: The first part of a range that is too much at once is one of so many.
+#: A range with too many samples is retried in parts. The first part is this fraction (1/n) of the steps.
 _FIRST_PARTS: Final = 8
-#: Ends of the names of counters; of another metric a rate may mean nothing.
+#: Name suffixes of counters. The rate of any other metric may be meaningless.
 _OF_COUNTERS: Final = ("_total", "_sum", "_count", "_bucket")
 
 
@@ -102,9 +102,10 @@ class Evaluator:
         self.notes = Notes()
 
     def evaluate(self, expression: ast.Expr, known: Vector | None = None) -> Value:
-        """Return the value at every step; ``known`` has those of the first, not of all.
+        """Evaluate the expression at every step.
 
-        Raises QueryError, and what the source raises.
+        ``known`` contains cached results for the first steps, and must leave at least one step to evaluate. Raises
+        QueryError, or any error of the source.
         """
         if known is None:
             return self._of_steps(expression, self.when.steps)
@@ -120,7 +121,7 @@ class Evaluator:
         return self._joined(list(self._in_parts(expression, steps)))
 
     def _in_parts(self, expression: ast.Expr, steps: I64) -> Iterator[Value]:
-        """Yield the values of runs of steps, each of as many as the source has samples for at once."""
+        """Evaluate consecutive runs of steps, adapting their length to the source's sample limit."""
         at, size, may_grow = 0, max(1, len(steps) // _FIRST_PARTS), True
         while at < len(steps):
             self._check_time()
@@ -141,7 +142,7 @@ class Evaluator:
             raise QueryError(f"the query took longer than {limit:g} seconds; choose fewer series or a shorter range")
 
     def _joined(self, parts: Sequence[Value]) -> Value:
-        """Return the values of successive runs of steps as one."""
+        """Concatenate the results of consecutive runs of steps."""
         if isinstance(parts[0], str):
             return parts[0]
         if isinstance(parts[0], np.ndarray):
@@ -165,7 +166,7 @@ class Evaluator:
         return Vector(list(rows), values, present, IndexedHistograms(numbers, Histograms.joined(tables)))
 
     def samples(self, expression: ast.Expr) -> Series:
-        """Return the samples that a range, such as ``x[5m]`` or ``x[5m:30s]``, means at the end of the query."""
+        """Return the raw samples of a range vector, such as ``x[5m]`` or ``x[5m:30s]``, at the query's last step."""
         [windows] = self._windows(expression, self.when.steps[-1:], at_once=True)
         low, high = windows.low[:, 0], windows.high[:, 0]
         chosen = [np.arange(start, stop) for start, stop in zip(low, high, strict=True)]
@@ -249,7 +250,7 @@ class Evaluator:
         return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
 
     def _parts(self, node: Any, steps: I64) -> Iterable[Vector]:
-        """Return the series of a vector in one part or more, each evaluated when its turn comes."""
+        """Evaluate a vector expression in one or more pages, lazily where the expression allows it."""
         node = bare(node)
         if isinstance(node, ast.VectorSelector):
             return self._latest(node, steps)
@@ -259,7 +260,7 @@ class Evaluator:
         return [self._vector(node, steps)]
 
     def _stacked(self, parts: Iterable[Vector]) -> Vector:
-        """Return the series of one part or more together."""
+        """Concatenate the series of one or more pages, enforcing the size limits."""
         found, series, buckets = [], 0, 0
         for part in parts:
             found.append(part)
@@ -273,7 +274,10 @@ class Evaluator:
     # -------------------------------------------------------------------------------------------------- selectors
 
     def _latest(self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False) -> Iterator[Vector]:
-        """Yield the last value of each series before each step, or when it was in seconds, page by page."""
+        """Evaluate an instant selector page by page: each series' latest value at each step.
+
+        With ``are_times``, the values are the samples' timestamps in seconds.
+        """
         ends = self._moved(node, steps)
         lookback_ms = self._settings.lookback_ms
         for series in self._pages(node, ends, lookback_ms):
@@ -290,7 +294,7 @@ class Evaluator:
             yield Vector(series.labels, values, is_there, histograms)
 
     def _windows(self, node: Any, steps: I64, *, at_once: bool = False) -> Iterator[Windows]:
-        """Yield the window of a range at each step, page by page."""
+        """Yield a range vector's windows at each step, page by page."""
         node = bare(node)
         if isinstance(node, ast.SubqueryExpr):
             yield self._subquery(node, steps)
@@ -303,15 +307,15 @@ class Evaluator:
             yield windows_of(series.without_stale(), ends, length_ms, steps)
 
     def _of_floats(self, node: Any, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
-        """Return a function of a range that knows no histograms."""
+        """Evaluate a range function that supports only floats. Histograms are ignored."""
         floats = (histogram_ranges.floats_of(one, self.notes) for one in self._windows(node, steps))
         return self._stacked(map(function, floats)).unnamed()
 
     def _pages(self, node: ast.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False) -> Iterator[Series]:
-        """Yield the series of a selector with the samples of its windows, in one page or more."""
-        asked = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
+        """Yield a selector's series, with the samples that its windows need, in one or more pages."""
+        selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
         step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
-        pages = [self._source.select(*asked)] if at_once else pages_of(self._source, *asked, step_ms, length_ms)
+        pages = [self._source.select(*selection)] if at_once else pages_of(self._source, *selection, step_ms, length_ms)
         for number, series in enumerate(pages):
             if number:
                 self._check_time()
@@ -327,7 +331,7 @@ class Evaluator:
         ends = self._moved(node, steps)
         length_ms = milliseconds(node.range)
         step_ms = milliseconds(node.step) or self._settings.subquery_step_ms
-        first = (int(ends[0]) - length_ms) // step_ms + 1  # steps of subqueries are at multiples of their length
+        first = (int(ends[0]) - length_ms) // step_ms + 1  # subquery steps are aligned to multiples of the step
         self._check_size(1, (int(ends[-1]) - first * step_ms) // step_ms)
         inner = _steps(first * step_ms, int(ends[-1]), step_ms)
         if not len(inner):
@@ -342,7 +346,7 @@ class Evaluator:
         return windows_of(series, ends, length_ms, steps)
 
     def _moved(self, node: Any, steps: I64) -> I64:
-        """Return the times that a selector means, with its ``@`` and ``offset``."""
+        """Return the evaluation timestamps after applying the node's ``@`` and ``offset``."""
         if node.at is not None:
             steps = np.full(len(steps), fixed_time_ms(node.at, self.when.start_ms, self.when.end_ms), np.int64)
         return steps - milliseconds(node.offset)
@@ -366,7 +370,7 @@ class Evaluator:
             return known(arguments, steps)
 
     def _of_range(self, name: str, node: Any, steps: I64) -> Iterator[Vector]:
-        """Yield a function whose one argument is a range, page by page, under the names of the metrics."""
+        """Evaluate a single-argument range function page by page. The results still have their metric names."""
         for windows in self._windows(node, steps):
             if name in ("rate", "increase") and windows.labels and windows.histograms is None:
                 self._check_counter(bare(node))
@@ -489,7 +493,7 @@ class Evaluator:
         return self._sorted(self._vector(arguments[0], steps).floats(), -1)
 
     def _sorted(self, vector: Vector, sign: int) -> Vector:
-        """Order by value where there is one step; results over time are ordered by their labels."""
+        """Sort an instant query's result by value. Range query results are always ordered by labels."""
         return vector.selected(np.argsort(sign * vector.values[:, 0], kind="stable")) if self._can_sort() else vector
 
     def _call_sort_by_label(self, arguments: Sequence[Any], steps: I64) -> Value:
@@ -538,7 +542,7 @@ def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:
 
 
 def _float_text(value: float) -> str:
-    """Return a number as a label has it, with a digit after the point."""
+    """Format a number for a label value. Whole numbers get a trailing ``.0``."""
     return repr(value) if np.isfinite(value) else number_text(value)
 
 
@@ -553,23 +557,23 @@ def _negated(value: Vector | Scalar) -> Vector | Scalar:
 
 
 def _named(function: str, found: Vector) -> Vector:
-    """Return the result of a function of a range under the names that it has."""
+    """Drop the metric names from a range function's result, unless the function preserves them."""
     if function not in range_functions.KEEPING_NAMES:
         return found.unnamed()
     return replace(found, histograms=found.histograms and _without_resets(found.histograms))
 
 
 def _without_resets(placed: IndexedHistograms) -> IndexedHistograms:
-    """Return histograms that do not say that their counter began anew: a sample may stand for many steps."""
+    """Clear counter reset hints, because one sample may be returned for many steps."""
     hints = placed.table.heads[:, HINT]
     return IndexedHistograms(placed.rows, placed.table.with_hints(np.where(hints == RESET, NO_HINT, hints)))
 
 
 def _as_vector(number: Scalar) -> Vector:
-    """Return a number as the one series without labels."""
+    """Convert a scalar to a vector with one unlabelled series."""
     return Vector([()], number[None, :], np.ones((1, len(number)), np.bool_))
 
 
 def _absence(labels: Labels, is_there: Any) -> Vector:
-    """Return 1 where nothing is."""
+    """Return a series with the value 1 at the steps where ``is_there`` is false."""
     return Vector([labels], np.ones((1, len(is_there))), ~is_there[None, :])

@@ -1,4 +1,4 @@
-"""Numbers that native histograms amount to: ``histogram_quantile``, ``histogram_count`` and their like."""
+"""Functions from native histograms to floats, such as ``histogram_quantile`` and ``histogram_count``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _WITH_NAN: Final = "input to histogram_{} has NaN observations, {} for metric na
 
 
 def _variance(table: Histograms) -> F64:
-    """Observations are taken to lie in the middle of their bucket; of an exponential one that is the geometric mean."""
+    """Estimate the variance, placing observations at their bucket's midpoint (geometric for exponential buckets)."""
     rows, lower, upper, counts = table.buckets()
     geometric = np.where((lower <= 0) & (upper >= 0), 0, np.copysign(np.sqrt(lower * upper), upper))
     middles = np.where(table.is_custom[rows], (lower + upper) / 2, geometric)
@@ -30,7 +30,7 @@ def _mean(table: Histograms) -> F64:
     return table.heads[:, SUM] / table.heads[:, COUNT]
 
 
-#: Functions whose one argument are histograms. They leave floats out.
+#: Functions whose only argument is a vector of histograms. They ignore floats.
 OF_HISTOGRAMS: Final[Mapping[str, Callable[[Histograms], F64]]] = {
     "histogram_avg": _mean,
     "histogram_count": lambda table: table.heads[:, COUNT],
@@ -41,7 +41,7 @@ OF_HISTOGRAMS: Final[Mapping[str, Callable[[Histograms], F64]]] = {
 
 
 def of_histograms(name: str, vector: Vector) -> Vector:
-    """Return what a function of :data:`OF_HISTOGRAMS` does."""
+    """Evaluate the function ``name`` from :data:`OF_HISTOGRAMS`."""
     cells = vector.is_histogram
     with np.errstate(all="ignore"):
         return _numbers(vector, cells, OF_HISTOGRAMS[name](vector.table_of(cells))).unnamed()
@@ -63,7 +63,7 @@ def histogram_quantile(part: Scalar, vector: Vector, notes: Notes) -> Vector:
 
 
 def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) -> Vector:
-    """Return the part of the observations of each histogram, native or classic, that lie between two numbers."""
+    """Return the fraction of observations between ``low`` and ``high`` for each native or classic histogram."""
     classic, cells = classic_histograms.apart(vector, notes)
     found = classic_histograms.histogram_fraction(low, high, classic, notes)
     if not cells.any():
@@ -72,15 +72,16 @@ def histogram_fraction(low: Scalar, high: Scalar, vector: Vector, notes: Notes) 
     buckets, low, high, totals = table.buckets(), _by_cell(low, cells), _by_cell(high, cells), table.heads[:, COUNT]
     values = np.where(low >= high, 0, (_below(table, buckets, high) - _below(table, buckets, low)) / totals)
     values[(totals == 0) | np.isnan(low) | np.isnan(high)] = np.nan
-    sentence = _WITH_NAN.format("fraction", "which are excluded from all fractions")
-    notes.inform_of(sentence, vector.labels, some_of(cells, _has_nan(table, buckets) & (low < high)))
+    message = _WITH_NAN.format("fraction", "which are excluded from all fractions")
+    notes.inform_of(message, vector.labels, some_of(cells, _has_nan(table, buckets) & (low < high)))
     return stacked([_numbers(vector, cells, values), found]).unnamed()
 
 
 def _quantiles(table: Histograms, buckets: Buckets, parts: F64) -> F64:
-    """Within a bucket, observations are spread evenly; in an exponential one their logarithms are."""
+    """Compute quantiles, interpolating logarithmically in exponential buckets and linearly in the others."""
     totals, has_no_sum = table.heads[:, COUNT].copy(), np.isnan(table.heads[:, SUM])
-    from_top = (parts >= 0.5) & ~has_no_sum  # the shorter way is the more exact one; NaN counts as above all buckets
+    # counting from the nearer end is more exact; NaN observations count as above all buckets
+    from_top = (parts >= 0.5) & ~has_no_sum
     offsets = np.searchsorted(buckets.rows, np.arange(len(table) + 1))
     places, shares = np.empty(len(table), np.int64), np.empty(len(table))
     ranks = np.where(from_top, 1 - parts, parts) * totals
@@ -98,7 +99,7 @@ def _quantiles(table: Histograms, buckets: Buckets, parts: F64) -> F64:
 
 
 def _below(table: Histograms, buckets: Buckets, limits: F64) -> F64:
-    """Return the number of observations below a limit for each histogram. An endless bucket is not divided."""
+    """Return the number of observations below each histogram's limit. Unbounded buckets are not interpolated."""
     rows, counts = buckets.rows, buckets.counts
     (lower, upper), limit = _one_sided(table, buckets, np.ones(len(table), np.bool_)), limits[rows]
     shares = ((limit > lower) & (limit >= upper)).astype(np.float64)
@@ -116,7 +117,10 @@ def _below(table: Histograms, buckets: Buckets, limits: F64) -> F64:
 
 
 def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F64, F64]:
-    """Return the bounds of all buckets. Where meant, that around zero ends there if others are on one side."""
+    """Return the lower and upper bounds of all buckets.
+
+    In the histograms that ``is_meant`` selects, the zero bucket is cut off at 0 if all other buckets are on one side.
+    """
     rows, lower, upper, _ = buckets
     is_negative = (table.keys < 0) & ~table.is_custom[table.rows]
     negative = np.bincount(table.rows[is_negative], minlength=len(table))
@@ -129,7 +133,7 @@ def _one_sided(table: Histograms, buckets: Buckets, is_meant: Flags) -> tuple[F6
 
 
 def _has_nan(table: Histograms, buckets: Buckets) -> Flags:
-    """Return which histograms have observations that are in no bucket."""
+    """Return which histograms have NaN observations, which are counted but are in no bucket."""
     in_buckets = np.bincount(buckets.rows, buckets.counts, len(table))
     found: Flags = np.isnan(table.heads[:, SUM]) & (in_buckets < table.heads[:, COUNT])
     return found
@@ -140,7 +144,7 @@ def _by_cell(number: Scalar, cells: Flags) -> F64:
 
 
 def _numbers(vector: Vector, cells: Flags, numbers: F64) -> Vector:
-    """Return a number in each of these cells, without the series that have none."""
+    """Return a vector with ``numbers`` in these cells. Series without any such cell are dropped."""
     values = np.zeros(cells.shape)
     values[cells] = numbers
     return Vector(vector.labels, values, cells).selected(np.flatnonzero(cells.any(axis=1)))

@@ -1,4 +1,4 @@
-"""Compiled loops over the buckets of native histograms, in the columns of :mod:`ingest.metrics.histograms`."""
+"""Kernels over native histogram buckets, in the column layout of :mod:`ingest.metrics.histograms`."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ from ingest.metrics.histograms import (
 from ingest.profiles.stacks.columns import I64
 from ingest.promql.window_kernels import added
 
-#: What became of a sum: its terms had the same custom bounds, or none; it has those that all have; there is no sum of
-#: custom and exponential buckets.
+#: The outcome of a sum. PLAIN: the terms had equal custom bounds, or none. RECONCILED: the sum has only the custom
+#: bounds that all terms share. INCOMPATIBLE: custom and exponential buckets were mixed, and there is no sum.
 PLAIN: Final = 0
 RECONCILED: Final = 1
 INCOMPATIBLE: Final = 2
@@ -35,14 +35,14 @@ INCOMPATIBLE: Final = 2
 
 @inlined_kernel
 def _bound(key: float, schema: float) -> float:
-    """How far from zero an exponential bucket ends."""
+    """Return the absolute value of an exponential bucket's outer bound."""
     finest = (int(abs(key)) - KEY_BASE) << (FINEST - int(schema))
     return math.ldexp(OCTAVE[finest & (len(OCTAVE) - 1)], finest >> FINEST)
 
 
 @inlined_kernel
 def _coarser(key: float, shift: int) -> float:
-    """The key of the bucket that holds this one in a schema that is so much coarser."""
+    """Return the key of the enclosing bucket in a schema that is ``shift`` levels coarser."""
     if shift == 0:
         return key
     return math.copysign(((int(abs(key)) - KEY_BASE - 1) >> shift) + 1 + KEY_BASE, key)
@@ -50,7 +50,7 @@ def _coarser(key: float, shift: int) -> float:
 
 @kernel
 def _common_threshold(heads: F64, offsets: I64, keys: F64, terms: I64, threshold: float) -> float:
-    """The least threshold from this one on that cuts through no bucket of a term whose own is lower."""
+    """Return the smallest zero threshold, at least ``threshold``, that splits no bucket of a term with a lower one."""
     is_settled = False
     while not is_settled:
         is_settled = True
@@ -65,20 +65,22 @@ def _common_threshold(heads: F64, offsets: I64, keys: F64, terms: I64, threshold
 
 @inlined_kernel
 def _intersect(into: F64, size: int, keys: F64, first: int, end: int) -> int:
-    """Keep those of the first keys of ``into`` that a term has as well; return how many."""
-    kept = 0
+    """Intersect ``into[:size]`` with ``keys[first:end]`` in place, and return the new size."""
+    count = 0
     for place in range(size):
         while first < end and keys[first] < into[place]:
             first += 1
         if first < end and keys[first] == into[place]:
-            into[kept] = into[place]
-            kept += 1
-    return kept
+            into[count] = into[place]
+            count += 1
+    return count
 
 
 @inlined_kernel
 def _unite(into: F64, size: int, keys: F64, first: int, end: int, shift: int) -> int:
-    """Add the keys of a term to the first of ``into``, which has room for them; return how many there are."""
+    """Merge ``keys[first:end]`` into ``into[:size]`` in place, and return the new size. ``into`` must be
+    large enough.
+    """
     missing, place, before = 0, 0, 0.0
     for index in range(first, end):
         key = _coarser(keys[index], shift)
@@ -88,7 +90,7 @@ def _unite(into: F64, size: int, keys: F64, first: int, end: int, shift: int) ->
             missing += 1
         before = key
     old, new, index, before = size - 1, size + missing - 1, end - 1, 0.0
-    while new > old:  # from the last to the first, so that nothing is overwritten
+    while new > old:  # merge backwards, so that nothing is overwritten
         key = _coarser(keys[index], shift)
         while old >= 0 and into[old] > key:
             into[new] = into[old]
@@ -102,7 +104,7 @@ def _unite(into: F64, size: int, keys: F64, first: int, end: int, shift: int) ->
 
 @kernel
 def _lay_out(heads: F64, offsets: I64, keys: F64, terms: I64, head: F64, into: F64) -> tuple[int, int]:
-    """Set schema, hint, threshold and keys of a sum. Return the number of keys, -1 without room, and the outcome."""
+    """Set the schema, hint, threshold and keys of a sum. Return the key count (-1 if ``into`` is full) and outcome."""
     schema, threshold, least, customs = np.inf, 0.0, np.inf, 0
     for row in terms:
         schema = min(schema, heads[row, SCHEMA])
@@ -136,10 +138,10 @@ def add_up(
     heads: F64, offsets: I64, keys: F64, counts: F64, terms: I64, weights: F64, low: I64, high: I64, done: int,
     into_heads: F64, into_offsets: I64, into_keys: F64, into_counts: F64, lost: F64, outcomes: I64,
 ) -> int:  # fmt: skip
-    """Set the sums of windows of terms, each a histogram times its weight, in buckets that all of a window fit into.
+    """Compute the weighted sum of the histograms in each window, in a bucket layout that fits all of its terms.
 
-    Begins with window ``done``, and returns the first one whose buckets have no room. ``into_heads`` are zero at first;
-    ``lost`` has as much room as the buckets.
+    Starts at window ``done`` and returns the first window whose buckets did not fit, or ``len(low)``. ``into_heads``
+    must initially be zero, and ``lost`` must be as long as the bucket arrays.
     """
     for window in range(done, len(low)):
         head, begin = into_heads[window], into_offsets[window]
@@ -177,9 +179,9 @@ def add_up(
 
 @kernel
 def find_ranks(offsets: I64, counts: F64, ranks: F64, totals: F64, from_top: I64, places: I64, shares: F64) -> None:
-    """Set for each histogram the bucket in which so many observations are reached, and which share of it is below.
+    """For each histogram, find the bucket that contains the given rank, and the fraction of that bucket below it.
 
-    Where they are not, the place is that of the bucket that was counted last and the share is NaN.
+    If the rank is not reached, the result is the last bucket visited and a fraction of NaN.
     """
     for row in range(len(ranks)):
         first, end, seen = offsets[row], offsets[row + 1], 0.0
@@ -195,7 +197,7 @@ def find_ranks(offsets: I64, counts: F64, ranks: F64, totals: F64, from_top: I64
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file, without histograms."""
+    """Compile every kernel of this file, using empty inputs."""
     heads, numbers, places = np.zeros((0, HEAD_NUMBERS)), np.zeros(0), np.zeros(0, np.int64)
     columns = heads, places, numbers, numbers
     add_up(*columns, places, numbers, places, places, 0, *columns, numbers, places)

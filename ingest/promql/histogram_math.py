@@ -1,4 +1,4 @@
-"""Arithmetic of native histograms, many at once. All that has two of them is a sum with weights."""
+"""Vectorized arithmetic on native histograms. Operations that combine histograms are built on weighted sums."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ingest.metrics.histograms import (
 from ingest.promql import histogram_kernels as kernels
 from ingest.promql.series import F64, I64, MAX_BUCKETS, Flags, check_buckets
 
-#: A power of two, which changes no digit: times this, the sum for a mean cannot become infinite.
+#: Scales the terms of a mean so that their sum cannot overflow. As a power of two, it causes no rounding.
 _SMALL: Final = 2.0**-32
 _AMOUNTS: Final = [ZERO, COUNT, SUM]
 
@@ -30,24 +30,25 @@ class HistogramSums(NamedTuple):
     """Sums of histograms."""
 
     histograms: Histograms
-    is_compatible: Flags  #: else custom and exponential buckets met, and the histogram means nothing
-    is_reconciled: Flags  #: custom bounds differed: those that all terms have are left
+    is_compatible: Flags  #: false if custom and exponential buckets were mixed; the sum is then meaningless
+    is_reconciled: Flags  #: the custom bounds differed, and only the shared ones remain
 
 
 def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> HistogramSums:
-    """Return the sum of each window of terms, which are rows of the table; none is empty. Raises TooManySamplesError.
+    """Return the weighted sum of each window of ``terms``, which are row numbers in ``table``.
 
-    A sum has the coarsest schema and the widest zero bucket of its terms. It is a gauge if one of them is.
+    Windows must not be empty. A sum has the coarsest schema and widest zero bucket of its terms, and is a gauge if any
+    term is. Raises TooManySamplesError.
     """
     heads, offsets = np.zeros((len(low), HEAD_NUMBERS)), np.zeros(len(low) + 1, np.int64)
     outcomes, sizes = np.zeros(len(low), np.int64), table.sizes
-    room = min(int(sizes[terms[high - 1]].sum() + 2 * sizes.max(initial=1)), MAX_BUCKETS)
-    keys, counts, done = np.empty(room), np.empty(room), 0
+    capacity = min(int(sizes[terms[high - 1]].sum() + 2 * sizes.max(initial=1)), MAX_BUCKETS)
+    keys, counts, done = np.empty(capacity), np.empty(capacity), 0
     given = table.heads, table.offsets, table.keys, table.counts, terms, weights, low, high
-    while (done := kernels.add_up(*given, done, heads, offsets, keys, counts, np.empty(room), outcomes)) < len(low):
-        check_buckets(room + 1)
-        room = min(2 * room, MAX_BUCKETS)
-        keys, counts = np.resize(keys, room), np.resize(counts, room)
+    while (done := kernels.add_up(*given, done, heads, offsets, keys, counts, np.empty(capacity), outcomes)) < len(low):
+        check_buckets(capacity + 1)
+        capacity = min(2 * capacity, MAX_BUCKETS)
+        keys, counts = np.resize(keys, capacity), np.resize(counts, capacity)
     found = Histograms(heads, offsets, keys[: offsets[-1]], counts[: offsets[-1]])
     return HistogramSums(found.compacted(), outcomes != kernels.INCOMPATIBLE, outcomes == kernels.RECONCILED)
 
@@ -69,12 +70,12 @@ def pairwise_sums(table: Histograms, left: I64, right: I64, sign: float) -> Hist
 
 
 def multiplied(table: Histograms, factors: F64) -> Histograms:
-    """Return each histogram times its number."""
+    """Multiply each histogram by its factor."""
     return _scaled(table, np.multiply, factors).compacted()
 
 
 def divided(table: Histograms, divisors: F64) -> Histograms:
-    """Return each histogram by its number. By zero, no bucket is left but that around zero."""
+    """Divide each histogram by its divisor. Division by zero removes all buckets except the zero bucket."""
     found = _scaled(table, np.divide, divisors)
     found.counts[np.repeat(divisors == 0, table.sizes)] = 0
     return found.compacted()
@@ -89,9 +90,9 @@ def _scaled(table: Histograms, operation: np.ufunc, numbers: F64) -> Histograms:
 
 
 def are_resets(table: Histograms, rows: I64) -> Flags:
-    """Return whether a counter began anew between each of these rows and the one before it.
+    """Return for each of these rows whether there is a counter reset between it and the previous row.
 
-    It did if it says so, if anything in it fell, or if its buckets are finer than they were.
+    A reset is a reset hint, a decrease of any count, or a change to a finer bucket layout.
     """
     growth, is_compatible, _ = pairwise_sums(table, rows, rows - 1, -1.0)
     heads, layout = table.heads[rows], [SCHEMA, THRESHOLD]
@@ -102,7 +103,7 @@ def are_resets(table: Histograms, rows: I64) -> Flags:
 
 
 def are_equal(left: Histograms, right: Histograms) -> Flags:
-    """Return which histograms are the same on both sides, hints aside."""
+    """Compare histograms pairwise for equality, ignoring hints."""
     found: Flags = np.delete(_same(left.heads, right.heads), HINT, axis=1).all(axis=1) & (left.sizes == right.sizes)
     rows = np.flatnonzero(found)
     left, right = left[rows], right[rows]

@@ -26,7 +26,10 @@ class Operand(NamedTuple):
 def with_histograms(
     floats: Vector, paired: Flags, operator: str, left: Operand, right: Operand, notes: Notes, *, as_number: bool
 ) -> Vector:
-    """Return the result for all cells that are ``paired``, given that for floats. Most operators have none."""
+    """Extend the float result ``floats`` to the ``paired`` cells that involve histograms.
+
+    Most operators are undefined for histograms; those cells get no result.
+    """
     lefts, rights = (Vector(floats.labels, one.values, paired, one.histograms) for one in (left, right))
     is_left, is_right = lefts.is_histogram, rights.is_histogram
     found = floats.where(~(is_left | is_right))

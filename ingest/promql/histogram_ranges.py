@@ -1,4 +1,4 @@
-"""Functions of samples over time where some are native histograms, such as ``rate(x[5m])``."""
+"""Range functions, such as ``rate(x[5m])``, over series that contain native histograms."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Vector, che
 from ingest.promql.window_kernels import EXTRAPOLATION
 from ingest.time_units import MS_PER_SECOND
 
-#: Functions that ask when there are samples, not what they are.
+#: Functions that depend only on timestamps, not on values.
 _OF_TIMES: Final = frozenset(
     {"count_over_time", "present_over_time", "ts_of_first_over_time", "ts_of_last_over_time"}
 )  # fmt: skip
 
 
 def of_range(name: str, windows: Windows, notes: Notes) -> Vector:
-    """Return what a function of :data:`OF_ONE_RANGE` does. Most know only floats, and leave histograms out."""
+    """Evaluate a function from :data:`OF_ONE_RANGE`. Most support only floats, and ignore histograms."""
     if windows.histograms is None or name in _OF_TIMES:
         return OF_ONE_RANGE[name](windows)
     if name in _OF_BOTH:
@@ -45,7 +45,7 @@ _OfFloats = Callable[[Windows], Vector]
 
 
 class _Mixed:
-    """Windows that may have both kinds of samples."""
+    """Windows that may contain both floats and histograms."""
 
     def __init__(self, windows: Windows, placed: IndexedHistograms, notes: Notes) -> None:
         self._all, self._placed, self._table, self._notes = windows, placed, placed.table, notes
@@ -98,10 +98,10 @@ class _Mixed:
         return self._result(of_floats(self.floats).where(~self.has_both), cells, sums, "subtraction")
 
     def _growth(self, first: I64, last: I64) -> math.HistogramSums:
-        """Return by how much counters grew: the last less the first, and what they had before each reset.
+        """Return each counter's increase: the last sample minus the first, plus the value before each reset.
 
-        A first sample that a reset follows would be taken away and added again. It is left out: its buckets may be of
-        another kind.
+        If a reset directly follows the first sample, that sample would be subtracted and added again. It is omitted
+        instead, because its bucket layout may be incompatible.
         """
         is_reset = np.append(False, math.are_resets(self._table, np.arange(1, len(self._table))))
         resets, before = np.flatnonzero(is_reset), offsets_of(is_reset)
@@ -115,7 +115,7 @@ class _Mixed:
         return math.add_up(self._table, terms, weights, low + is_reset[first + 1], bounds[1:])
 
     def _extrapolation(self, cells: Flags, growth: F64) -> F64:
-        """Return the factors that stretch growth to the edges of windows, as for floats; a count is never below 0."""
+        """Return the factors that extrapolate the increase to the window edges, as for floats, but not below zero."""
         first, last = self._low[cells], self._high[cells] - 1
         ends_ms = np.broadcast_to(self._all.ends_ms, cells.shape)[cells]
         covered = (self._times_ms[last] - self._times_ms[first]) / MS_PER_SECOND
@@ -146,7 +146,7 @@ class _Mixed:
         return self._result(found.where(~(is_last | is_before)), cells, sums, "subtraction")
 
     def steps(self, _: _OfFloats, *, only_resets: bool) -> Vector:
-        """Count how often a sample differs from the one before it, or is less. One of the other kind is both."""
+        """Evaluate ``changes`` or ``resets``. A switch between float and histogram counts as both."""
         windows, is_histogram = self._all, self._is_histogram
         before, after = windows.values[:-1], windows.values[1:]
         is_step = after < before if only_resets else (after != before) & ~(np.isnan(after) & np.isnan(before))
@@ -162,12 +162,12 @@ class _Mixed:
         return windows.result(counts, filled)
 
     def _only_histograms(self, least: int) -> Flags:
-        """Return the windows with so many histograms and no floats; those with both have no result."""
+        """Return the mask of windows with at least ``least`` histograms and no floats. Warns about mixed windows."""
         self._notes.warn_of(MIXED_TYPES, self._all.labels, self.has_both)
         return (self._high - self._low >= least) & ~self.has_both
 
-    def _warn(self, sentence: str, cells: Flags, is_meant: Flags) -> None:
-        self._notes.warn_of(sentence, self._all.labels, some_of(cells, is_meant))
+    def _warn(self, message: str, cells: Flags, is_meant: Flags) -> None:
+        self._notes.warn_of(message, self._all.labels, some_of(cells, is_meant))
 
     def _result(self, floats: Vector, cells: Flags, sums: math.HistogramSums, operation: str) -> Vector:
         self._warn(MIXED_SCHEMAS, cells, ~sums.is_compatible)

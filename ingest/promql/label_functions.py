@@ -1,4 +1,4 @@
-"""Functions of labels: new ones from old ones, and the order of results by them."""
+"""The PromQL functions that rewrite labels or sort by them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _MOST_DIGITS: Final = 18
 
 
 def label_replace(vector: Vector, target: str, replacement: str, source: str, regex: str) -> Vector:
-    """Set a label to what a regular expression finds in another one, where it matches all of that."""
+    """Set ``target`` to the expanded ``replacement`` wherever ``regex`` matches the whole ``source`` label."""
     _check_name(target)
     try:
         rule = RelabelRule(
@@ -33,7 +33,7 @@ def _relabelled(labels: Iterable[Labels], rule: RelabelRule) -> Iterable[Labels]
 
 
 def label_join(vector: Vector, target: str, separator: str, sources: Sequence[str]) -> Vector:
-    """Set a label to the values of others, joined."""
+    """Set ``target`` to the values of the ``sources`` labels, joined by ``separator``."""
     _check_name(target)
     values = [dict(one) for one in vector.labels]
     joined = (separator.join(one.get(name, "") for name in sources) for one in values)
@@ -46,7 +46,7 @@ def _check_name(name: str) -> None:
 
 
 def sorted_by_label(vector: Vector, names: Sequence[str], *, descending: bool) -> Vector:
-    """Order a vector by these labels, numbers in them by their size, and by all labels where these are equal."""
+    """Sort a vector by these labels in natural order, breaking ties by the full label set."""
 
     def key(row: int) -> tuple[object, ...]:
         labels = dict(vector.labels[row])

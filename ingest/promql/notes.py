@@ -1,4 +1,4 @@
-"""What whoever asked should know about a result, in Prometheus' words."""
+"""Warnings and infos about a query result, worded as in Prometheus."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ import numpy as np
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Flags, Labels
 
-#: Sentences that the name of a metric follows.
+#: Messages that are followed by a metric name.
 MIXED_TYPES: Final = "encountered a mix of histograms and floats for metric name"
 MIXED_SCHEMAS: Final = "vector contains a mix of histograms with exponential and custom buckets schemas for metric name"
 NOT_COUNTER: Final = "this native histogram metric is not a counter:"
 NOT_GAUGE: Final = "this native histogram metric is not a gauge:"
 IGNORED_IN_RANGE: Final = "ignored histograms in a range containing both floats and histograms for metric name"
-#: One that the name of an operation follows.
+#: A message that is followed by the name of an operation.
 RECONCILED: Final = "mismatched custom buckets were reconciled during"
 
 
 class Notes:
-    """The warnings and infos of one result, each once."""
+    """Collects the warnings and infos of one result, without duplicates."""
 
     def __init__(self) -> None:
         self._warnings: dict[str, None] = {}
@@ -29,40 +29,38 @@ class Notes:
 
     @property
     def warnings(self) -> Sequence[str]:
-        """What makes the result wrong or incomplete."""
+        """Problems that make the result wrong or incomplete."""
         return tuple(self._warnings)
 
     @property
     def infos(self) -> Sequence[str]:
-        """What may have been meant otherwise."""
+        """Hints that the query may not do what the user intended."""
         return tuple(self._infos)
 
-    def warn(self, sentence: str) -> None:
-        """Add a warning."""
-        self._warnings[f"PromQL warning: {sentence}"] = None
+    def warn(self, message: str) -> None:
+        self._warnings[f"PromQL warning: {message}"] = None
 
-    def inform(self, sentence: str) -> None:
-        """Add an info."""
-        self._infos[f"PromQL info: {sentence}"] = None
+    def inform(self, message: str) -> None:
+        self._infos[f"PromQL info: {message}"] = None
 
     def repeat(self, infos: Sequence[str]) -> None:
         """Add the infos of an earlier result."""
         self._infos.update(dict.fromkeys(infos))
 
-    def warn_of(self, sentence: str, labels: Sequence[Labels], cells: Flags) -> None:
-        """Add a warning for each metric that has any of these cells, which are by series and step."""
+    def warn_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
+        """Add a warning for each metric that has a true cell in the (series, step) mask ``cells``."""
         for name in _names(labels, cells):
-            self.warn(_about(sentence, name))
+            self.warn(_about(message, name))
 
-    def inform_of(self, sentence: str, labels: Sequence[Labels], cells: Flags) -> None:
-        """Add an info in the same way."""
+    def inform_of(self, message: str, labels: Sequence[Labels], cells: Flags) -> None:
+        """Like :meth:`warn_of`, but add infos."""
         for name in _names(labels, cells):
-            self.inform(_about(sentence, name))
+            self.inform(_about(message, name))
 
 
 def _names(labels: Sequence[Labels], cells: Flags) -> Iterator[str]:
     return (dict(labels[row]).get(METRIC_NAME_LABEL, "") for row in np.flatnonzero(cells.any(axis=1)).tolist())
 
 
-def _about(sentence: str, name: str) -> str:
-    return f'{sentence} "{name}"' if name else sentence.removesuffix(" for metric name").removesuffix(":")
+def _about(message: str, name: str) -> str:
+    return f'{message} "{name}"' if name else message.removesuffix(" for metric name").removesuffix(":")

@@ -1,4 +1,4 @@
-"""Sources that hand over the series of a selector page by page, so that no range is too much for them."""
+"""Sources that return a selector's series page by page, so that large ranges fit in memory."""
 
 from __future__ import annotations
 
@@ -12,22 +12,23 @@ Alternatives = Sequence[Sequence[Matcher]]
 
 
 class PagedSource(ABC):
-    """What a :class:`~ingest.promql.series.SeriesSource` may offer as well."""
+    """An optional extension of :class:`~ingest.promql.series.SeriesSource` for paged reads."""
 
     @abstractmethod
     def pages(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
     ) -> Iterator[Series]:
-        """Yield what ``select`` returns, in one page or more. Each series is whole in one of them.
+        """Yield the result of ``select`` in one or more pages. A series is never split between pages.
 
-        Only the samples in windows of ``length_ms`` are needed, which end at ``end_ms`` and every step before it.
+        Only samples in windows of ``length_ms`` are required. The windows end at ``end_ms`` and at every step before
+        it.
         """
 
 
 def pages_of(
     source: SeriesSource, alternatives: Alternatives, start_ms: int, end_ms: int, step_ms: int, length_ms: int
 ) -> Iterator[Series]:
-    """Yield the pages of any source."""
+    """Read a source page by page, or as a single page if it does not support paging."""
     if isinstance(source, PagedSource):
         return source.pages(alternatives, start_ms, end_ms, step_ms, length_ms)
     return iter([source.select(alternatives, start_ms, end_ms)])

@@ -1,4 +1,4 @@
-"""Functions of samples over time, such as ``rate(x[5m])``: one result for each window of each series."""
+"""Range functions such as ``rate(x[5m])``, which give one result per series and window."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from ingest.time_units import MS_PER_SECOND
 
 @dataclass(frozen=True, slots=True)
 class Windows:
-    """The samples of each series that lie in the range of each step."""
+    """The samples of each series, with the index range of the window at each step."""
 
     labels: Sequence[Labels]
     times_ms: I64
     values: F64
-    low: I64  #: by series and step, an index into the samples
-    high: I64  #: the first one after them
+    low: I64  #: first sample of the window, by series and step
+    high: I64  #: end of the window, exclusive
     ends_ms: I64  #: by step
     length_ms: int
-    steps_ms: I64  #: when the steps are evaluated, which an offset or @ moves the windows away from
-    histograms: IndexedHistograms | None = None  #: the functions here are not for windows that have any
+    steps_ms: I64  #: evaluation timestamps; ``offset`` or ``@`` makes ``ends_ms`` differ from them
+    histograms: IndexedHistograms | None = None  #: the functions in this module require None
 
     @property
     def filled(self) -> Flags:
@@ -33,12 +33,12 @@ class Windows:
         return self.high > self.low
 
     def result(self, values: F64, present: Flags) -> Vector:
-        """Return values of the windows, under the names of their metrics."""
+        """Wrap per-window values in a vector, with the metric names intact."""
         return Vector(self.labels, values, present)
 
 
 def windows_of(series: Series, ends_ms: I64, length_ms: int, steps_ms: I64) -> Windows:
-    """Find the samples of each window. ``ends_ms`` never fall."""
+    """Find the samples of each window. ``ends_ms`` must be non-decreasing."""
     low, high = (np.empty((len(series.labels), len(ends_ms)), np.int64) for _ in range(2))
     kernels.find_windows(series.offsets, series.times_ms, ends_ms, length_ms, low, high)
     return Windows(
@@ -47,7 +47,7 @@ def windows_of(series: Series, ends_ms: I64, length_ms: int, steps_ms: I64) -> W
 
 
 def reduced(windows: Windows, operation: int) -> F64:
-    """Return the value of one of the kernels' operations for each window, 0 for those without samples."""
+    """Apply a kernel reduction to each window. Empty windows give 0."""
     result = np.zeros(windows.low.shape)
     kernels.reduce_windows(operation, windows.values, windows.low, windows.high, result)
     return result
@@ -58,7 +58,7 @@ def _reducing(operation: int, then: Callable[[F64], F64] = lambda found: found) 
 
 
 def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable[[Windows], Vector]:
-    """Return the function that takes one sample of each window, or its time in seconds."""
+    """Build a function that returns one sample of each window or, with ``times``, its timestamp in seconds."""
 
     def take(windows: Windows) -> Vector:
         filled = windows.filled
@@ -83,14 +83,14 @@ def _increase(*, is_counter: bool, is_rate: bool) -> Callable[[Windows], Vector]
 
 
 def _last_step(*, is_rate: bool) -> Callable[[Windows], Vector]:
-    """Return the function of the last two samples of each window."""
+    """Build ``irate`` or ``idelta``, which use the last two samples of each window."""
 
     def step(windows: Windows) -> Vector:
         present = windows.high - windows.low >= 2
         last = windows.high[present] - 1
         growth = windows.values[last] - windows.values[last - 1]
         if is_rate:
-            has_fallen = windows.values[last] < windows.values[last - 1]  # a counter began anew
+            has_fallen = windows.values[last] < windows.values[last - 1]  # counter reset
             growth = np.where(has_fallen, windows.values[last], growth)
             growth = growth / ((windows.times_ms[last] - windows.times_ms[last - 1]) / MS_PER_SECOND)
         values = np.zeros(present.shape)
@@ -116,9 +116,9 @@ def _deriv(windows: Windows) -> Vector:
     return windows.result(slopes, present)
 
 
-#: Functions whose results are samples of their metric, and keep its name.
+#: Functions that return original samples, and so preserve the metric name.
 KEEPING_NAMES: Final = frozenset({"first_over_time", "last_over_time"})
-#: Functions whose one argument is a range.
+#: Functions whose only argument is a range vector.
 OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
     "avg_over_time": _reducing(kernels.AVG),
     "changes": _reducing(kernels.CHANGES),
@@ -158,14 +158,14 @@ def quantile_over_time(part: Scalar, windows: Windows) -> Vector:
 
 
 def predict_linear(windows: Windows, seconds: Scalar) -> Vector:
-    """Return the value of the line through each window at so many seconds after its step."""
+    """Extrapolate each window's linear regression to ``seconds`` after the evaluation time."""
     origins = np.broadcast_to(windows.steps_ms, windows.low.shape).astype(np.int64, order="C")
     slopes, intercepts, present = _regression(windows, origins)
     return windows.result(slopes * seconds + intercepts, present)
 
 
 def double_exponential_smoothing(windows: Windows, factor: Scalar, trend: Scalar) -> Vector:
-    """Return the smoothed last value of each window. Raises QueryError for factors outside of 0 to 1."""
+    """Return the smoothed last value of each window. Raises QueryError unless both factors are between 0 and 1."""
     for name, given in (("smoothing", factor), ("trend", trend)):
         if not ((given >= 0) & (given <= 1)).all():
             raise QueryError(f"invalid {name} factor: it has to be between 0 and 1")

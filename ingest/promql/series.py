@@ -1,4 +1,4 @@
-"""Samples as columns, what a source of them offers, and what expressions evaluate to."""
+"""The engine's data types: columnar samples, the interface of a sample source, and instant vectors."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ I64 = npt.NDArray[np.int64]
 Flags = npt.NDArray[np.bool_]
 Scalar = F64  #: one number for each step
 
-#: The bits of the number that says that a series has ended; other NaN are values.
+#: The bit pattern of Prometheus' staleness marker. Other NaNs are ordinary values.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
-#: Buckets of all histograms of one result, or of one on the way to it: 16 bytes each.
+#: Limit for the total histogram buckets in one final or intermediate result. Each takes 16 bytes.
 MAX_BUCKETS: Final = 10_000_000
 
 
 class QueryError(Exception):
-    """The query is wrong, or what it selects cannot be put together; asking again changes nothing."""
+    """The query is invalid, or cannot be evaluated on the series that it selects. A retry will not help."""
 
 
 class QuerySyntaxError(QueryError):
-    """The text is no query."""
+    """The text is not valid PromQL."""
 
 
 class TooManySamplesError(QueryError):
-    """A source has more samples for a selector than it hands over at once; those of a shorter range may be fewer."""
+    """A selector matches more samples than can be loaded at once. A shorter range may succeed."""
 
 
 def check_buckets(count: int) -> None:
-    """Raise TooManySamplesError for more buckets than there may be at once."""
+    """Raise TooManySamplesError if ``count`` exceeds MAX_BUCKETS."""
     if count > MAX_BUCKETS:
         raise TooManySamplesError(
             f"the histograms of the query have more than {MAX_BUCKETS} buckets; choose fewer series or a longer step"
@@ -46,21 +46,21 @@ def check_buckets(count: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class IndexedHistograms:
-    """The native histograms among some values, which have NaN in their places."""
+    """The native histograms in an array of values. The float array has NaN at their positions."""
 
-    rows: I64  #: in the shape of the values: the row of the table, or -1 for a float
+    rows: I64  #: same shape as the values: the row in ``table``, or -1 for a float
     table: Histograms
 
     @classmethod
     def of(cls, flags: Flags, table: Histograms) -> IndexedHistograms:
-        """Return the histograms of a table in these places, in their order."""
+        """Assign the rows of ``table``, in order, to the positions where ``flags`` is true."""
         rows = np.full(flags.shape, -1)
         rows[flags] = np.arange(len(table))
         return cls(rows, table)
 
     @classmethod
     def joined(cls, parts: Sequence[Series] | Sequence[Vector]) -> IndexedHistograms | None:
-        """Return the histograms of parts whose values are joined along their first axis."""
+        """Concatenate the histograms of ``parts`` along the first axis. Return None if there are none."""
         tables = [part.histograms.table for part in parts if part.histograms is not None]
         if not tables:
             return None
@@ -83,13 +83,16 @@ class IndexedHistograms:
         return IndexedHistograms(self.rows[chosen], self.table)
 
     def at(self, places: I64, present: Flags) -> IndexedHistograms:
-        """Return those among the samples at these places, which count only where ``present`` is true."""
+        """Select the samples at the indexes ``places``. Indexes where ``present`` is false are ignored."""
         rows = np.full(places.shape, -1)
         rows[present] = self.rows[places[present]]
         return IndexedHistograms(rows, self.table)
 
     def in_order(self) -> IndexedHistograms | None:
-        """Return the same with a row of the table for each place, in their order. Raises TooManySamplesError."""
+        """Return an equivalent with one table row per histogram position, in order, or None if there are none.
+
+        Raises TooManySamplesError.
+        """
         flags = self.flags
         rows = self.rows[flags]
         if not len(rows):
@@ -102,16 +105,16 @@ class IndexedHistograms:
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """Samples of several series: those of series i are at ``offsets[i]`` to ``offsets[i + 1]``, by time."""
+    """Samples of several series. Those of series i are at ``offsets[i]`` to ``offsets[i + 1]``, sorted by time."""
 
     labels: Sequence[Labels]
     offsets: I64
     times_ms: I64
     values: F64
-    histograms: IndexedHistograms | None = None  #: :meth:`IndexedHistograms.in_order`
+    histograms: IndexedHistograms | None = None  #: in the form that :meth:`IndexedHistograms.in_order` returns
 
     def selected(self, rows: I64) -> Series:
-        """Return these series in this order."""
+        """Return the series at the indexes ``rows``, in that order."""
         starts, offsets = self.offsets[rows], np.zeros(len(rows) + 1, np.int64)
         counts = self.offsets[1:][rows] - starts
         counts.cumsum(out=offsets[1:])
@@ -121,25 +124,25 @@ class Series:
         return Series(labels, offsets, self.times_ms[places], self.values[places], histograms)
 
     def without_stale(self) -> Series:
-        """Return the series without the samples that say that there are none."""
+        """Return the series without staleness markers."""
         return self.where(self.values.view(np.uint64) != STALE)
 
     def floats(self) -> Series:
         """Return the series without their histograms."""
         return self if self.histograms is None else self.where(~self.histograms.flags)
 
-    def where(self, kept: Flags) -> Series:
-        """Return the series with these of their samples."""
-        if kept.all():
+    def where(self, mask: Flags) -> Series:
+        """Return the series with only the samples that ``mask`` selects."""
+        if mask.all():
             return self
-        before = np.concatenate(([0], np.cumsum(kept)))
-        histograms = self.histograms and self.histograms[kept].in_order()
-        return Series(self.labels, before[self.offsets], self.times_ms[kept], self.values[kept], histograms)
+        before = np.concatenate(([0], np.cumsum(mask)))
+        histograms = self.histograms and self.histograms[mask].in_order()
+        return Series(self.labels, before[self.offsets], self.times_ms[mask], self.values[mask], histograms)
 
     def with_histograms(self, labels: Sequence[Labels], offsets: I64, times_ms: I64, table: Histograms) -> Series:
-        """Return these floats together with the histograms of the same or other series.
+        """Merge histogram samples, of the same or other series, into these float series.
 
-        Where a series has both at one moment, the histogram counts.
+        If a series has both at one timestamp, the histogram wins.
         """
         numbers = {one: row for row, one in enumerate(self.labels)}
         targets = np.array([numbers.setdefault(one, len(numbers)) for one in labels], np.int64)
@@ -147,7 +150,7 @@ class Series:
         series = np.repeat(np.concatenate((np.arange(len(self.labels)), targets)), sizes)
         times_ms = np.concatenate((self.times_ms, times_ms))
         order = np.arange(len(series))
-        if (np.diff(targets, prepend=len(self.labels) - 1) != 1).any():  # else they are in order, one behind the other
+        if (np.diff(targets, prepend=len(self.labels) - 1) != 1).any():  # otherwise already in order
             order = np.lexsort((times_ms, series))
             order = order[np.append((np.diff(series[order]) != 0) | (np.diff(times_ms[order]) != 0), True)]
         return Series(
@@ -163,16 +166,19 @@ class SeriesSource(Protocol):
     """Source of samples."""
 
     def select(self, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
-        """Return the series that match all of any alternative, with the samples of ``start_ms < time <= end_ms``."""
+        """Return the series that match any alternative, with their samples in ``start_ms < time <= end_ms``.
+
+        A series matches an alternative if it satisfies all of its matchers.
+        """
 
 
 @dataclass(frozen=True, slots=True)
 class Vector:
-    """Values of several series at each step. Where ``present`` is false there is none, whatever ``values`` has."""
+    """An instant vector at every step. ``values`` is meaningless where ``present`` is false."""
 
     labels: Sequence[Labels]
     values: F64  #: by series and step
-    present: Flags  #: the same
+    present: Flags  #: by series and step
     histograms: IndexedHistograms | None = None
 
     @property
@@ -185,9 +191,9 @@ class Vector:
         histograms = self.histograms and self.histograms[rows]
         return Vector([self.labels[row] for row in rows], self.values[rows], self.present[rows], histograms)
 
-    def where(self, kept: Flags) -> Vector:
-        """Return the values in these cells."""
-        return replace(self, present=self.present & kept)
+    def where(self, mask: Flags) -> Vector:
+        """Return the vector with only the cells that ``mask`` selects."""
+        return replace(self, present=self.present & mask)
 
     def floats(self) -> Vector:
         """Return the vector without its histograms."""
@@ -196,9 +202,9 @@ class Vector:
         )
 
     def histograms_at(self, cells: Flags) -> IndexedHistograms | None:
-        """Return the histograms among the values in these cells, for a :class:`Series` of them.
+        """Return the histograms in these cells, in the form that :class:`Series` needs.
 
-        ``cells`` may have further rows, of series that the vector has not.
+        ``cells`` may have extra rows at the end, for series that are not in the vector.
         """
         if self.histograms is None:
             return None
@@ -211,11 +217,14 @@ class Vector:
         placed = self.histograms_at(cells)
         return Histograms.none() if placed is None else placed.table
 
-    def with_histograms(self, cells: Flags, table: Histograms, kept: Flags | None = None) -> Vector:
-        """Return the vector with histograms in cells that are empty: one for each, of which some may not be kept."""
+    def with_histograms(self, cells: Flags, table: Histograms, mask: Flags | None = None) -> Vector:
+        """Return the vector with histograms added to the empty ``cells``.
+
+        ``table`` has one histogram per cell. If ``mask`` is given, only the histograms that it selects are added.
+        """
         rows = IndexedHistograms.of(cells, table).rows
-        if kept is not None:
-            cells = some_of(cells, kept)
+        if mask is not None:
+            cells = some_of(cells, mask)
             rows[~cells] = -1
         if self.histograms is not None:
             rows = np.where(cells, rows + len(self.histograms.table), self.histograms.rows)
@@ -225,9 +234,9 @@ class Vector:
         )
 
     def renamed(self, labels: Iterable[Labels]) -> Vector:
-        """Return the same values under other labels. Rows that become equal are one if they never are together.
+        """Return the same values with new labels, merging rows whose labels become equal.
 
-        Raises QueryError when they are.
+        Raises QueryError if two such rows have a value at the same step.
         """
         rows: dict[Labels, int] = {}
         target = np.array([rows.setdefault(one, len(rows)) for one in labels], np.intp)
@@ -247,12 +256,12 @@ class Vector:
         return Vector(list(rows), values, present, histograms)
 
     def unnamed(self) -> Vector:
-        """Return the vector without metric names, as whatever computes new values does."""
+        """Return the vector without metric names, as PromQL requires for computed values."""
         return self.renamed(map(without_name, self.labels))
 
 
 def stacked(vectors: Sequence[Vector]) -> Vector:
-    """Return the rows of one or more vectors, one below the other."""
+    """Concatenate the rows of one or more vectors."""
     return Vector(
         [labels for one in vectors for labels in one.labels],
         np.concatenate([one.values for one in vectors]),
@@ -261,10 +270,10 @@ def stacked(vectors: Sequence[Vector]) -> Vector:
     )
 
 
-def some_of(cells: Flags, kept: Flags) -> Flags:
-    """Return some of these cells; ``kept`` has a flag for each of them."""
+def some_of(cells: Flags, mask: Flags) -> Flags:
+    """Narrow the mask ``cells`` by ``mask``, which has one flag per true cell."""
     found = cells.copy()
-    found[cells] = kept
+    found[cells] = mask
     return found
 
 
@@ -274,7 +283,7 @@ def empty_vector(steps: int) -> Vector:
 
 
 def without_name(labels: Labels) -> Labels:
-    """Return the labels but the name of the metric."""
+    """Return the labels without the metric name."""
     for place, (name, _) in enumerate(labels):
         if name == METRIC_NAME_LABEL:
             return labels[:place] + labels[place + 1 :]
@@ -282,15 +291,15 @@ def without_name(labels: Labels) -> Labels:
 
 
 def without(labels: Labels, names: Iterable[str]) -> Labels:
-    """Return the labels but these."""
+    """Return the labels whose name is not in ``names``."""
     dropped = frozenset(names)
     return tuple(pair for pair in labels if pair[0] not in dropped)
 
 
 def only(labels: Labels, names: Iterable[str]) -> Labels:
-    """Return these of the labels."""
-    kept = frozenset(names)
-    return tuple(pair for pair in labels if pair[0] in kept)
+    """Return the labels whose name is in ``names``."""
+    retained = frozenset(names)
+    return tuple(pair for pair in labels if pair[0] in retained)
 
 
 def with_label(labels: Labels, name: str, value: str) -> Labels:

@@ -1,4 +1,4 @@
-"""A parsed query in the types of this package."""
+"""Parses PromQL, and converts the parser's nodes to this package's types."""
 
 from __future__ import annotations
 
@@ -15,19 +15,21 @@ from ingest.promql.series import Labels, QueryError, QuerySyntaxError
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
-#: The parser calls itself for each level of an expression and ends the process where the stack ends, after some 500.
+#: The parser is recursive, and overflows the stack and crashes the process at about 500 levels.
 _MAX_NESTING: Final = 250
-#: A query may have the longest regular expression several times.
+#: Large enough for several regular expressions of the maximum length.
 _MAX_CHARS: Final = 262_144
 _NESTING: Final = re.compile(r"[-+*/%^(]|[=!<>]+|\b(?:and|or|unless|atan2)\b", re.IGNORECASE)
-#: Texts, and escaped characters elsewhere, which no expression has: a text without its end would begin anew at each.
+#: Matches string literals. Escapes outside strings (never valid PromQL) are consumed too, so that an unterminated
+#: string is not rescanned from each escaped quote.
 _QUOTED: Final = re.compile(r""" "(?:\\.|[^"\\])*" | '(?:\\.|[^'\\])*' | `[^`]*` | \\. """, re.VERBOSE)
-#: How the names of metrics begin that are made of profiles.
+#: Name prefix of the metrics that are derived from profiles.
 _OF_PROFILES: Final = "profile_"
 _EQUAL: Final = ast.MatchOp.Equal
-#: Functions whose value at a step depends on the range: the last has the quantile of the first step in a label.
+#: Functions whose value at a step depends on the query range. ``histogram_quantiles`` puts the quantile of the first
+#: step in a label.
 _OF_THE_RANGE: Final = frozenset({"start", "end", "range", "histogram_quantiles"})
-#: The parser's enumerations have no hash.
+#: Pairs rather than a dict, because the parser's enums are not hashable.
 OPERATORS: Final = (
     (ast.MatchOp.Equal, "="),
     (ast.MatchOp.NotEqual, "!="),
@@ -35,7 +37,7 @@ OPERATORS: Final = (
     (ast.MatchOp.NotRe, "!~"),
 )
 
-# What double_exponential_smoothing() was called before Prometheus 3.
+# The name of double_exponential_smoothing() before Prometheus 3.
 ast.register_extra_functions(
     [
         ast.Function(
@@ -46,7 +48,7 @@ ast.register_extra_functions(
 
 
 def parse(text: str) -> ast.Expr:
-    """Return the expression. Raises QuerySyntaxError."""
+    """Parse a query. Raises QuerySyntaxError."""
     if len(text) > _MAX_CHARS or len(_NESTING.findall(_QUOTED.sub("", text))) > _MAX_NESTING:
         raise QuerySyntaxError(
             f"the query has more than {_MAX_CHARS} characters or {_MAX_NESTING} operators and brackets"
@@ -58,14 +60,14 @@ def parse(text: str) -> ast.Expr:
 
 
 def bare(node: Any) -> Any:
-    """Return the node inside of brackets."""
+    """Return the node without any enclosing parentheses."""
     while isinstance(node, ast.ParenExpr):
         node = node.expr
     return node
 
 
 def is_range(node: Any) -> bool:
-    """Return whether an expression means the samples of a range, and no values."""
+    """Return whether an expression is a range vector."""
     return isinstance(bare(node), ast.MatrixSelector | ast.SubqueryExpr)
 
 
@@ -90,7 +92,10 @@ def selectors(node: Any) -> Iterator[ast.VectorSelector]:
 
 
 def reach_ms(node: Any, lookback_ms: int) -> int | None:
-    """Return how far before a step an expression reads; None if a step depends on later times, or on the range."""
+    """Return how far before a step an expression reads.
+
+    Returns None if a step's value depends on later times or on the query range.
+    """
     own_ms = 0
     if isinstance(node, ast.MatrixSelector):
         return reach_ms(node.vector_selector, milliseconds(node.range))
@@ -107,32 +112,32 @@ def reach_ms(node: Any, lookback_ms: int) -> int | None:
 
 
 def _inner(node: Any) -> list[Any]:
-    """Return the expressions that a node is made of."""
+    """Return the node's direct subexpressions."""
     named = [getattr(node, name, None) for name in ("expr", "param", "lhs", "rhs")]
     return [one for one in (*named, *getattr(node, "args", ())) if one is not None]
 
 
 def milliseconds(duration: timedelta | None) -> int:
-    """Return a duration; 0 where there is none."""
+    """Convert a duration to milliseconds. None gives 0."""
     return duration // _MS if duration else 0
 
 
 def fixed_time_ms(at: ast.AtModifier, start_ms: int, end_ms: int) -> int:
-    """Return the moment that ``@`` names, in Unix milliseconds."""
+    """Return the timestamp of an ``@`` modifier, in Unix milliseconds."""
     if at.type == ast.AtModifierType.Start:
         return start_ms
     if at.type == ast.AtModifierType.End:
         return end_ms
     try:
-        moment = at.at
+        timestamp = at.at
     except (ValueError, OverflowError) as error:
         raise QueryError("the time after @ is out of range") from error
-    assert moment is not None
-    return ((moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _EPOCH) // _MS
+    assert timestamp is not None
+    return ((timestamp if timestamp.tzinfo else timestamp.replace(tzinfo=UTC)) - _EPOCH) // _MS
 
 
 def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
-    """Return the conditions of a selector: all of any of the lists."""
+    """Return a selector's alternatives. A series must satisfy all matchers of at least one list."""
     named = [Matcher(METRIC_NAME_LABEL, "=", selector.name)] if selector.name else []
     groups = [list(group) for group in selector.matchers.or_matchers] or [list(selector.matchers.matchers)]
     try:
@@ -142,20 +147,22 @@ def conditions(selector: ast.VectorSelector) -> list[list[Matcher]]:
 
 
 def are_of_profiles(matchers: Iterable[Matcher]) -> bool:
-    """Return whether conditions ask for metrics of profiles by name. Others, such as ``{__name__=~".*_total"}``, are
-    about stored metrics, and would read all profiles.
+    """Return whether the matchers explicitly name profile metrics.
+
+    Other selectors, such as ``{__name__=~".*_total"}``, apply only to stored metrics; otherwise they would read all
+    profiles.
     """
-    asked = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
-    return any(one.value.startswith(_OF_PROFILES) for one in asked)
+    name_matchers = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
+    return any(one.value.startswith(_OF_PROFILES) for one in name_matchers)
 
 
 def reads_profiles(node: Any) -> bool:
-    """Return whether an expression asks for metrics of profiles. Raises QueryError."""
+    """Return whether an expression selects any profile metrics. Raises QueryError."""
     return any(are_of_profiles(matchers) for selector in selectors(node) for matchers in conditions(selector))
 
 
 def metric_name(selector: ast.VectorSelector) -> str:
-    """Return the name that a selector asks for; empty where it fixes none."""
+    """Return the exact metric name that a selector requires, or an empty string if there is none."""
     named = [one.value for one in selector.matchers.matchers if one.name == METRIC_NAME_LABEL and one.op == _EQUAL]
     return selector.name or next(iter(named), "")
 
@@ -184,7 +191,7 @@ def matching(modifier: ast.BinModifier | None) -> Matching:
 
 
 def fixed_labels(node: Any) -> Labels:
-    """Return the labels that a selector fixes to one value each, those of a series if it were there."""
+    """Return the labels that a selector fixes to a single value, which ``absent()`` gives its result."""
     node = bare(node)
     selector = node.vector_selector if isinstance(node, ast.MatrixSelector) else node
     if not isinstance(selector, ast.VectorSelector):

@@ -1,4 +1,4 @@
-"""An expression as the tree that Prometheus' ``parse_query`` returns, which editors and other pages draw."""
+"""Converts an expression to the syntax tree of Prometheus' ``parse_query`` endpoint, which query editors display."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _CARDINALITIES = (
 
 
 def tree(node: Any) -> dict[str, Any] | None:
-    """Return an expression as nested documents; None for none."""
+    """Return an expression as nested dicts, or None if ``node`` is None."""
     match node:
         case None:
             return None
@@ -90,7 +90,7 @@ def _cardinality(node: ast.BinaryExpr) -> str:
 
 
 def _is_vector(node: Any) -> bool:
-    """Return whether an expression has series: numbers alone are matched with nothing."""
+    """Return whether an expression is a vector. Vector matching does not apply to scalars."""
     match node:
         case ast.NumberLiteral() | ast.StringLiteral():
             return False
@@ -127,7 +127,7 @@ def _selector(node: ast.VectorSelector) -> dict[str, Any]:
 
 
 def _moved(node: Any) -> dict[str, Any]:
-    """Return the ``offset`` of a selector and the moment after ``@``, or that it is an end of the query."""
+    """Return the fields for a node's ``offset`` and ``@`` modifiers."""
     at = node.at
     ends = ((ast.AtModifierType.Start, "start"), (ast.AtModifierType.End, "end"))
     end = next((text for known, text in ends if at is not None and at.type == known), None)

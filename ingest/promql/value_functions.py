@@ -1,4 +1,4 @@
-"""Functions of each value by itself: arithmetic, rounding, trigonometry, parts of dates."""
+"""Element-wise functions: arithmetic, rounding, trigonometry and date parts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import numpy as np
 from ingest.promql.series import F64, Scalar
 
 _DAYS_A_WEEK: Final = 7
-_THURSDAY: Final = 4  #: day of the week on which Unix time began
+_THURSDAY: Final = 4  #: weekday of the Unix epoch
 
 
 def _rounded(values: F64, nearest: Scalar) -> F64:
@@ -22,7 +22,7 @@ def _clamped(values: F64, low: Scalar, high: Scalar) -> F64:
     return np.maximum(low, np.minimum(high, values))
 
 
-#: Functions of values and of numbers that stand beside them.
+#: Functions that take a vector's values, and sometimes scalar arguments.
 OF_VALUES: Final[Mapping[str, Callable[..., F64]]] = {
     "abs": np.abs,
     "acos": np.arccos,
@@ -59,11 +59,11 @@ def _days(values: F64) -> F64:
 
 
 def _in(unit: str, since: str) -> Callable[[F64], F64]:
-    """Return the function that counts whole units since the last larger one began."""
+    """Build a function that counts whole ``unit`` periods since the start of the current ``since`` period."""
 
     def count(values: F64) -> F64:
-        moments = values.astype("datetime64[s]")
-        counts: F64 = (moments.astype(f"datetime64[{unit}]") - moments.astype(f"datetime64[{since}]")).astype(
+        timestamps = values.astype("datetime64[s]")
+        counts: F64 = (timestamps.astype(f"datetime64[{unit}]") - timestamps.astype(f"datetime64[{since}]")).astype(
             np.float64
         )
         return counts
@@ -91,18 +91,18 @@ OF_TIMES: Final[Mapping[str, Callable[[F64], F64]]] = {
 
 
 def of_time(name: str, values: F64) -> F64:
-    """Return a part of a date for each value; NaN for those that are no time."""
+    """Evaluate the date function ``name`` for each value. Values that are not valid timestamps give NaN."""
     is_time = np.isfinite(values) & (np.abs(values) < 2**40)
     return np.where(is_time, OF_TIMES[name](np.where(is_time, np.floor(values), 0)), np.nan)
 
 
 def lesser(one: Scalar, other: Scalar) -> Scalar:
-    """Return the smaller numbers; NaN beside anything but minus infinity."""
+    """Return the element-wise minimum. NaN propagates, unless the other value is -Inf."""
     result: Scalar = np.where(np.isneginf(one) | np.isneginf(other), -np.inf, np.minimum(one, other))
     return result
 
 
 def greater(one: Scalar, other: Scalar) -> Scalar:
-    """Return the larger numbers; NaN beside anything but infinity."""
+    """Return the element-wise maximum. NaN propagates, unless the other value is +Inf."""
     result: Scalar = np.where(np.isposinf(one) | np.isposinf(other), np.inf, np.maximum(one, other))
     return result

@@ -1,6 +1,6 @@
-"""Compiled loops over windows of samples: a window is what lies between two indices into columns.
+"""Kernels over windows of samples. A window is an index range in the sample columns.
 
-The same functions serve the samples of a series over time and the members of a group at one step.
+The same kernels reduce a series' samples over time and a group's members at one step.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ STDVAR: Final = 4
 CHANGES: Final = 5
 RESETS: Final = 6
 MAD: Final = 7
-#: Index of the smallest and of the largest value, in the window.
+#: The index of the minimum or maximum within the window.
 ARGMIN: Final = 8
 ARGMAX: Final = 9
 
-#: How far beyond its samples a series is taken to go on, in mean distances between them.
+#: A series is extrapolated to a window edge if the gap is below this many average sample intervals.
 EXTRAPOLATION: Final = 1.1
 
 
 @kernel
 def find_windows(offsets: I64, times: I64, ends: I64, length: int, low: I64, high: I64) -> None:
-    """Set which samples of each series lie in ``(end - length, end]`` of each step. ``ends`` never fall."""
+    """Find each series' samples in ``(end - length, end]`` for each step. ``ends`` must be non-decreasing."""
     for series in range(offsets.shape[0] - 1):
         first = last = offsets[series]
         stop = offsets[series + 1]
@@ -49,7 +49,7 @@ def find_windows(offsets: I64, times: I64, ends: I64, length: int, low: I64, hig
 
 @inlined_kernel
 def added(value: float, total: float, lost: float) -> tuple[float, float]:
-    """Add a value to a sum and to what rounding has lost of it (Kahan and Neumaier)."""
+    """One step of Kahan-Neumaier summation. Return the new total and the new compensation term ``lost``."""
     result = total + value
     if np.isinf(result):
         lost = 0.0
@@ -70,7 +70,7 @@ def _sum(window: F64) -> float:
 
 @kernel
 def _mean(window: F64) -> float:
-    """The sum by the count; only where the sum would be infinite a mean that is carried on."""
+    """Return the sum divided by the count, switching to an incremental mean if the sum would overflow."""
     total, lost, mean = window[0], 0.0, 0.0
     is_carried = False
     for index in range(1, window.shape[0]):
@@ -103,7 +103,7 @@ def _variance(window: F64) -> float:
 
 @kernel
 def _extreme(window: F64, sign: float) -> int:
-    """Index of the largest value times ``sign``; NaN only where there is nothing else."""
+    """Return the index that maximizes ``sign * value``. NaN is chosen only if all values are NaN."""
     best = 0
     for index in range(1, window.shape[0]):
         if sign * window[index] > sign * window[best] or np.isnan(window[best]):
@@ -113,7 +113,7 @@ def _extreme(window: F64, sign: float) -> int:
 
 @kernel
 def _quantile(ordered: F64, part: float) -> float:
-    """A quantile of sorted values."""
+    """Return a quantile of sorted values, with linear interpolation."""
     if ordered.shape[0] == 0 or np.isnan(part):
         return np.nan
     if part < 0.0:
@@ -130,7 +130,7 @@ def _quantile(ordered: F64, part: float) -> float:
 
 @kernel
 def _sorted(window: F64) -> F64:
-    """The values in order, those that are NaN first."""
+    """Return the values sorted, with NaN first."""
     ordered = np.sort(window)
     missing = 0
     for value in window:
@@ -160,7 +160,7 @@ def _count_steps(window: F64, only_falls: bool) -> float:
 
 @kernel
 def reduce_windows(operation: int, values: F64, low: I64, high: I64, result: F64) -> None:
-    """Set the result of one operation for each window that has anything."""
+    """Apply ``operation`` to each non-empty window, writing to ``result``."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             if low[row, step] == high[row, step]:
@@ -187,7 +187,7 @@ def reduce_windows(operation: int, values: F64, low: I64, high: I64, result: F64
 
 @kernel
 def sum_rows(values: F64, present: Flags, groups: I64, sums: F64, lost: F64, has_any: Flags) -> None:
-    """Add the values of each row that are present to the row of its group. All that is set begins as zero."""
+    """Add each row's present values to its group's row. The output arrays must initially be zero."""
     for row in range(values.shape[0]):
         group = groups[row]
         for step in range(values.shape[1]):
@@ -202,7 +202,7 @@ def sum_rows(values: F64, present: Flags, groups: I64, sums: F64, lost: F64, has
 
 @kernel
 def quantiles(values: F64, low: I64, high: I64, parts: F64, result: F64) -> None:
-    """Set the quantile of each window; ``parts`` has one for each step."""
+    """Compute the quantile of each window. ``parts`` has the requested quantile for each step."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             if low[row, step] < high[row, step]:
@@ -213,12 +213,12 @@ def quantiles(values: F64, low: I64, high: I64, parts: F64, result: F64) -> None
 def increases(
     times: I64, values: F64, low: I64, high: I64, ends: I64, length: int, is_counter: bool, result: F64, present: Flags
 ) -> None:
-    """Set by how much each series grew in its windows, extrapolated to their edges as Prometheus does.
+    """Compute the increase in each window, extrapolated to its edges as in Prometheus.
 
-    Neither edge of the windows of a series ever falls.
+    ``low`` and ``high`` must be non-decreasing within each series.
     """
     for row in range(low.shape[0]):
-        fall, stop = low[row, 0], high[row, -1]  # the next value below the one before it: a counter began anew
+        fall, stop = low[row, 0], high[row, -1]  # ``fall`` tracks the next counter reset
         for step in range(low.shape[1]):
             first, last = low[row, step], high[row, step] - 1
             if last <= first:
@@ -238,7 +238,7 @@ def increases(
             if before >= EXTRAPOLATION * distance:
                 before = distance / 2.0
             if is_counter and growth > 0.0 and values[first] >= 0.0:
-                before = min(before, covered * (values[first] / growth))  # it was never below zero
+                before = min(before, covered * (values[first] / growth))  # do not extrapolate below zero
             if after >= EXTRAPOLATION * distance:
                 after = distance / 2.0
             result[row, step] = growth * ((covered + before + after) / covered)
@@ -249,7 +249,7 @@ def increases(
 def regressions(
     times: I64, values: F64, low: I64, high: I64, origins: I64, slopes: F64, intercepts: F64, present: Flags
 ) -> None:
-    """Set the line through the samples of each window; its intercept is at the origin, one for each row and step."""
+    """Fit a least-squares line to each window. The intercept is at the window's entry in ``origins``."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             first, stop = low[row, step], high[row, step]
@@ -279,7 +279,7 @@ def regressions(
 
 @kernel
 def smoothed(values: F64, low: I64, high: I64, factors: F64, trends: F64, result: F64, present: Flags) -> None:
-    """Set the last value of each window after double exponential smoothing (Holt and Winters)."""
+    """Compute the last value of each window after double exponential (Holt-Winters) smoothing."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             window = values[low[row, step] : high[row, step]]
@@ -295,14 +295,14 @@ def smoothed(values: F64, low: I64, high: I64, factors: F64, trends: F64, result
 
 
 @kernel
-def keep_first(keys: F64, low: I64, high: I64, counts: I64, kept: Flags) -> None:
-    """Mark the members of each window with the smallest keys, as many as ``counts`` has for the step; NaN come last."""
+def keep_first(keys: F64, low: I64, high: I64, counts: I64, selected: Flags) -> None:
+    """Mark the ``counts[step]`` members with the smallest keys in each window. NaN sorts last."""
     for row in range(low.shape[0]):
         for step in range(low.shape[1]):
             first, stop = low[row, step], high[row, step]
             order = np.argsort(keys[first:stop], kind="mergesort")
             for place in range(min(counts[step], stop - first)):
-                kept[first + order[place]] = True
+                selected[first + order[place]] = True
 
 
 def warm_up() -> None:
