@@ -1,4 +1,4 @@
-"""Copying bytes inside kernels."""
+"""A memcpy intrinsic for kernels."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from numba.extending import intrinsic
 
 
 def _typed_copy(typing_context: Any, target: Any, at: Any, source: Any, start: Any, size: Any) -> Any:
-    """Copy ``source[start:start + size]`` to ``target[at:]`` as the C library does; the caller knows that both fit.
+    """Copy ``source[start:start + size]`` to ``target[at:]`` with memcpy.
 
-    A loop over the bytes of short texts takes ten times as long, and so does an assignment of slices, which first looks
-    whether they overlap. These are two arrays.
+    The caller must ensure that both ranges are in bounds and that the arrays are distinct. For short strings, a byte
+    loop is ten times slower, and so is slice assignment, which first checks for overlap.
     """
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:

@@ -1,7 +1,7 @@
-"""Which kernels a first start waits for, and whether a process compiles them now. Loads no compiler.
+"""Tracks which kernels a first start must wait for, and whether a process is compiling them. Does not import numba.
 
-``manage.py compile_kernels`` holds a lock on the cache while it works. Other processes then leave the work to it: each
-would take minutes for the same, on the same cores. Without it a process compiles what it needs, when it needs it.
+``manage.py compile_kernels`` holds a lock on the cache while it runs. Other processes then wait for it, instead of
+spending minutes on the same work on the same cores. If the lock is free, a process compiles kernels on demand.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 from ingest.jit import kernel_cache
 
-#: Makes the same records as the other kernels together, sooner; takes a fifth of the time to compile all.
+#: The fast path. It produces the same records as the other kernels, and takes a fifth of the total compile time.
 DIRECT_KERNELS = "ingest.profiles.fast_path_kernels"
-#: Core kernels without which a profile can be pushed and shown.
+#: Core kernels that are not needed to push and display a profile.
 _CAN_WAIT = frozenset(
     {
         DIRECT_KERNELS,
@@ -35,7 +35,7 @@ _CAN_WAIT = frozenset(
 
 
 class CompilationProgress(NamedTuple):
-    """How many of the first kernel modules are compiled."""
+    """How many of the kernel modules that startup waits for are compiled."""
 
     done: int
     total: int
@@ -43,21 +43,21 @@ class CompilationProgress(NamedTuple):
 
 @cache
 def first_kernel_modules() -> tuple[str, ...]:
-    """Return the kernel modules that take a profile from its push to a flame graph."""
+    """Return the kernel modules that are needed to push a profile and show its flame graph."""
     return tuple(name for name in kernel_cache.core_kernel_modules() if name not in _CAN_WAIT)
 
 
 @contextmanager
 def announced() -> Iterator[None]:
-    """Tell other processes that this one compiles. Several may; the lock ends with its process, however that ends."""
+    """Hold a shared lock that shows other processes that this one is compiling. It is released if the process dies."""
     with ExitStack() as stack:
-        with suppress(OSError):  # a file system without locks: everybody compiles for themselves
+        with suppress(OSError):  # without file locks, each process compiles for itself
             _lock(stack, fcntl.LOCK_SH)
         yield
 
 
 def is_under_way() -> bool:
-    """Return whether a process compiles into the cache of this one."""
+    """Return whether any process is compiling into this process's kernel cache."""
     try:
         with ExitStack() as stack:
             _lock(stack, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -74,21 +74,21 @@ def _lock(until: ExitStack, how: int) -> None:
 
 
 def progress() -> CompilationProgress | None:
-    """Return how far another process is with the first kernels; None when there is nothing to wait for."""
+    """Return another process's progress on the first kernel modules, or None if there is nothing to wait for."""
     first = first_kernel_modules()
     missing = kernel_cache.missing(first)
     return CompilationProgress(len(first) - len(missing), len(first)) if missing and is_under_way() else None
 
 
 class OptionalKernels:
-    """A kernel module that its user can do without."""
+    """A kernel module that the caller can work without. True while another process has yet to compile it."""
 
     def __init__(self, module: str) -> None:
         self._module = module
         self._is_awaited = True
 
     def __bool__(self) -> bool:
-        """Return whether another process is about to compile it. Once that is not so, the cache is not asked again."""
+        """Return whether another process is about to compile the module. Once false, it is not checked again."""
         if self._is_awaited:
             self._is_awaited = bool(kernel_cache.missing([self._module])) and is_under_way()
         return self._is_awaited

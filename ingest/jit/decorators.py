@@ -1,13 +1,12 @@
-"""Compilation of the project's kernels: three decorators, one cache, one warm-up.
+"""The decorators that compile the project's kernels, with their cache and warm-up.
 
-A kernel is a function over numpy arrays that numba compiles once for one signature. Files that hold kernels are named
-``*kernels.py`` and offer ``warm_up()``, which calls each of their public kernels once with the dtypes of real use.
-Kernels never raise: they return a status, and Python turns it into a :class:`~ingest.profiles.reasons.Rejection` or an
-exception.
+A kernel is a function over numpy arrays that numba compiles once, for one signature. Kernel modules are named
+``*kernels.py`` and define ``warm_up()``, which calls each public kernel once with its production dtypes. Kernels never
+raise: they return a status, which Python code turns into a :class:`~ingest.profiles.reasons.Rejection` or an exception.
 
-numba's own cache notices when the file of a kernel changes, but not when a function or a constant changes that the
-kernel takes from another file: it would go on calling the old code. So :mod:`ingest.jit.kernel_cache` says where
-each file caches.
+numba's own cache is invalidated when a kernel's file changes, but not when a function or constant imported from another
+file does, so it would run stale code. :mod:`ingest.jit.kernel_cache` therefore chooses the cache directory for each
+file.
 """
 
 from __future__ import annotations
@@ -32,35 +31,35 @@ _types: Any = numba.types
 
 
 def kernel(function: Kernel) -> Kernel:
-    """Compile ``function`` on first call: cached on disk, runs without the GIL, indices unchecked.
+    """Compile ``function`` on its first call. It is cached on disk, releases the GIL and has no bounds checks.
 
-    For arrays the project made itself. Division follows numpy (no ZeroDivisionError), so that nothing raises.
+    Use this only for trusted arrays that the project built itself. Division follows numpy and never raises
+    ZeroDivisionError.
     """
     return _compiled(function, boundscheck=False)
 
 
 def checked_kernel(function: Kernel) -> Kernel:
-    """Like :func:`kernel` with every index checked: for kernels that read bytes or indices from outside.
+    """Like :func:`kernel`, but with bounds checks. Use this for kernels that read untrusted bytes or indexes.
 
-    The check is the second line of defence: the kernel tests its bounds itself and returns a status.
+    The checks are a second line of defence: the kernel must still validate its input and return a status.
     """
     return _compiled(function, boundscheck=True)
 
 
 def inlined_kernel(function: Kernel) -> Kernel:
-    """Like :func:`kernel`, but pasted into each kernel that calls it, whose index checks it then has or has not.
+    """Like :func:`kernel`, but inlined into each calling kernel, whose bounds-check setting it inherits.
 
-    For the small inner steps of hot loops. A kernel that calls another one counts a reference to each of its arrays up
-    and down with atomic instructions, which costs some ten times what reading a varint does; a pasted one does not.
+    Use this for small steps in hot loops. A call between kernels atomically increments and decrements the reference
+    count of each array, which costs about ten times as much as reading a varint. Inlining avoids that.
     """
     return _compiled(function, boundscheck=False, inline="always")
 
 
 def warm_up_core() -> None:
-    """Import the kernel modules that every push and query needs and run their ``warm_up()``.
+    """Import and warm up the kernel modules that every push and query needs, so that no request waits for the compiler.
 
-    So that no request waits for a compiler. Takes well under a second when the cache is filled; a kernel of a format is
-    loaded from there by the first profile that needs it.
+    With a filled cache this takes well under a second. Format-specific kernels are loaded from the cache on first use.
     """
     for name in core_kernel_modules():
         warm_up_module(name)
@@ -77,13 +76,13 @@ def warm_up_module(name: str) -> str:
 
 
 def _compiled(function: Kernel, *, boundscheck: bool, inline: str = "never") -> Kernel:
-    """Apply ``numba.njit`` with the cache folder that belongs to the file of ``function``."""
+    """Apply ``numba.njit``, using the cache directory for the file of ``function``."""
     configured = _config.CACHE_LOCATOR_CLASSES
     _config.CACHE_LOCATOR_CLASSES = f"{__name__}.{KernelLocator.__name__}"
     try:
         is_cached = kernel_cache.root() is not None
         options = {"boundscheck": boundscheck, "inline": inline, "nogil": True, "error_model": "numpy"}
-        # Nobody calls kernels from C.
+        # Kernels are never called from C.
         compiled: Kernel = _njit(cache=is_cached, no_cfunc_wrapper=True, **options)(function)
         return _for_any_number(compiled)
     finally:
@@ -91,10 +90,10 @@ def _compiled(function: Kernel, *, boundscheck: bool, inline: str = "never") -> 
 
 
 def _for_any_number(compiled: Kernel) -> Kernel:
-    """Compile a kernel once for all numbers that others call it with.
+    """Prevent numba from specializing a kernel for literal arguments.
 
-    numba would compile it again for each constant, also for one that a variable only has before the first turn of a
-    loop. Where a constant matters, LLVM pastes the kernel in and knows it.
+    By default it compiles the kernel again for each constant, even a loop variable's initial value. Where a constant
+    matters, LLVM inlines the kernel and propagates it anyway.
     """
     dispatcher: Any = compiled
     template = dispatcher.get_call_template
@@ -108,53 +107,52 @@ def _for_any_number(compiled: Kernel) -> Kernel:
     return compiled
 
 
-def _refuse_size(source: Any, target: Any) -> Any:
-    """Return the refusal in a kernel that copies an array over a part of another size."""
+def _reject_size(source: Any, target: Any) -> Any:
+    """Return the implementation that raises when a kernel assigns an array to a slice of a different size."""
 
-    def refuse(source: Any, target: Any) -> None:
+    def reject(source: Any, target: Any) -> None:
         raise ValueError("an array was copied over a part of another size")
 
-    return refuse
+    return reject
 
 
 def _unequal_sizes(source: Any, target: Any) -> None:
-    """Stand for :func:`_refuse_size` in compiled code."""
+    """Placeholder that numba replaces with the implementation from :func:`_reject_size`."""
 
 
-# numba's own refusal names both shapes: turning numbers into text takes longer to compile than most kernels do.
-overload(_unequal_sizes)(_refuse_size)
+# numba's own error formats both shapes, and that formatting code takes longer to compile than most kernels.
+overload(_unequal_sizes)(_reject_size)
 arrayobj.raise_with_shape_context = _unequal_sizes
 
 
 class KernelLocator:
-    """Sets the folder in which numba keeps the code of a kernel: that of its file, see :mod:`kernel_cache`.
+    """A numba cache locator that uses the content-addressed directory from :mod:`kernel_cache`.
 
-    numba's own locators name the folder by where the source lies, so that no two checkouts share it.
+    numba's own locators derive the directory from the source path, so two checkouts could not share a cache.
     """
 
     def __init__(self, function: Any, folder: Path) -> None:
         self._folder = folder
         self._lineno = function.__code__.co_firstlineno
-        self._py_file = function.__code__.co_filename  # numba names it in warnings
+        self._py_file = function.__code__.co_filename  # used in numba's warnings
 
     @classmethod
     def from_function(cls, function: Any, file: str) -> KernelLocator | None:
-        """Return the locator of a kernel."""
+        """Return the locator for a kernel, or None if there is no cache directory."""
         folder = kernel_cache.folder(Path(file).resolve())
         return None if folder is None else cls(function, folder)
 
     def get_cache_path(self) -> str:
-        """Return the folder."""
         return str(self._folder)
 
     def ensure_cache_path(self) -> None:
-        """Make the folder; numba calls this before it writes."""
+        """Create the directory. numba calls this before it writes."""
         self._folder.mkdir(parents=True, exist_ok=True)
 
     def get_source_stamp(self) -> str:
-        """Return a stamp that changes with the source: the folder's name does."""
+        """Return the directory name, which is a content hash and so changes with the source."""
         return self._folder.name
 
     def get_disambiguator(self) -> str:
-        """Return the part of a cached file's name that tells kernels of one name apart."""
+        """Return the part of a cache file's name that distinguishes kernels with the same name."""
         return str(self._lineno)

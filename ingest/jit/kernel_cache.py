@@ -1,8 +1,8 @@
-"""Finds the cached and the missing kernels without loading the compiler: that alone takes a second.
+"""Finds cached and missing kernels without importing numba, which takes a second.
 
-Each kernel module has a folder named by the content of its file, of every project file it imports, directly or not, and
-by the versions of the compiler. What is stale is out of reach then, and nothing else ever has to be compiled again: not
-after a change elsewhere, nor for another checkout that shares the cache.
+Each kernel module has a cache directory named by a hash of its source, of all project files that it imports directly or
+indirectly, and of the compiler versions. Stale code is therefore never loaded, and neither an unrelated change nor
+another checkout that shares the cache causes recompilation.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ _ROOT = Path(__file__).resolve().parents[2]
 _PACKAGES = ("ingest", "ring")
 _LATER = ("ingest.promql.", "ingest.metrics.", "ingest.profiles.formats.", "ingest.storage.merge.")
 _COMPILER = ("numba", "llvmlite", "numpy")
-#: ``from a.b import (c, d)`` and ``import a.b``. Parsing the files would take a second in every process.
+#: Matches ``from a.b import (c, d)`` and ``import a.b``. Parsing the files instead would cost every process a second.
 _IMPORT = re.compile(r"^[ \t]*(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
 _COMMENT = re.compile(r"#.*")
-#: What /proc/cpuinfo says of a processor that decides for which instructions code is compiled.
+#: The lines of /proc/cpuinfo that determine the target instruction set.
 _PROCESSOR = re.compile(r"^(?:cpu family|model|flags|Features|CPU \w+)\s*:.*", re.MULTILINE)
 _PROCESSOR_BYTES = 16 * 1024
-#: A cache folder that no warm-up touched for this long is removed by the next one.
+#: A warm-up deletes cache directories that have not been used for this long.
 _FORGET_AFTER_SECONDS = 30 * 24 * 3600
 
 
 def kernel_modules() -> list[str]:
-    """Return the dotted names of all modules of the project that hold kernels, sorted."""
+    """Return the sorted names of all kernel modules in the project."""
     files = (path for package in _PACKAGES for path in (_ROOT / package).rglob("*kernels.py"))
     return sorted(".".join(path.relative_to(_ROOT).with_suffix("").parts) for path in files)
 
@@ -41,28 +41,29 @@ def kernel_modules() -> list[str]:
 def core_kernel_modules() -> list[str]:
     """Return the kernel modules that every push and query needs.
 
-    The others read a format that some clients send, merge blocks or evaluate PromQL: a third of the compiler's work,
-    and nothing that an ingester runs.
+    The others parse client-specific formats, compact blocks or evaluate PromQL. They take a third of the compile time,
+    and ingesters never run them.
     """
     return [name for name in kernel_modules() if not name.startswith(_LATER)]
 
 
 def needs(modules: Iterable[str]) -> dict[str, set[str]]:
-    """Return the other kernel modules that each of these imports, directly or through others."""
+    """Map each of these kernel modules to the others among them that it imports, directly or indirectly."""
     names = {source_file(name): name for name in modules}
     return {name: {names[path] for path in _dependencies(file) & names.keys()} - {name} for file, name in names.items()}
 
 
 def source_file(module: str) -> Path:
-    """Return the file of a module of the project."""
+    """Return the source path of a project module."""
     return _ROOT.joinpath(*module.split(".")).with_suffix(".py")
 
 
 @cache
 def root() -> Path | None:
-    """Return the folder of all caches: ``NUMBA_CACHE_DIR``, else next to this file, else the user's; None = no cache.
+    """Return the root directory of the cache, or None if no candidate is writable.
 
-    Never a folder that others may write: what is cached is run.
+    The candidates are ``NUMBA_CACHE_DIR``, a directory next to this file, and the user's cache directory. A shared
+    directory such as /tmp is never used, because cached code is executed.
     """
     own = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser(), "phlareweb", "kernels")
     configured = os.environ.get("NUMBA_CACHE_DIR")
@@ -71,7 +72,7 @@ def root() -> Path | None:
 
 
 def folder(file: Path) -> Path | None:
-    """Return the cache folder for the kernels of a file, or None when nothing can be cached."""
+    """Return the cache directory for a file's kernels, or None if caching is unavailable."""
     top = root()
     return None if top is None else top / content_key(file)
 
@@ -82,14 +83,14 @@ def missing(modules: Iterable[str]) -> list[str]:
 
 
 def mark_compiled(module: str) -> None:
-    """Store that all kernels of a module are in the cache."""
+    """Record that all kernels of a module are in the cache."""
     if (mark := _mark(module)) is not None:
         mark.parent.mkdir(parents=True, exist_ok=True)
         mark.touch()
 
 
 def remove_forgotten() -> None:
-    """Mark the caches of this version of the code as used; remove those that were not used for a month before that."""
+    """Mark the current code's cache directories as used, and delete those that have been unused for a month."""
     top = root()
     if top is None:
         return
@@ -101,7 +102,7 @@ def remove_forgotten() -> None:
                 path.touch()
         used = {path: path.stat().st_mtime for path in folders}
     except OSError:
-        return  # another process was quicker
+        return  # another process deleted a directory first
     for path, last_use in used.items():
         if last_use < max(used.values()) - _FORGET_AFTER_SECONDS:
             shutil.rmtree(path, ignore_errors=True)
@@ -109,7 +110,7 @@ def remove_forgotten() -> None:
 
 @cache
 def content_key(file: Path) -> str:
-    """Return a name for the content of ``file``, of the project files it depends on, and of the compiler."""
+    """Return a hash of ``file``, the project files that it depends on, and the compiler versions."""
     digest = hashlib.sha256(_compiler().encode())
     for path in sorted(_dependencies(file)):
         digest.update(path.relative_to(_ROOT).as_posix().encode() + b"\0" + _source(path) + b"\0")
@@ -117,7 +118,7 @@ def content_key(file: Path) -> str:
 
 
 def _is_writable(path: Path) -> bool:
-    """Return whether files can be written in a folder, which is created."""
+    """Create the directory if needed, and return whether it is writable."""
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError:
@@ -132,7 +133,7 @@ def _mark(module: str) -> Path | None:
 
 @cache
 def _target() -> str:
-    """Return a name for what code is compiled for; numba tells it apart inside a folder as well."""
+    """Return a hash of the interpreter and CPU. numba also separates targets within one cache directory."""
     chosen = [os.environ.get(name, "") for name in ("NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES")]
     words = [sys.implementation.cache_tag, platform.system(), platform.machine(), *chosen]
     if not chosen[0]:
@@ -145,7 +146,7 @@ def _processor() -> list[str]:
         with open("/proc/cpuinfo", encoding="ascii", errors="replace") as file:
             first, _, _ = file.read(_PROCESSOR_BYTES).partition("\n\n")
     except OSError:
-        return []  # not Linux; the kind of machine has to do
+        return []  # not Linux: rely on the machine type alone
     return _PROCESSOR.findall(first)
 
 
@@ -155,7 +156,7 @@ def _compiler() -> str:
 
 
 def _dependencies(file: Path) -> set[Path]:
-    """Return ``file`` and every project file it imports, directly or through others."""
+    """Return ``file`` and every project file that it imports, directly or indirectly."""
     found: set[Path] = set()
     waiting = [file]
     while waiting:
@@ -173,7 +174,7 @@ def _source(file: Path) -> bytes:
 
 @cache
 def imported_files(file: Path) -> frozenset[Path]:
-    """Return the project files that the import statements of ``file`` name."""
+    """Return the project files that ``file`` imports directly."""
     names: list[str] = []
     for package, imported, modules in _IMPORT.findall(_COMMENT.sub("", _source(file).decode())):
         if package:

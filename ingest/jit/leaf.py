@@ -1,4 +1,4 @@
-"""Kernels that count no references."""
+"""A decorator that disables reference counting in a kernel."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ Kernel = TypeVar("Kernel")
 
 
 def leaf(compiled: Kernel) -> Kernel:
-    """Have a kernel that makes and returns no array leave out the references to those that it is given.
+    """Disable reference counting in a kernel that neither allocates nor returns arrays.
 
-    Its caller holds them. Counting costs two atomic instructions an array and call, which was two thirds of the time of
-    reading a message, where a call is a field of a few bytes.
+    The caller holds references to the arguments. Counting costs two atomic instructions per array and call. That was
+    two thirds of the time to decode a message, where each call reads a field of a few bytes.
     """
     dispatcher: Any = compiled
     dispatcher.targetoptions["_nrt"] = False

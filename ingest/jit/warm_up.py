@@ -1,4 +1,4 @@
-"""The kernels that every push and query needs, loaded once for a process and all that it forks."""
+"""Loads the core kernels once per process. Forked children inherit them."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from ingest.jit import compilation, decorators, kernel_cache
 _PAUSE_SECONDS = 0.2
 
 
-@cache  # to see that they are loaded takes a twentieth of a second too: all of them are called
+@cache  # a repeated warm-up would still take 50 ms, because it calls every kernel
 def warm_up_core_once() -> None:
-    """Load the core kernels, and compile those that are missing.
+    """Load the core kernels, compiling any that are missing.
 
-    If another process compiles them, wait for the first ones only. The others are loaded by their first use.
+    If another process is compiling them, wait only for those that startup needs. The rest are loaded on first use.
     """
     while compilation.progress() is not None:
         time.sleep(_PAUSE_SECONDS)
