@@ -13,9 +13,9 @@ from yaml.composer import Composer
 from yaml.cyaml import CParser
 from yaml.resolver import BaseResolver
 
-#: Keys, values, lists and mappings of a document, with aliases expanded.
+#: Limit for the keys, values, lists and mappings in a document, with aliases expanded.
 MAX_NODES: Final = 50_000
-#: Of all scalars, with aliases expanded.
+#: Limit for the total length of all scalars, with aliases expanded.
 MAX_CHARS: Final = 4 << 20
 #: libyaml compares each of these directives with all earlier ones.
 _MAX_TAG_DIRECTIVES: Final = 100
@@ -44,7 +44,7 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         BaseResolver.__init__(self)
         self._max_nodes = max_nodes
         self._depth = self._nodes = self._chars = 0
-        #: Nodes and characters of each anchor whose node is complete.
+        #: Node and character counts for each anchor whose node is complete.
         self._sizes: dict[str, tuple[int, int]] = {}
 
     def compose_node(self, parent: yaml.Node | None, index: object) -> yaml.Node:

@@ -1,8 +1,8 @@
-"""Names and values in messages to chats, as text that neither notifies anybody nor becomes a link.
+"""Escapes names and values for chat messages, so that they cannot trigger mentions or become links.
 
-They come from whoever sends profiles. Chats differ in what they make of a text, but all show code as it is. So whatever
-is more than plain words is told as code, and what some chats look for even there is taken apart by a character that
-nobody sees.
+The values come from clients that send profiles, and are untrusted. Chat services differ in their markup, but all show
+code spans literally. So anything other than plain words is formatted as code, and patterns that some services detect
+even in code are broken up with an invisible character.
 """
 
 from __future__ import annotations
@@ -12,36 +12,36 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-#: Makes a text one that a chat shows as it is.
+#: Escapes a string so that a chat service displays it literally.
 Escape = Callable[[str], str]
 
-#: Slack shows ``&lt;`` as <, wherever it stands, and takes a plain < for the beginning of a command or a link. In code
-#: others show either as it is written.
+#: Slack always displays ``&lt;`` as <, and treats a bare < as the start of a command or link. Other services show both
+#: literally inside code.
 _SLACK: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
 
-#: Words, numbers and times: no markup, address, name of a person or picture can be made of them.
+#: Words, numbers and times, which cannot form markup, a URL, a mention or an emoji.
 _PLAIN: Final = re.compile(r"""(?:\w|[ %+,;=()/'"-]|\.(?=[\d\s]|$)|:(?=\s|$)|(?<=\d):(?=\d))*""")
 _EMPHASIS: Final = re.compile(r"\b_|_\b")
 
 _WORD_JOINER: Final = "\u2060"
-#: Behind each of these begins what is acted on in code as well: addresses, names of everybody, commands of Slack.
+#: Prefixes that are active even inside code: URLs, broadcast mentions and Slack commands.
 _ACTING: Final = re.compile(r":(?=//)|@(?=(?:all|channel|everyone|here)\b)|<(?=[!@#])", re.IGNORECASE)
 
 
 def escape_for(host: str) -> Escape:
-    """Return the function that makes a name or a value plain text for the chat at a host."""
+    """Return the escape function for the chat service at ``host``."""
     return _for_slack if host in _SLACK else _for_others
 
 
 def _for_slack(text: str) -> str:
-    return _told(text, lambda one: html.escape(one, quote=False))
+    return _escaped(text, lambda one: html.escape(one, quote=False))
 
 
 def _for_others(text: str) -> str:
-    return _told(text, lambda one: one)
+    return _escaped(text, lambda one: one)
 
 
-def _told(text: str, escape: Escape) -> str:
+def _escaped(text: str, escape: Escape) -> str:
     line = " ".join("".join(one if one.isprintable() else " " for one in text).split())
     if _PLAIN.fullmatch(line) and not _EMPHASIS.search(line):
         return line

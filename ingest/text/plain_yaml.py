@@ -1,4 +1,4 @@
-"""YAML or JSON as rules are written in it: plain scalars are strings as typed, and there are no aliases."""
+"""Parses rule files in YAML or JSON. Plain scalars remain strings as typed, and aliases are not allowed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class InvalidYamlError(ValueError):
 class _RuleComposer(BoundedComposer):
     """Resolves only null: 1.10, 0123, no and 12:30:15 are strings, as in Prometheus' rules."""
 
-    #: File, groups, rules, labels, and some spare levels so that the caller can name a misplaced value.
+    #: Enough for file, groups, rules and labels, plus spare levels so that the caller can report a misplaced value.
     max_depth = 10
     allows_aliases = False
     allows_tags = True
@@ -48,5 +48,5 @@ def _explained() -> Iterator[None]:
         yield
     except YamlLimitError as error:
         raise InvalidYamlError(f"The rules are rejected: {error}.") from error
-    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # as constructors of tags raise them
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # tag constructors raise these
         raise InvalidYamlError(f"The rules are neither YAML nor JSON: {' '.join(str(error).split())[:300]}.") from error

@@ -1,6 +1,6 @@
-"""API tokens as people copy them and programs print them: what is left around them, and where they must not appear.
+"""Helpers that clean up pasted API tokens and redact tokens from output.
 
-Settings, the command ``phlare`` and the log need this too, so it imports the standard library only.
+The settings, the ``phlare`` command and logging all use this module, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -8,25 +8,25 @@ from __future__ import annotations
 import re
 from typing import Final
 
-#: An API token, wherever it stands. Its name, the first part, may be shown.
+#: Matches an API token anywhere in a string. The first group is the token's name, which is safe to display.
 TOKEN: Final = re.compile(r"(phl_[a-z2-7]{8})_[A-Za-z0-9_-]{40,}", re.ASCII)
 
-#: What editors, shells and files of variables leave around a token and is never a part of it: blanks, quotes, and the
-#: byte-order mark, which a header has as three characters.
+#: Characters that editors, shells and env files leave around a token, and that are never part of one: white space,
+#: quotes and the byte-order mark (which becomes three characters in an HTTP header).
 _AROUND: Final = (
     " \t\r\n\v\f\0\u00a0\u200b\ufeff" + "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb" + "\u00ef\u00bf"
 )
 
 
 def clean_token(text: str) -> str:
-    """Return a token without what cannot belong to it."""
+    """Strip white space, quotes and byte-order marks from around a token."""
     return text.strip(_AROUND)
 
 
 def header_problem(text: str, what: str) -> str:
-    """Return why no request can carry a text that is meant as ``what``, in a sentence that does not repeat it.
+    """Return an error message if ``text`` cannot be sent in an HTTP header, or an empty string if it can.
 
-    Nothing when one can.
+    The message calls the value ``what`` and never quotes it, because it may be a secret.
     """
     for position, char in enumerate(text, 1):
         if not char.isprintable() or char > "\u00ff":
@@ -36,11 +36,11 @@ def header_problem(text: str, what: str) -> str:
 
 
 def token_name(text: str) -> str:
-    """Return the name of a token that was given whole, and any other text as it is."""
+    """Return the token's name if ``text`` is a complete token; otherwise return ``text`` unchanged."""
     whole = TOKEN.fullmatch(text)
     return whole[1] if whole else text
 
 
 def without_tokens(text: str) -> str:
-    """Return a text in which nobody can read a token; the names of those that were there remain."""
+    """Redact the secret part of every token in ``text``. The token names remain."""
     return TOKEN.sub(r"\1_(hidden)", text) if "phl_" in text else text

@@ -1,9 +1,9 @@
-"""Sizes, durations, counts and times: what people write is read exactly, what people read has three digits.
+"""Parses and formats sizes, durations, counts and times. Input is parsed exactly; output is rounded to three digits.
 
-This is the one grammar for all that people write, on pages, in addresses, commands and settings; ``time_range.js`` has
-the same for the pages, and ``tests/page/written_times.json`` holds both to it. Suffixes of written sizes count in
-powers of 1024. :func:`format_bytes` and :func:`format_duration` are read back to the same number; :func:`quantity`,
-:func:`share` and the ``shown_*`` functions round.
+This is the single grammar for user input on pages and in URLs, commands and settings. ``time_range.js`` implements it
+for the pages, and ``tests/page/written_times.json`` tests both. Size suffixes are powers of 1024. The output of
+:func:`format_bytes` and :func:`format_duration` parses back to the same number, while :func:`quantity`, :func:`share`
+and the ``shown_*`` functions round.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
 _SIZE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([kmgt]?)(i?)b?", re.IGNORECASE)
 _SIZE_POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
-#: Nanoseconds of each word for a unit of time.
+#: Nanoseconds per time unit, for each spelling of the unit.
 _UNIT_NS = {
     word: unit_ns
     for words, unit_ns in (
@@ -42,31 +42,31 @@ _SPAN_PART = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([a-zµμ]+)\s*")
 _SPAN = re.compile(rf"(?:{_SPAN_PART.pattern})+")
 _FROM_NOW = re.compile(r"(?:now)?\s*([+-])\s*(.+)", re.IGNORECASE)
 _AGO = re.compile(r"(.+?)(?:\s*ago)?", re.IGNORECASE)
-#: A capital M is a month where Grafana and Pyroscope write moments. Of a duration nobody can say.
+#: In a timestamp, a capital M means months, as in Grafana and Pyroscope. In a duration it is ambiguous.
 _MONTHS = re.compile(r"([0-9] ?)M(?![A-Za-z])")
 #: Unix time, with or without separators between groups of three digits.
 _EPOCH = re.compile(r"([0-9]+(?:[ _,][0-9]{3})*)(?:\.([0-9]+))?")
-#: Digits of Unix time in each unit, by the most digits before the point that it has from 1973 to 5138.
+#: Infers the unit of a Unix time: (maximum digits, power of ten to nanoseconds). Valid from 1973 to 5138.
 _EPOCH_DIGITS = ((11, 9), (14, 6), (17, 3), (19, 0))
-#: Shorter numbers are before 1973: whoever writes 30 means no day of 1970.
+#: Shorter numbers would be before 1973. A user who writes 30 does not mean a time in 1970.
 _LEAST_DIGITS = 9
 _DATE = re.compile(r"([0-9]{4})([0-9]{2})([0-9]{2})")
-#: The plus of a zone reaches a server as a blank where an address did not escape it.
+#: The + of a time zone arrives as a space if it was not escaped in the URL.
 _ISO = re.compile(
     r"([0-9]{4})-([0-9]{2})-([0-9]{2})"
     r"(?:[T ]([0-9]{2}):([0-9]{2})(?::([0-9]{2})(?:[.,]([0-9]{1,9}))?)?"
     r"(?:\s*(?:Z|UTC|GMT)|\s*([+ -])([01][0-9]|2[0-3]):?([0-5][0-9])?)?)?",
     re.IGNORECASE,
 )
-#: Dates in the order of some country, which no time is read from.
+#: Dates in a local format. They are not accepted, and are matched only to suggest the ISO form.
 _OTHER_DATE = re.compile(r"([0-9]{1,4})([./-])([0-9]{1,2})\2([0-9]{1,4})((?:[T ].*)?)")
 _MAX_NS = (1 << 63) - 1
 _LEAST_BARE_SECONDS = 60
-#: No moment and no duration is longer.
+#: Maximum length of a timestamp or duration.
 _MAX_CHARS = 64
 _EPOCH_START = datetime(1970, 1, 1, tzinfo=UTC)
 
-#: Characters of what is no time that its refusal repeats.
+#: How much of the invalid input an error message quotes.
 _SHOWN_CHARS = 40
 
 _DURATIONS = ((3600e9, "h"), (60e9, "min"), (1e9, "s"), (1e6, "ms"), (1e3, "µs"), (1, "ns"))
@@ -76,26 +76,26 @@ _SCALES = {"nanoseconds": _DURATIONS, "bytes": _BYTES}
 
 
 def parse_count(text: str) -> int | None:
-    """Return the whole number, or None when ``text`` is not one."""
+    """Parse an integer. Return None if ``text`` is invalid or ambiguous."""
     plain = _only_reading(text)
     return int(plain) if plain is not None and _WHOLE.fullmatch(plain) else None
 
 
 def parse_percentage(text: str) -> float | None:
-    """Return a percentage, or None when ``text`` is not one. A thousand percent are none, so 1.125 has one reading."""
+    """Parse a percentage, or return None. Values from 1000 up are invalid, so 1.125 is unambiguous."""
     ways = readings(trimmed(text)) if len(text) <= _MAX_CHARS else ()
     found = (float(plain) for plain in ways if _NUMBER.fullmatch(plain))
     return next((points for points in found if points < 1000), None)
 
 
 def parse_price(text: str) -> float | None:
-    """Return an amount of money without its currency, or None when ``text`` is not one."""
+    """Parse an amount of money without a currency symbol. Return None if ``text`` is invalid or ambiguous."""
     plain = _only_reading(text)
     return float(plain) if plain is not None and _NUMBER.fullmatch(plain) else None
 
 
 def parse_bytes(text: str) -> int | None:
-    """Return the size in bytes, or None when ``text`` is not one."""
+    """Parse a size in bytes. Return None if ``text`` is invalid or ambiguous."""
     match = _SIZE.fullmatch(_only_reading(text) or "")
     if match is None:
         return None
@@ -106,8 +106,9 @@ def parse_bytes(text: str) -> int | None:
 
 
 def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
-    """Return the duration in seconds, or None when ``text`` is not one. A bare number is seconds, unless it
-    ``needs_unit``, as wherever people write the limit of something; 0 needs none.
+    """Parse a duration in seconds. Return None if ``text`` is invalid or ambiguous.
+
+    A bare number means seconds. With ``needs_unit``, which is used for limits, the only valid bare number is 0.
     """
     plain = _only_reading(text)
     if plain is None or _MONTHS.search(plain):
@@ -117,15 +118,16 @@ def parse_duration(text: str, *, needs_unit: bool = False) -> float | None:
 
 
 def parse_period(text: str) -> float | None:
-    """Return the same for what people count in hours or days. Programs write seconds without a unit, but less than a
-    minute of them is a unit that somebody forgot.
+    """Like :func:`parse_duration`, for periods that are usually hours or days long.
+
+    Programs send bare seconds, but a bare number below 60 probably lacks its unit by mistake and is rejected.
     """
     seconds = parse_duration(text)
     return seconds if seconds is not None and seconds >= _LEAST_BARE_SECONDS else parse_duration(text, needs_unit=True)
 
 
 def kept_duration(text: str) -> float | None:
-    """Return the same for a text that is stored already, whose numbers have a point before the fraction."""
+    """Parse a stored duration in seconds, or return None. Its decimal mark is always a point."""
     text = text.strip().lower()
     if len(text) > _MAX_CHARS:
         return None
@@ -136,10 +138,10 @@ def kept_duration(text: str) -> float | None:
 
 
 def parse_time_ns(text: str, now_ns: int) -> int | None:
-    """Return a moment in Unix nanoseconds, from 0 to the largest int64, or None when ``text`` is not one.
+    """Parse a timestamp in Unix nanoseconds (from 0 to the largest int64), or return None if ``text`` is invalid.
 
-    ``now``, ``now-1h30m``, ``2h ago`` and ``30 min`` count from ``now_ns``, a span further back than 1970 being 1970. A
-    date without a zone is UTC. The unit of Unix time is told by its size: seconds, ms, µs or ns.
+    ``now``, ``now-1h30m``, ``2h ago`` and ``30 min`` are relative to ``now_ns``, and are clamped at 1970. A date
+    without a time zone is UTC. The unit of a Unix time (s, ms, µs or ns) is inferred from its magnitude.
     """
     text = trimmed(text)
     if len(text) > _MAX_CHARS:
@@ -161,45 +163,46 @@ def parse_time_ns(text: str, now_ns: int) -> int | None:
 
 
 def no_count(text: str) -> str:
-    """Return the refusal of what :func:`parse_count` does not know, with what to write instead."""
-    return _refusal(text, "whole number", "digits only, such as 1000", parse_count, readings)
+    """Return the error message for input that :func:`parse_count` rejects, including what to write instead."""
+    return _rejection(text, "whole number", "digits only, such as 1000", parse_count, readings)
 
 
 def no_percentage(text: str) -> str:
-    """Return the refusal of what :func:`parse_percentage` does not know."""
-    return _refusal(text, "percentage", "a number such as 0.5", parse_percentage)
+    """Return the error message for input that :func:`parse_percentage` rejects."""
+    return _rejection(text, "percentage", "a number such as 0.5", parse_percentage)
 
 
 def no_price(text: str) -> str:
-    """Return the refusal of what :func:`parse_price` does not know."""
-    return _refusal(text, "price", "a number without a currency, such as 0.04", parse_price, readings)
+    """Return the error message for input that :func:`parse_price` rejects."""
+    return _rejection(text, "price", "a number without a currency, such as 0.04", parse_price, readings)
 
 
 def no_size(text: str) -> str:
-    """Return the refusal of what :func:`parse_bytes` does not know."""
-    return _refusal(text, "size", "65536, 64KiB or 2GiB", parse_bytes, readings)
+    """Return the error message for input that :func:`parse_bytes` rejects."""
+    return _rejection(text, "size", "65536, 64KiB or 2GiB", parse_bytes, readings)
 
 
 def no_duration(text: str) -> str:
-    """Return the refusal of what :func:`parse_duration` does not know."""
+    """Return the error message for input that :func:`parse_duration` rejects."""
     plain = _only_reading(text) or ""
     if _NUMBER.fullmatch(plain):
         return f"{plain!r} has no unit: write {plain}s, {plain}m, {plain}h or {plain}d."
-    return _refusal(text, "duration", "90s, 30 min or 1h30m", parse_duration, _spans, _months_or_minutes)
+    return _rejection(text, "duration", "90s, 30 min or 1h30m", parse_duration, _spans, _months_or_minutes)
 
 
 def no_time(text: str) -> str:
-    """Return the refusal of what :func:`parse_time_ns` does not know."""
+    """Return the error message for input that :func:`parse_time_ns` rejects."""
     forms = "now-1h30m, 2h ago, 2026-01-31 08:00 (UTC unless it has a zone) or Unix time"
-    return _refusal(text, "time", forms, lambda one: parse_time_ns(one, 0), readings, _days)
+    return _rejection(text, "time", forms, lambda one: parse_time_ns(one, 0), readings, _days)
 
 
-def _refusal(
+def _rejection(
     text: str, what: str, forms: str, parse: Callable[[str], object], *ways: Callable[[str], tuple[str, ...]]
 ) -> str:
-    """Return why a text is refused, and what to write: what it can mean in one of these ways, or which forms there are.
+    """Return an error message that says why ``text`` was rejected and what to write instead.
 
-    Only what ``parse`` reads is proposed.
+    Each function in ``ways`` proposes corrections, of which only those that ``parse`` accepts are suggested. If there
+    is none, the message lists the valid ``forms``.
     """
     text = trimmed(text)
     shown = repr(text[:_SHOWN_CHARS])
@@ -213,23 +216,23 @@ def _refusal(
 
 
 def _only_reading(text: str) -> str | None:
-    """Return a text with its numbers in plain digits, or None where one of them is none or has two readings."""
+    """Return the text with its numbers normalized, or None if any number is invalid or ambiguous."""
     found = readings(trimmed(text)) if len(text) <= _MAX_CHARS else ()
     return found[0] if len(found) == 1 else None
 
 
 def _spans(text: str) -> tuple[str, ...]:
-    """Return a duration in each of its readings, with a unit."""
+    """Return each reading of a duration, appending ``s`` to bare numbers."""
     return tuple(f"{one}s" if _NUMBER.fullmatch(one) else one for one in readings(text))
 
 
 def _months_or_minutes(text: str) -> tuple[str, ...]:
-    """Return a duration in months and in minutes where a capital M leaves it open."""
+    """Return both readings (months and minutes) of a duration with a capital M."""
     return (_MONTHS.sub(r"\1mon", text), _MONTHS.sub(r"\1m", text)) if _MONTHS.search(text) else ()
 
 
 def _days(text: str) -> tuple[str, ...]:
-    """Return a time whose date is written as 01/02/2027 or 31.1.27 in ISO's order, once for each day it can be."""
+    """Return the possible ISO forms of a time whose date is written like 01/02/2027 or 31.1.27."""
     found = _OTHER_DATE.fullmatch(text)
     if found is None:
         return ()
@@ -243,7 +246,7 @@ def _days(text: str) -> tuple[str, ...]:
 
 
 def _span_ns(text: str) -> int | None:
-    """Return the nanoseconds of numbers with units, in lower case."""
+    """Parse a lower-case sequence of numbers with units, such as ``1h30m``, as nanoseconds."""
     if not _SPAN.fullmatch(text):
         return None
     parts = _SPAN_PART.findall(text)
@@ -253,16 +256,16 @@ def _span_ns(text: str) -> int | None:
 
 
 def _epoch_ns(text: str) -> int | None:
-    """Return the nanoseconds of Unix time in any unit, or of a date as eight digits."""
+    """Parse a Unix time in any unit, or a YYYYMMDD date, as nanoseconds."""
     match = _EPOCH.fullmatch(text)
     if match is None:
         return None
     digits, fraction = re.sub("[ _,]", "", match[1]), match[2] or ""
     date = _DATE.fullmatch(digits)
     if date is not None and not fraction:
-        moment = _calendar(date[1], date[2], date[3])
-        if moment is not None:
-            return moment
+        timestamp_ns = _calendar(date[1], date[2], date[3])
+        if timestamp_ns is not None:
+            return timestamp_ns
     digits = digits.lstrip("0")
     if not digits:
         return 0
@@ -287,12 +290,12 @@ def _iso_ns(text: str) -> int | None:
 
 
 def _calendar(*parts: str) -> int | None:
-    """Return the nanoseconds of year, month, day and so on in UTC; None for a day that no calendar has."""
+    """Convert year, month, day and so on in UTC to Unix nanoseconds. Return None for an invalid date."""
     try:
-        moment = datetime(*(int(part or 0) for part in parts), tzinfo=UTC)  # type: ignore[arg-type, misc]
+        timestamp = datetime(*(int(part or 0) for part in parts), tzinfo=UTC)  # type: ignore[arg-type, misc]
     except ValueError:
         return None
-    return (moment - _EPOCH_START) // timedelta(seconds=1) * NS_PER_SECOND
+    return (timestamp - _EPOCH_START) // timedelta(seconds=1) * NS_PER_SECOND
 
 
 def format_bytes(size: int) -> str:
@@ -311,38 +314,38 @@ def format_duration(seconds: float) -> str:
             return f"{seconds / size_seconds:.12g}{unit}"
     for per_second, unit in ((1, "s"), (1_000, "ms"), (1_000_000, "us")):
         text = f"{seconds * per_second:.12g}{unit}"
-        # 1.125 s are 1125ms, since a group of three digits has two readings.
+        # 1.125s would be ambiguous, so it is written as 1125ms.
         if (seconds == 0 or seconds * per_second >= 1) and parse_duration(text) is not None:
             return text
     return f"{seconds * NS_PER_SECOND:.0f}ns"
 
 
 def quantity(value: int, unit: str) -> str:
-    """Return ``value`` of a pprof ``unit``, such as ``1.25 s`` or ``3.4 MiB``; units without a scale are counts."""
+    """Format a value in a pprof ``unit``, as in ``1.25 s`` or ``3.4 MiB``. Unknown units are formatted as counts."""
     scale = _SCALES.get(unit, _COUNTS)
     size, name = next((step for step in scale if abs(value) >= step[0]), scale[-1])
     number = value / size
-    # Four digits before the point stay, as in "1023 KiB".
+    # Show all four integer digits, as in "1023 KiB".
     text = f"{number:.0f}" if abs(number) >= 999.5 else f"{number:.3g}"
     return f"{text} {name}".rstrip()
 
 
 def share(part: int, whole: int) -> str:
-    """Return ``part`` of ``whole`` in percent; nothing of nothing is 0 %."""
+    """Format ``part / whole`` as a percentage. The result is 0 % if ``whole`` is 0."""
     fraction = part / whole if whole else 0.0
     return f"{100 * fraction:.3f} %" if 0 < abs(fraction) < 0.001 else f"{100 * fraction:.1f} %"
 
 
 def counted(count: int, noun: str) -> str:
-    """Return a count with its noun, in the singular for one."""
+    """Format a count with its noun, which gets a plural s unless the count is 1."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def shown_ns(time_ns: int) -> str:
-    """Return a time in Unix nanoseconds as people read it, in UTC and to the second."""
+    """Format Unix nanoseconds as ``YYYY-MM-DD HH:MM:SS`` in UTC."""
     return datetime.fromtimestamp(time_ns // 1_000_000_000, UTC).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def format_timestamp(moment: datetime) -> str:
-    """Return a moment as people read it, in UTC and to the second."""
-    return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")
+def format_timestamp(timestamp: datetime) -> str:
+    """Format a datetime as ``YYYY-MM-DD HH:MM:SS`` in UTC."""
+    return timestamp.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")

@@ -1,7 +1,7 @@
-"""Addresses of other servers, as people write them: ``https://user:password@host:port/path``.
+"""Parses user-supplied server URLs of the form ``https://user:password@host:port/path``.
 
-Whoever talks to such a server asks here for the address without its secrets and for the header that signs in. HTTP
-libraries drop user and password without a word, and their errors repeat them.
+Clients get the URL without its credentials, and a matching Authorization header. This is needed because HTTP libraries
+silently ignore credentials in a URL, yet include them in error messages.
 """
 
 from __future__ import annotations
@@ -12,38 +12,38 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import SplitResult, unquote, unquote_to_bytes, urlsplit
 
-#: The usual cause of an address that cannot be read: what follows a colon in a password is taken for the port.
+#: A hint for the usual cause of an invalid URL: an unescaped password, part of which is parsed as the port.
 ESCAPES: Final = "In a password write %40 for @, %3A for :, %2F for /, %3F for ?, %23 for # and %2C for a comma."
 _SCHEMES: Final = ("http", "https")
-#: What is shorter is too common to be a secret; so are plain words in a path, such as ``services``.
+#: Shorter strings are too common to treat as secrets, and so are plain words in a path, such as ``services``.
 _LEAST_SECRET: Final = 4
 _LONGEST_WORD: Final = 12
 
 
 class InvalidUrlError(ValueError):
-    """Nobody can be reached at an address. Says why, and nothing of the address: it may have a password anywhere."""
+    """The URL is invalid. The message says why but never quotes the URL, which may contain a password anywhere."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServerUrl:
-    """Address of a server, with user and password."""
+    """A server's URL, with the credentials moved to ``headers``."""
 
-    #: Without user and password. What remains may be a secret still: those of chats are.
+    #: Without user and password. The rest may still be secret, as in chat webhook URLs.
     url: str = field(repr=False)
-    origin: str  #: scheme, host and port: what may be shown of any address
+    origin: str  #: scheme, host and port, which are always safe to display
     host: str
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     secrets: tuple[str, ...] = field(default=(), repr=False)
 
     def hidden_in(self, text: str) -> str:
-        """Return the answer of a server without the parts of the address that it repeats."""
+        """Redact this URL's secrets from ``text``, such as a server response that echoes them."""
         for secret in self.secrets:
             text = text.replace(secret, "(hidden)")
         return text
 
 
 def parse_address(text: str) -> ServerUrl:
-    """Take an address apart. Raises InvalidUrlError."""
+    """Parse an HTTP or HTTPS URL. Raises InvalidUrlError."""
     if any(one.isspace() or not one.isprintable() for one in text):
         raise InvalidUrlError("the URL contains a space")
     try:
@@ -62,7 +62,7 @@ def parse_address(text: str) -> ServerUrl:
 
 
 def _sign_in(parts: SplitResult) -> Mapping[str, str]:
-    """Return the header of Basic authentication, if the address has a user or a password."""
+    """Return the Basic authentication header, or no header if the URL has neither user nor password."""
     if not parts.username and not parts.password:
         return {}
     credentials = b":".join(unquote_to_bytes(part or "") for part in (parts.username, parts.password))
@@ -70,9 +70,9 @@ def _sign_in(parts: SplitResult) -> Mapping[str, str]:
 
 
 def _secrets(parts: SplitResult) -> tuple[str, ...]:
-    """Return the texts to hide, the longest first: one may be a part of another."""
+    """Return the strings to redact, longest first, because one may contain another."""
     words = [*parts.path.split("/"), *parts.query.replace("=", "&").split("&")]
-    told = [one for one in words if not (one.isalpha() and len(one) <= _LONGEST_WORD)]
-    told += [parts.username or "", parts.password or ""]
-    found = {form for part in told for form in (part, unquote(part)) if len(form) >= _LEAST_SECRET}
+    candidates = [one for one in words if not (one.isalpha() and len(one) <= _LONGEST_WORD)]
+    candidates += [parts.username or "", parts.password or ""]
+    found = {form for part in candidates for form in (part, unquote(part)) if len(form) >= _LEAST_SECRET}
     return tuple(sorted(found, key=len, reverse=True))
