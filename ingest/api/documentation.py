@@ -1,4 +1,4 @@
-"""The description of the REST API, for programs (OpenAPI) and for people (a page, without scripts from elsewhere)."""
+"""The REST API reference, as an OpenAPI document and as an HTML page without third-party scripts."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ _SETTINGS = {
     "VERSION": "v1",
     "COMPONENT_SPLIT_REQUEST": False,
     "APPEND_COMPONENTS": {"securitySchemes": SECURITY_SCHEMES},
-    # Of fields with one name and several choices, or several names and the same.
+    # Needed where fields share a name but not their choices, or share choices but not their name.
     "ENUM_NAME_OVERRIDES": {
         "PushVerdictEnum": [verdict.value for verdict in PushStatus],
         "ExtentEnum": [extent.value for extent in Coverage],
     },
 }
 
-#: Answers of the web server itself, without a body: the address, or all headers together, are longer than it reads.
-_OF_THE_SERVER = {
+#: Responses without a body that the web server itself sends when the URL or the headers are too long.
+_SERVER_RESPONSES = {
     "414": {"description": "The address is too long."},
     "431": {"description": "The request is too long."},
 }
@@ -44,27 +44,29 @@ def document() -> dict[str, Any]:
 
 
 @cache
-def _document(base_path: str, _is_access_asked_for: bool) -> dict[str, Any]:
-    """Return the document. It depends on code, and on its arguments, of which views read the second by themselves."""
+def _document(base_path: str, _access_enabled: bool) -> dict[str, Any]:
+    """Generate the OpenAPI document. The second argument is only a cache key: the views read that setting
+    themselves.
+    """
     generator: Any = SchemaGenerator
     with patched_settings({**_SETTINGS, "SERVERS": [{"url": base_path}]}):
         schema: dict[str, Any] = generator(urlconf="ingest.api.urls").get_schema(request=None, public=True)
     for methods in schema["paths"].values():
         for operation in methods.values():
-            operation["responses"].update(_OF_THE_SERVER)
+            operation["responses"].update(_SERVER_RESPONSES)
     return schema
 
 
 @require_safe
 def openapi(request: HttpRequest) -> HttpResponse:
-    """Answer the OpenAPI document."""
+    """Serve the OpenAPI document."""
     return json_response(document())
 
 
 @audience(Audience.KNOWN, is_page=True)
 @require_safe
 def page(request: HttpRequest) -> HttpResponse:
-    """Answer the documentation as a page."""
+    """Serve the API reference as an HTML page."""
     operations = [
         {
             "method": method.upper(),
@@ -72,7 +74,9 @@ def page(request: HttpRequest) -> HttpResponse:
             "description": _plain(operation.get("description", "")),
             "parameters": [_parameter(one) for one in operation.get("parameters", [])],
             "answers": sorted(
-                status for status in operation.get("responses", {}) if status.isdigit() and status not in _OF_THE_SERVER
+                status
+                for status in operation.get("responses", {})
+                if status.isdigit() and status not in _SERVER_RESPONSES
             ),
         }
         for path, methods in document()["paths"].items()
@@ -92,5 +96,5 @@ def _parameter(one: dict[str, Any]) -> dict[str, Any]:
 
 
 def _plain(text: str) -> str:
-    """Return a description without the marks of code, which only readers of the OpenAPI document render."""
+    """Remove Markdown backticks, which only OpenAPI viewers render."""
     return text.replace("`", "")

@@ -1,4 +1,4 @@
-"""gRPC in the life of a web process: started with it, ended with it."""
+"""Starts and stops the gRPC server together with a web process."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from ingest.api.services import RPCS
 
 log = structlog.get_logger(__name__)
 
-#: Beyond the deadline of a push, for its answer.
+#: Added to the push deadline on shutdown, to leave time for sending the response.
 _GRACE_MARGIN_SECONDS = 1.0
 
 
 def serve(why_closed: WhyClosed | None) -> None:
-    """Serve gRPC on the port of the settings. When it cannot be had this process serves HTTP alone; its log says so."""
+    """Serve gRPC on the configured port. If the port is unavailable, log an error and continue with HTTP only."""
     web = settings.WEB_SERVER
     server = GrpcServer(RPCS, web.threads, web.read_timeout_seconds, why_closed)
     try:

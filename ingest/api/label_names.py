@@ -1,7 +1,7 @@
-"""Hiding label names that old clients cannot show.
+"""Hides UTF-8 label names from clients that do not support them.
 
-Any UTF-8 text may be a label name, such as ``otel.scope.name``; clients that can only write the classic form would
-offer names they cannot select by. So names outside it are listed only for those that ask.
+A label name can be any UTF-8 string, such as ``otel.scope.name``. Older clients would offer such names but could not
+use them in a selector, so they are listed only for clients that opt in.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ _TOKEN = r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 _MEDIA_RANGE = re.compile(rf"\s*{_TOKEN}(?:/{_TOKEN})?\s*")
 _PARAMETER = re.compile(rf'\s*({_TOKEN})\s*=\s*("(?:[^"\\]|\\.)*"|{_TOKEN})\s*')
 
-#: The media type parameter by which a client says that it can show any name.
+#: The media type parameter with which a client opts in.
 _PARAMETER_NAME = "allow-utf8-labelnames"
 
-#: Longest Accept header looked at.
+#: Longer Accept headers are treated as malformed.
 _MAX_ACCEPT_CHARS = 4096
 
 
 def wants_utf8(accept: str) -> bool | None:
-    """Return whether an ``Accept`` header asks for all label names; None when the header cannot be read."""
+    """Return whether an ``Accept`` header opts in to UTF-8 label names, or None if the header is malformed."""
     if len(accept) > _MAX_ACCEPT_CHARS:
         return None
     wanted = False
@@ -43,5 +43,5 @@ def wants_utf8(accept: str) -> bool | None:
 
 
 def shown_label_names(names: Iterable[str], utf8: bool) -> list[str]:
-    """Return the names to list, in the order given."""
+    """Return the names that the client supports, in their original order."""
     return [name for name in names if utf8 or _CLASSIC.fullmatch(name)]

@@ -1,6 +1,7 @@
-"""Checks who may act on the ring: staff users of this site, and holders of the admin token.
+"""Authorization of ring administration: staff users and holders of the admin token are allowed.
 
-This is asked whether access control is on or off; :mod:`ingest.api.access.credentials` says what counts as credentials.
+The check applies even when access control is off. See :mod:`ingest.api.access.credentials` for the accepted
+credentials.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from ingest.profiles.reasons import Reason, Rejection
 
 
 def administrator_of(request: HttpRequest) -> Actor | Rejection:
-    """Return the administrator who sent the request, or the reason why it is refused: ``unauthenticated`` for no or
-    wrong credentials, ``forbidden`` for others.
+    """Return the administrator who sent the request, or a rejection: ``unauthenticated`` for missing or wrong
+    credentials, ``forbidden`` for a caller who is not staff.
     """
     principal = principal_of(request)
     if isinstance(principal, Rejection):
@@ -29,7 +30,7 @@ def administrator_of(request: HttpRequest) -> Actor | Rejection:
 
 
 def staff_rejection(principal: Principal) -> Rejection | None:
-    """Return why the principal may not look at the installation and act on the ring; None for one who may."""
+    """Return a ``forbidden`` rejection unless the principal is staff."""
     if principal.is_staff:
         return None
     return Rejection(Reason.FORBIDDEN, f"{principal.name} is not a staff user of this site.")

@@ -1,14 +1,14 @@
-"""Finds the sender of a request: a token of a tenant, a user of this site, or a holder of the admin token.
+"""Authenticates a request by tenant token, user account or admin token.
 
-Credentials are, in this order: ``Authorization: Bearer <token>``, ``Authorization: Basic ...`` with a token as its
-password, or as its user name without a password, or with both of a user, and the session of a user who signed in. A
-session also needs the CSRF token for whatever is no plain read, for a browser sends its cookie wherever a request comes
-from. Passwords and sessions count on the site alone: the push endpoint and gRPC take tokens.
+Credentials are checked in this order: ``Authorization: Bearer <token>``; ``Authorization: Basic``, with a token as the
+password, a token as the user name and no password, or a user's name and password; the session of a signed-in user. A
+session also needs the CSRF token for unsafe methods. Passwords and sessions work only behind Django's middleware: the
+push endpoint and gRPC accept only tokens.
 
-Only asked while access control is on, and for the administration, which always asks.
+Used when access control is on, and always for administration.
 
-Nothing that came as a credential is kept or repeated, user names included: a password may be in the wrong field. Only
-known users are named.
+Submitted credentials are never stored or echoed. This includes unknown user names, because a password may have been
+typed into the wrong field.
 """
 
 from __future__ import annotations
@@ -32,26 +32,26 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.token_text import clean_token
 from ingest.wiring.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 
-#: Longest header that is looked at, in characters: a password is read into memory and hashed.
+#: Maximum length of the Authorization header. Bounds the cost of hashing a password.
 MAX_HEADER_CHARS = 1024
-#: Where a browser's session keeps the tenant it works with.
+#: Session key of the selected tenant.
 SESSION_TENANT = "tenant"
 
 _OPERATOR = Principal("admin token", is_operator=True, is_staff=True)
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
-#: One sentence for every token that does not work: which of the three it is helps only whoever guesses.
+#: The same message for all three cases, because the difference would only help an attacker.
 _NO_TOKEN = "The API token is unknown, expired or revoked."
 
 
 class Request(Protocol):
-    """The part of a request that is checked, the same for every transport; Django's own request has it."""
+    """The transport-independent part of a request that authentication needs. Django's requests satisfy it."""
 
-    META: dict[str, Any]  #: headers as ``HTTP_<NAME>``, in the manner of WSGI
+    META: dict[str, Any]  #: headers as ``HTTP_<NAME>``, as in WSGI
 
 
 def principal_of(request: Request) -> Principal | Rejection:
-    """Return the sender of a request, or the reason why it is refused: ``unauthenticated``, ``forbidden`` for a session
-    without the CSRF token, ``database_unavailable`` when that cannot be told now.
+    """Authenticate a request. Return its principal, or a rejection: ``unauthenticated``, ``forbidden`` for a session
+    without the CSRF token, or ``database_unavailable`` if the credentials cannot be checked.
     """
     known = getattr(request, "principal", None)
     if isinstance(known, Principal):
@@ -75,17 +75,15 @@ def principal_of(request: Request) -> Principal | Rejection:
 
 
 def caller_of(request: Request) -> Principal:
-    """Return who sends a request that was let in: nobody in particular, who may do everything, while access control is
-    off.
-    """
+    """Return the principal of an admitted request. With access control off, this is an anonymous operator."""
     found = principal_of(request) if settings.ACCESS_ENABLED else None
     return found if isinstance(found, Principal) else Principal("", is_operator=not settings.ACCESS_ENABLED)
 
 
 def token_of(request: Request) -> str:
-    """Return the text in the place of a token: all of Bearer credentials, of Basic ones the password, else the name.
+    """Return the token in the Authorization header, or an empty string.
 
-    Nothing when there are no such credentials.
+    With Basic authentication, the token is the password, or the user name if there is no password.
     """
     header = str(request.META.get("HTTP_AUTHORIZATION", ""))
     kind, _, credentials = header.partition(" ") if len(header) <= MAX_HEADER_CHARS else ("", "", "")
@@ -99,7 +97,7 @@ def token_of(request: Request) -> str:
 
 
 def is_secret(text: str, secret: str) -> bool:
-    """Return whether a text is this secret of the settings; False while the secret is empty."""
+    """Compare ``text`` with ``secret`` in constant time. An empty secret never matches."""
     return bool(secret) and constant_time_compare(text, secret)
 
 
@@ -109,9 +107,9 @@ def actor_of(request: Request, name: str) -> Actor:
 
 
 def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant: str = "") -> None:
-    """Count a refusal, and have the audit log tell of credentials that were not enough.
+    """Count a denied request, and record it in the audit log if it had credentials.
 
-    A request without any is only counted: every browser sends one before its user signs in.
+    Requests without credentials are only counted, because every browser sends one before its user signs in.
     """
     if name or request.META.get("HTTP_AUTHORIZATION"):
         note_denial(actor_of(request, name or UNKNOWN), tenant, rejection.reason.value, rejection.message)
@@ -120,13 +118,13 @@ def audit_denial(request: Request, rejection: Rejection, name: str = "", tenant:
 
 
 def csrf_failure(request: HttpRequest) -> str:
-    """Return why a request that came with a session may be forged; empty when its CSRF token says that it is not."""
+    """Return why a session-authenticated request fails the CSRF check, or an empty string if it passes."""
     looked_at = request
     if request.META.get("HTTP_X_CSRFTOKEN"):
-        # Otherwise the check would look for the token in a form first, and read the body that the view needs.
+        # For a POST, Django looks for the token in the form first, which would consume the body that the view needs.
         looked_at = copy.copy(request)
         looked_at.method = "PUT"
-    check = CSRFCheck(_no_answer)
+    check = CSRFCheck(_unused_handler)
     check.process_request(looked_at)
     return check.process_view(looked_at, None, (), {}) or ""
 
@@ -151,7 +149,7 @@ def _by_password(request: Request, credentials: str) -> Principal | Rejection:
     if looks_like_token(token) or is_secret(token, settings.ADMIN_TOKEN):
         return _by_token(token)
     name, password = halves
-    is_a_name = "\0" not in name  # PostgreSQL takes no text with a NUL
+    is_a_name = "\0" not in name  # PostgreSQL rejects strings with a NUL
     user = _authenticated(request, name, password) if is_a_name else None
     if user is None:
         return _unauthenticated("Wrong user name or password, or too many failed sign-ins.")
@@ -168,7 +166,9 @@ def _basic(credentials: str) -> tuple[str, str] | None:
 
 
 def _authenticated(request: Request, name: str, password: str) -> Any:
-    """Return the user of the site with this password; nobody where requests do not come through the site."""
+    """Return the user with this name and password, or None. Always None for requests that bypass Django's
+    middleware.
+    """
     return authenticate(request, username=name, password=password) if hasattr(request, "user") else None
 
 
@@ -184,7 +184,7 @@ def _by_session(request: Request) -> Principal | Rejection:
     return principal_of_user(user, str(site_request.session.get(SESSION_TENANT, "")))
 
 
-def _no_answer(_request: HttpRequest) -> HttpResponse:
+def _unused_handler(_request: HttpRequest) -> HttpResponse:
     """Placeholder for the next middleware; the check never calls it."""
     return HttpResponse()
 

@@ -1,8 +1,8 @@
-"""Nothing of the site answers a stranger while access control is on, whether its view asks or not.
+"""Requires authentication for every view by default while access control is on.
 
-A view decides what its caller may see of which tenant (:mod:`ingest.api.access.tenancy`). This comes before it and
-holds for every address, also for one that is added tomorrow: without credentials a page leads to the sign-in, and
-everything else is 401. The push endpoint and gRPC do not come through the site; their calls ask by themselves.
+The middleware runs before the view, so new routes are protected automatically. Without credentials, pages redirect to
+the sign-in page and all other routes return 401. Views then check per-tenant permissions
+(:mod:`ingest.api.access.tenancy`). The push endpoint and gRPC bypass middleware and authenticate their own calls.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ingest.api.access.credentials import audit_denial, is_secret, principal_of,
 from ingest.api.http.rejections import refusal
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
-#: Where views of pages are from; those of the admin stand in front of Django's.
+#: Module prefixes of the views that render HTML pages. The admin's views wrap Django's.
 _PAGES = ("ingest.ui.", "ingest.admin_pages.", "unfold.", "django.")
 
 View = TypeVar("View", bound=Callable[..., Any])
@@ -31,20 +31,20 @@ View = TypeVar("View", bound=Callable[..., Any])
 class Audience(StrEnum):
     """Users who may open a view."""
 
-    EVERYBODY = "everybody"  #: it says nothing of any tenant and lets nobody do anything
-    KNOWN = "known"  #: whoever has credentials; what they may see is up to the view
-    STAFF = "staff"  #: it tells of all tenants, or of the machines
-    METRICS = "metrics"  #: the same, and whoever holds the token for metrics
+    EVERYBODY = "everybody"  #: public: exposes no tenant data and changes nothing
+    KNOWN = "known"  #: any authenticated caller; the view checks further permissions
+    STAFF = "staff"  #: exposes data about all tenants or about the hosts
+    METRICS = "metrics"  #: staff, and holders of the metrics token
 
 
-def audience(whom: Audience, is_page: bool = False) -> Callable[[View], View]:
-    """Set the audience of a view, or of a class of views. Without it a view is for everybody with credentials.
+def audience(allowed: Audience, is_page: bool = False) -> Callable[[View], View]:
+    """Decorator that sets the audience of a view or view class. The default is any authenticated caller.
 
-    ``is_page``: people look at it, so that they are led to the sign-in; pages of :mod:`ingest.ui` need not say that.
+    With ``is_page``, anonymous users are redirected to the sign-in page. This is implied for views of :mod:`ingest.ui`.
     """
 
     def mark(view: View) -> View:
-        view.audience = whom  # type: ignore[attr-defined]
+        view.audience = allowed  # type: ignore[attr-defined]
         view.is_page = is_page  # type: ignore[attr-defined]
         return view
 
@@ -52,24 +52,26 @@ def audience(whom: Audience, is_page: bool = False) -> Callable[[View], View]:
 
 
 class AccessMiddleware:
-    """Looks at credentials before any view runs, and leaves the principal in ``request.principal``."""
+    """Checks credentials before any view runs, and sets ``request.principal``."""
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponse]) -> None:
         self._get_response = get_response
 
     def __call__(self, request: HttpRequest) -> HttpResponse:
-        """Pass a request on; the work is done once its view is known. No cache on the way may keep the answer."""
+        """Mark responses as uncacheable by default while access control is on. Access is checked in
+        ``process_view``.
+        """
         response = self._get_response(request)
         if settings.ACCESS_ENABLED and not response.has_header("Cache-Control"):
             response["Cache-Control"] = "private, no-store"
         return response
 
     def process_view(self, request: HttpRequest, view: Any, args: Any, kwargs: Any) -> HttpResponse | None:
-        """Return the refusal of a request; None to go on."""
-        whom = audience_of(view)
-        if not settings.ACCESS_ENABLED or whom is Audience.EVERYBODY:
+        """Return an error response or a redirect if access is denied, or None to run the view."""
+        allowed = audience_of(view)
+        if not settings.ACCESS_ENABLED or allowed is Audience.EVERYBODY:
             return None
-        if whom is Audience.METRICS and is_secret(token_of(request), settings.METRICS_TOKEN):
+        if allowed is Audience.METRICS and is_secret(token_of(request), settings.METRICS_TOKEN):
             return None
         principal = principal_of(request)
         rejection: Rejection | None
@@ -77,33 +79,33 @@ class AccessMiddleware:
             rejection, name = principal, ""
         else:
             request.principal = principal
-            rejection, name = (None if whom is Audience.KNOWN else staff_rejection(principal)), principal.name
+            rejection, name = (None if allowed is Audience.KNOWN else staff_rejection(principal)), principal.name
         if rejection is None:
             return None
         audit_denial(request, rejection, name)
-        return _refused(request, rejection, _is_for_a_person(request, view), principal)
+        return _denial_response(request, rejection, _is_page_request(request, view), principal)
 
 
 def audience_of(view: Any) -> Audience:
-    """Return the audience of a view; that of a class of views is in the class."""
+    """Return the audience of a view. For a class-based view it is read from the class."""
     of_class = getattr(view, "cls", None) or getattr(view, "view_class", view)
     found: Audience = getattr(of_class, "audience", Audience.KNOWN)
     return found
 
 
-def _is_for_a_person(request: HttpRequest, view: Any) -> bool:
-    """Return whether a person sees the answer: a page of the site, requested as anything but JSON."""
+def _is_page_request(request: HttpRequest, view: Any) -> bool:
+    """Return whether the request is a GET or HEAD of an HTML page, and does not accept JSON."""
     is_read = request.method in ("GET", "HEAD")
     is_ours = str(view.__module__).startswith(_PAGES) or getattr(view, "is_page", False)
     return is_read and is_ours and "application/json" not in request.META.get("HTTP_ACCEPT", "")
 
 
-def _refused(
-    request: HttpRequest, rejection: Rejection, for_a_person: bool, principal: Principal | Rejection
+def _denial_response(
+    request: HttpRequest, rejection: Rejection, is_page: bool, principal: Principal | Rejection
 ) -> HttpResponse:
-    if for_a_person and rejection.reason is Reason.UNAUTHENTICATED and not request.META.get("HTTP_AUTHORIZATION"):
+    if is_page and rejection.reason is Reason.UNAUTHENTICATED and not request.META.get("HTTP_AUTHORIZATION"):
         return redirect_to_login(request.get_full_path())
-    if for_a_person and isinstance(principal, Principal):
+    if is_page and isinstance(principal, Principal):
         return render(
             request, "ingest/refused.html", {"message": rejection.message}, status=http_status(rejection.reason)
         )

@@ -14,12 +14,11 @@ __all__ = ["Request", "Scope", "no_tenant", "only_one", "tenants_of"]
 
 
 def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenant ids, or why the request names none or may not do what it wants.
+    """Return the tenant ids of a request, or a rejection if it names no valid tenant or lacks permission for ``scope``.
 
-    Only a query may name several; they are sorted. The header ``X-Scope-OrgID`` counts only while multi-tenancy is on;
-    otherwise everybody is one tenant and the header is not even looked at, so that a client configured for a hosted
-    service works unchanged. While access control is off nothing is asked of whoever reaches this server. While it is on
-    the credentials name the tenant where the header does not, and decide what may be done there.
+    Only a query may name several tenants; they are returned sorted. With multi-tenancy off, ``X-Scope-OrgID`` is
+    ignored and the default tenant is used, so that a client configured for a hosted service works unchanged. With
+    access control on, the credentials determine the permissions, and also the tenant if the header is missing.
     """
     if not settings.ACCESS_ENABLED:
         return _named(request, scope)
@@ -32,15 +31,15 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
         if tenants.reason is Reason.FORBIDDEN:
             audit_denial(request, tenants, principal.name)
         return tenants
-    refusal = rejection_for(principal, tenants, scope)
-    if refusal is None:
+    rejection = rejection_for(principal, tenants, scope)
+    if rejection is None:
         return tenants
-    audit_denial(request, refusal, principal.name, "|".join(tenants))
-    return refusal
+    audit_denial(request, rejection, principal.name, "|".join(tenants))
+    return rejection
 
 
 def no_tenant(request: Request) -> tuple[str, ...] | Rejection:
-    """Return nothing for a call that is about no tenant, or why whoever sends it is answered nothing at all."""
+    """Authenticate a call that has no tenant. Return an empty tuple, or a rejection."""
     principal = principal_of(request) if settings.ACCESS_ENABLED else None
     if isinstance(principal, Rejection):
         audit_denial(request, principal)
@@ -49,14 +48,14 @@ def no_tenant(request: Request) -> tuple[str, ...] | Rejection:
 
 
 def only_one(tenants: tuple[str, ...]) -> str | Rejection:
-    """Return the tenant of a request that cannot be about several."""
+    """Return the single tenant, or a rejection if there are several."""
     if len(tenants) > 1:
         return Rejection(Reason.BAD_TENANT, "exactly one tenant id is allowed here, but several were sent")
     return tenants[0]
 
 
 def _decided(request: Request, principal: Principal, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants that the request is about when it comes from ``principal``."""
+    """Return the tenants named by the request, falling back to those of ``principal``."""
     named: tuple[str, ...] | Rejection = ()
     if request.META.get("HTTP_X_SCOPE_ORGID") or not settings.INGEST.multitenancy_enabled:
         named = _named(request, scope)
@@ -64,7 +63,7 @@ def _decided(request: Request, principal: Principal, scope: Scope) -> tuple[str,
 
 
 def _named(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants that the request is about by itself, whoever sends it."""
+    """Return the tenants named by the request, without regard to its credentials."""
     if not settings.INGEST.multitenancy_enabled:
         return (DEFAULT_TENANT,)
     named = request.META.get("HTTP_X_SCOPE_ORGID", "")

@@ -1,4 +1,4 @@
-"""adhocprofiles.v1.AdHocProfileService: files to look at, which are part of no query."""
+"""adhocprofiles.v1.AdHocProfileService: uploaded files that can be viewed, but are not included in queries."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from ingest.wiring.files import read_file
 
 SERVICE = "adhocprofiles.v1.AdHocProfileService"
 
-#: What a name keeps of what was sent, as in Pyroscope: ids are part of addresses.
+#: Characters that are replaced in a file name, as in Pyroscope, because ids appear in URLs.
 _OTHER = re.compile(r"[^a-zA-Z0-9._-]")
 _KEY = re.compile(r"[a-zA-Z0-9._-]{1,300}", re.ASCII)
 
 
 def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcResponse:
-    """Store a file and answer the flame graph of its first type of value."""
+    """Store a file and return the flame graph of its first sample type."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
     try:
@@ -50,7 +50,7 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
 
 
 def get(call: RpcCall, request: messages.AdHocProfilesGetRequest) -> RpcResponse:
-    """Answer the flame graph of one type of value of an upload."""
+    """Return the flame graph of one sample type of an upload."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
     entry, profiles = _fetch(tenant, request.id)
@@ -66,7 +66,7 @@ def list_all(call: RpcCall, _request: messages.AdHocProfilesListRequest) -> RpcR
 
 
 def diff(call: RpcCall, request: messages.AdHocProfilesDiffRequest) -> RpcResponse:
-    """Answer two uploads on one flame graph, of a type of value that both have."""
+    """Return the diff flame graph of two uploads, for a sample type that both have."""
     tenant = call.tenant
     nodes = _nodes(tenant, request)
     _, left = _fetch(tenant, request.left_id)
@@ -134,7 +134,7 @@ def _of_type(profiles: tuple[UploadedProfile, ...], name: str) -> UploadedProfil
 
 
 def _nodes(tenant: str, request: Any) -> int:
-    """Return the number of nodes asked for, within the limits of the tenant."""
+    """Return the requested number of nodes, checked against the tenant's limits."""
     return checked_nodes(max_nodes(request) or 0, processes.get_limits(tenant))
 
 
@@ -143,9 +143,9 @@ RPCS: tuple[Rpc[Any], ...] = (
         f"{SERVICE}/Upload",
         messages.AdHocProfilesUploadRequest,
         upload,
-        # Base64 makes four bytes of three.
+        # Base64 encodes three bytes as four.
         max_body_bytes=lambda limits: limits.max_profile_size_bytes * 4 // 3 + 4096,
-        scope=Scope.PUSH,  # it is kept for the tenant
+        scope=Scope.PUSH,  # the file is stored for the tenant
     ),
     Rpc(f"{SERVICE}/Get", messages.AdHocProfilesGetRequest, get),
     Rpc(f"{SERVICE}/List", messages.AdHocProfilesListRequest, list_all),

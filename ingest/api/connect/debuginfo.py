@@ -1,6 +1,6 @@
-"""``debuginfo.v1alpha1.DebuginfoService``: agents and people bring the debug information of native binaries.
+"""``debuginfo.v1alpha1.DebuginfoService``: uploads of debug information for native binaries.
 
-A client asks whether a file is wanted, posts it to :data:`UPLOAD_PATH` as it is, and says that it is done.
+A client calls ``ShouldInitiateUpload``, posts the raw file to :data:`UPLOAD_PATH`, then calls ``UploadFinished``.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from ingest.wiring import debuginfo
 
 _SERVICE = "debuginfo.v1alpha1.DebuginfoService"
 UPLOAD_PATH = f"{_SERVICE}/Upload/<str:build_id>"
-#: Uploads that one process takes at once: each is a file of up to a gigabyte in its temporary folder.
+#: Limits concurrent uploads per process. Each writes a temporary file of up to a gigabyte.
 _ROOM = threading.BoundedSemaphore(2)
 _IN_BUCKET = (DebugState.UPLOADED, DebugState.READY, DebugState.UNUSABLE)
 
 
 def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUploadRequest) -> RpcResponse:
-    """Say whether the debug information of a binary is wanted."""
+    """Return whether the server needs the debug information of a binary."""
     if why_not := _why_closed():
         return _offered(Offer(False, why_not))
     offer = debuginfo.get_uploads().offer(call.tenant, request.file.gnu_build_id, request.file.name)
@@ -46,13 +46,13 @@ def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUpload
 
 
 def upload_finished(call: RpcCall, request: messages.UploadFinishedRequest) -> RpcResponse:
-    """Have a worker read what was uploaded."""
+    """Queue the uploaded file for processing by a worker."""
     _raise(debuginfo.get_uploads().finish(call.tenant, request.gnu_build_id))
     return RpcResponse(MessageBody(messages.UploadFinishedResponse()))
 
 
 def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> RpcResponse:
-    """List the binaries whose debug information was brought."""
+    """List the binaries that have uploaded debug information."""
     response = messages.ListDebuginfoResponse()
     for file in debuginfo.get_uploads().all(call.tenant):
         if file.state not in (DebugState.WANTED, DebugState.MISSING):
@@ -61,13 +61,13 @@ def list_debuginfo(call: RpcCall, _request: messages.ListDebuginfoRequest) -> Rp
 
 
 def delete_debuginfo(call: RpcCall, request: messages.DeleteDebuginfoRequest) -> RpcResponse:
-    """Delete debug information; frames of the binary are addresses again."""
+    """Delete a binary's debug information. Its frames are then shown as raw addresses again."""
     _raise(debuginfo.get_uploads().delete(call.tenant, request.gnu_build_id))
     return RpcResponse(MessageBody(messages.DeleteDebuginfoResponse()))
 
 
 def upload(request: HttpRequest, build_id: str) -> HttpResponse:
-    """Take a file as the plain body of a request."""
+    """Receive a file as the raw request body."""
     started = time.perf_counter()
     if request.method != "POST":
         response = HttpResponse(status=405, headers={"Allow": "POST"})
@@ -75,8 +75,8 @@ def upload(request: HttpRequest, build_id: str) -> HttpResponse:
         try:
             problem = _receive(request, build_id)
         except Exception as error:
-            told = as_connect_error(error, UPLOAD_PATH)
-            problem = Rejection(Reason(told.headers.get("Phlare-Reason", Reason.INTERNAL)), told.message)
+            failure = as_connect_error(error, UPLOAD_PATH)
+            problem = Rejection(Reason(failure.headers.get("Phlare-Reason", Reason.INTERNAL)), failure.message)
         response = HttpResponse() if problem is None else refusal(problem)
     observe_request(request.method or "", f"/{UPLOAD_PATH}", response.status_code, time.perf_counter() - started)
     return response
@@ -106,7 +106,7 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
 
 
 def _why_closed() -> str:
-    """Return why this server takes no debug information; empty when it does."""
+    """Return why uploads are disabled on this server, or an empty string if they are enabled."""
     if not settings.INGEST.debuginfo_max_bytes:
         return "uploads are switched off"
     return "" if debuginfo.can_read() else "the server lacks the libraries of phlareweb[symbols]"
@@ -129,8 +129,8 @@ def _metadata(file: DebugFile) -> messages.ObjectMetadata:
         state=states.STATE_UPLOADED if file.state in _IN_BUCKET else states.STATE_UPLOADING,
         size_bytes=file.size_bytes,
     )
-    moment = row.finished_at if file.state in _IN_BUCKET else row.started_at
-    moment.FromMilliseconds(file.changed_at_ms)
+    timestamp = row.finished_at if file.state in _IN_BUCKET else row.started_at
+    timestamp.FromMilliseconds(file.changed_at_ms)
     return row
 
 

@@ -1,6 +1,6 @@
 """The Connect unary protocol as a plain Django view.
 
-No session, no form token, no framework between the request and its handler: pushes come through here by the thousand.
+Pushes arrive here at a high rate, so the view uses no session, CSRF check or REST framework.
 """
 
 from __future__ import annotations
@@ -35,19 +35,21 @@ _TIMEOUT = re.compile(r"[0-9]{1,10}", re.ASCII)
 def unary(
     rpc: Rpc[RequestT], respond: Callable[..., HttpResponse] = HttpResponse
 ) -> Callable[[HttpRequest], HttpResponse]:
-    """Return the view that serves ``rpc``; ``respond`` makes its answers where no middleware looks at them."""
+    """Return the view that serves ``rpc``. ``respond`` builds successful responses; callers that bypass middleware can
+    replace it.
+    """
     route = "/" + rpc.path
 
     def view(request: HttpRequest) -> HttpResponse:
         started = time.perf_counter()
         codec = codec_of(request.META.get("CONTENT_TYPE", ""))
         if codec is None or request.method != "POST":
-            response, counted = _answer_other(rpc, request, started)
+            response, counted = _handle_other(rpc, request, started)
         else:
             try:
                 response = _call(rpc, request, codec, started, respond)
             except Exception as error:
-                # An HTML page would hide the cause from the client and look like something else to it.
+                # Clients would misinterpret Django's HTML error page, and it would hide the cause.
                 response = error_response(as_connect_error(error, rpc.path))
             counted = response.status_code
         observe_request(request.method or "", route, counted, time.perf_counter() - started)
@@ -58,7 +60,7 @@ def unary(
 
 
 def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:
-    """Return a view for a method that exists in the protocol and not here: clients fall back on this code."""
+    """Return a view that responds with ``unimplemented``. Clients fall back to other methods on this code."""
 
     def view(request: HttpRequest) -> HttpResponse:
         if request.method != "POST":
@@ -71,9 +73,10 @@ def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:
     return view
 
 
-def _answer_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> tuple[HttpResponse, int]:
-    """Answer what is no call of Connect's; returns the status as well that it counts as: gRPC-Web answers 200 whatever
-    happened.
+def _handle_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> tuple[HttpResponse, int]:
+    """Handle a request that is not a Connect call. Return the response and the status to record in metrics.
+
+    The two statuses can differ, because gRPC-Web always responds with 200.
     """
     content_type = request.META.get("CONTENT_TYPE", "")
     if request.method != "POST":
@@ -119,7 +122,7 @@ def _call(
 
 
 def _deadline(text: str, started: float) -> float:
-    """Return the moment (``perf_counter``) after which work on the request is wasted."""
+    """Convert a ``Connect-Timeout-Ms`` value to a deadline on the ``perf_counter`` clock."""
     if not _TIMEOUT.fullmatch(text):
         raise invalid("Connect-Timeout-Ms must be 1 to 10 digits.")
     return started + int(text) / 1000

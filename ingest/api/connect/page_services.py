@@ -1,4 +1,4 @@
-"""Small services that pages ask beside the querier: version, feature flags, their own settings."""
+"""Auxiliary services that Pyroscope's UI calls: version, feature flags and UI settings."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from ingest.profiles.reasons import ConnectCode
 from ingest.saved_items import MAX_SETTING_NAME_CHARS, MAX_SETTING_VALUE_CHARS, MAX_SETTINGS, SaveResult, Setting
 from ingest.wiring import pages
 
-#: Revision of the read API, as Pyroscope counts it.
+#: Version of the read API, in Pyroscope's numbering.
 _QUERIER_API = 1
 
-#: Flags that Pyroscope's pages know, and whether what they stand for is here.
+#: Feature flags that Pyroscope's UI checks: name, whether it is enabled here, and description.
 _FLAGS = (
     ("v2StorageLayer", False, "Only one storage layer exists."),
     ("pyroscopeRuler", False, "Recording rules are not supported."),
@@ -25,7 +25,7 @@ _FLAGS = (
     ("utf8LabelNames", True, "Label names are UTF-8."),
 )
 
-#: Methods that exist in the protocol and not here.
+#: Methods of the protocol that this server does not implement.
 UNIMPLEMENTED = tuple(
     f"{service}/{method}"
     for service, methods in (
@@ -36,12 +36,12 @@ UNIMPLEMENTED = tuple(
 
 
 def version(_call: RpcCall, _request: version_pb2.VersionRequest) -> RpcResponse:
-    """Say which revision of the read API this is."""
+    """Return the version of the read API."""
     return RpcResponse(MessageBody(version_pb2.VersionResponse(QuerierAPI=_QUERIER_API)))
 
 
 def feature_flags(_call: RpcCall, _request: capabilities_pb2.GetFeatureFlagsRequest) -> RpcResponse:
-    """Say what there is of what pages may ask for."""
+    """Return the feature flags."""
     response = capabilities_pb2.GetFeatureFlagsResponse()
     for name, enabled, description in _FLAGS:
         response.feature_flags.add(name=name, enabled=enabled, description=description)
@@ -49,7 +49,7 @@ def feature_flags(_call: RpcCall, _request: capabilities_pb2.GetFeatureFlagsRequ
 
 
 def get_settings(call: RpcCall, _request: settings_pb2.GetSettingsRequest) -> RpcResponse:
-    """List what pages remember for the tenant."""
+    """List the tenant's UI settings."""
     response = settings_pb2.GetSettingsResponse()
     for one in pages.get_page_settings().all(call.tenant):
         response.settings.add(name=one.name, value=one.value, modifiedAt=one.modified_at_ms)
@@ -57,19 +57,19 @@ def get_settings(call: RpcCall, _request: settings_pb2.GetSettingsRequest) -> Rp
 
 
 def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcResponse:
-    """Remember a setting; without a time it was changed now. ``already_exists`` when a newer one is stored."""
-    asked = request.setting
-    if not request.HasField("setting") or not asked.name:
+    """Store a setting. Its modification time defaults to now. Raises ``already_exists`` if a newer value is stored."""
+    sent = request.setting
+    if not request.HasField("setting") or not sent.name:
         raise invalid("setting is missing, or has no name.")
-    if len(asked.name) > MAX_SETTING_NAME_CHARS or len(asked.value) > MAX_SETTING_VALUE_CHARS:
+    if len(sent.name) > MAX_SETTING_NAME_CHARS or len(sent.value) > MAX_SETTING_VALUE_CHARS:
         raise invalid(f"A name has at most {MAX_SETTING_NAME_CHARS} characters, a value {MAX_SETTING_VALUE_CHARS}.")
-    if "\0" in asked.name + asked.value:
+    if "\0" in sent.name + sent.value:
         raise invalid("Names and values must not contain the character NUL.")
-    modified_at_ms = asked.modifiedAt if asked.modifiedAt > 0 else time.time_ns() // 1_000_000
-    setting = Setting(asked.name, asked.value, modified_at_ms)
+    modified_at_ms = sent.modifiedAt if sent.modifiedAt > 0 else time.time_ns() // 1_000_000
+    setting = Setting(sent.name, sent.value, modified_at_ms)
     stored = pages.get_page_settings().put(call.tenant, setting)
     if stored is SaveResult.OLDER:
-        raise ConnectError(ConnectCode.ALREADY_EXISTS, f"The setting {asked.name[:80]} was changed more recently.")
+        raise ConnectError(ConnectCode.ALREADY_EXISTS, f"The setting {sent.name[:80]} was changed more recently.")
     if stored is SaveResult.FULL:
         raise invalid(f"The tenant has {MAX_SETTINGS} settings, which is the maximum.")
     response = settings_pb2.SetSettingsResponse()
@@ -79,7 +79,6 @@ def set_setting(call: RpcCall, request: settings_pb2.SetSettingsRequest) -> RpcR
 
 
 def delete_setting(call: RpcCall, request: settings_pb2.DeleteSettingsRequest) -> RpcResponse:
-    """Forget a setting."""
     if not request.name or "\0" in request.name:
         raise invalid("name is missing or invalid. Set it to the name of a setting.")
     pages.get_page_settings().remove(call.tenant, request.name)

@@ -19,26 +19,27 @@ from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.profiles.stacks.columns import Labels
 
-#: Waiting time named to a sender when the distributor gives none.
+#: ``Retry-After`` value used when the distributor does not provide one.
 _DEFAULT_RETRY_AFTER_SECONDS = 2
 
-#: Series whose labels are remembered as they were read, and the bytes that they may have.
+#: Capacity of the cache of parsed labels, and the size of the largest label set that is cached.
 _MAX_SERIES, _MAX_LABEL_BYTES = 4096, 4096
 
-#: Items named in an error message; the count in front covers the rest.
+#: Maximum number of items listed in an error message. The rest are only counted.
 _MAX_NAMED = 20
 
 #: A request up to this size is parsed without counting its fields first: it cannot have many.
 _UNCOUNTED_BYTES = 256 << 10
 _SERIES_FIELD = 1
-#: Labels and profiles of all series together: the most series, each with the default limit of 30 labels.
+#: Limit on the labels and profiles of all series together: the maximum number of series with 30 labels each (the
+#: default limit).
 _MAX_SERIES_FIELDS = 32 * MAX_ITEMS
 
 _RAW_PROFILE = attrgetter("raw_profile")
 
 
 class _EmptyResponse:
-    """The answer to a push, which has no field."""
+    """A PushResponse, which has no fields."""
 
     def proto(self) -> bytes:
         return b""
@@ -53,8 +54,8 @@ _NOTHING = _EmptyResponse()
 def push(call: RpcCall, series: list[RawSeries]) -> RpcResponse:
     """Store the profiles of a request.
 
-    The protocol has no partial success: one bad profile makes the whole request an error, although the others were
-    stored. A profile's identity is derived from its content, so sending all of them again stores nothing twice.
+    The protocol has no partial success: one bad profile fails the request, even though the others were stored. Retrying
+    is safe, because profile ids are derived from content and duplicates are stored only once.
     """
     result = store(_origin(call), series)
     if not result.ok:
@@ -63,7 +64,7 @@ def push(call: RpcCall, series: list[RawSeries]) -> RpcResponse:
 
 
 def read(codec: Codec, body: bytes) -> list[RawSeries]:
-    """Return the series of a request; raises ``invalid_argument`` for anything that is not one."""
+    """Parse the series of a PushRequest. Raises ``invalid_argument`` if the body is malformed."""
     if codec is not Codec.PROTO:
         body = decode(codec, body, push_pb2.PushRequest).SerializeToString()
     if len(body) > _UNCOUNTED_BYTES:
@@ -78,13 +79,13 @@ def read(codec: Codec, body: bytes) -> list[RawSeries]:
             labels_of = _known_labels if sum(map(len, written)) <= _MAX_LABEL_BYTES else _read_labels
             series.append(RawSeries(labels_of(written), tuple(map(_RAW_PROFILE, one.samples))))
     except DecodeError:
-        decode(Codec.PROTO, body, push_pb2.PushRequest)  # says what is wrong
+        decode(Codec.PROTO, body, push_pb2.PushRequest)  # raises an error with details
         raise
     return series
 
 
 def _count_fields(body: bytes) -> None:
-    """Reject a request with too many fields before it is parsed: a field of two bytes becomes an object of fifty."""
+    """Reject a request with too many fields before parsing it, since a two-byte field expands to a 50-byte object."""
     what = "series"
     try:
         series = Fields.of_message(body, MAX_ITEMS).of(_SERIES_FIELD)
@@ -109,11 +110,10 @@ def _origin(call: RpcCall) -> PushOrigin:
 
 
 def push_error(result: PushResult) -> ConnectError:
-    """Return the error that reports everything that went wrong in a push.
+    """Convert a failed push into one Connect error.
 
-    As soon as anything failed on the server's side the code is ``unavailable``: a sender that is told of a permanent
-    refusal drops the request, and with it the profiles that only need another attempt. Otherwise it is the code of the
-    first refusal.
+    If anything failed on the server side, the code is ``unavailable``: after a permanent error the client would drop
+    the whole request, including profiles that only need a retry. Otherwise the code is that of the first rejection.
     """
     if result.request_rejection is not None:
         error = refused(result.request_rejection)

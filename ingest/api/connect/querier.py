@@ -29,8 +29,8 @@ from ingest.wiring import processes
 
 SERVICE = "querier.v1.QuerierService"
 
-#: Unix milliseconds for which Grafana's health check asks. Nothing is from then, and anything but a success means to it
-#: that the data source does not work.
+#: The range (Unix milliseconds) that Grafana's health check queries. It has no data, and Grafana treats any error as a
+#: broken data source.
 _HEALTH_CHECK = (1000, 4000)
 
 
@@ -38,9 +38,9 @@ def profile_types(call: RpcCall, request: querier_pb2.ProfileTypesRequest) -> Rp
     """List the profile types with data in the range."""
     if (request.start, request.end) == _HEALTH_CHECK:
         return RpcResponse(MessageBody(querier_pb2.ProfileTypesResponse()))
-    answer = processes.get_querier().profile_types(call.tenants, request.start, request.end)
+    result = processes.get_querier().profile_types(call.tenants, request.start, request.end)
     response = querier_pb2.ProfileTypesResponse()
-    for one in answer.value:
+    for one in result.value:
         response.profile_types.add(
             ID=one.id,
             name=one.name,
@@ -49,31 +49,31 @@ def profile_types(call: RpcCall, request: querier_pb2.ProfileTypesRequest) -> Rp
             period_type=one.period_type,
             period_unit=one.period_unit,
         )
-    return RpcResponse(MessageBody(response), answer.sources)
+    return RpcResponse(MessageBody(response), result.sources)
 
 
 def label_names(call: RpcCall, request: types_pb2.LabelNamesRequest) -> RpcResponse:
-    """List the label names of the matching series; names that old clients cannot show only when asked for."""
+    """List the label names of the matching series. UTF-8 names are included only if the client opts in."""
     utf8 = _utf8(call)
-    answer = processes.get_querier().label_names(_selection(call, request))
-    return RpcResponse(NamesBody(shown_label_names(answer.value, utf8)), answer.sources)
+    result = processes.get_querier().label_names(_selection(call, request))
+    return RpcResponse(NamesBody(shown_label_names(result.value, utf8)), result.sources)
 
 
 def label_values(call: RpcCall, request: types_pb2.LabelValuesRequest) -> RpcResponse:
     """List the values of one label over the matching series."""
     if not request.name:
         raise invalid("name is missing. Set it to the name of a label.")
-    answer = processes.get_querier().label_values(_selection(call, request), request.name)
-    return RpcResponse(NamesBody(answer.value), answer.sources)
+    result = processes.get_querier().label_values(_selection(call, request), request.name)
+    return RpcResponse(NamesBody(result.value), result.sources)
 
 
 def series(call: RpcCall, request: querier_pb2.SeriesRequest) -> RpcResponse:
-    """List the distinct label sets of the matching series, reduced to the names asked for."""
+    """List the distinct label sets of the matching series, reduced to the requested names."""
     utf8 = _utf8(call)
     selection = _selection(call, request)
-    answer = processes.get_querier().series(selection, tuple(request.label_names))
-    names = {name for labels in answer.value for name, _ in labels}
-    return RpcResponse(SeriesBody(answer.value, frozenset(shown_label_names(names, utf8))), answer.sources)
+    result = processes.get_querier().series(selection, tuple(request.label_names))
+    names = {name for labels in result.value for name, _ in labels}
+    return RpcResponse(SeriesBody(result.value, frozenset(shown_label_names(names, utf8))), result.sources)
 
 
 def _selection(call: RpcCall, request: Any) -> Selection:
@@ -88,20 +88,20 @@ def _utf8(call: RpcCall) -> bool:
 
 
 def get_profile_stats(call: RpcCall, _request: types_pb2.GetProfileStatsRequest) -> RpcResponse:
-    """Say whether the tenant has any profile, and from when the first and the last are."""
-    answer = processes.get_querier().extent(call.tenant)
-    response = types_pb2.GetProfileStatsResponse(data_ingested=answer.value is not None)
-    if answer.value is not None:
-        response.oldest_profile_time = answer.value.oldest_ms
-        response.newest_profile_time = answer.value.newest_ms
-    return RpcResponse(MessageBody(response), answer.sources)
+    """Return whether the tenant has any profiles, and the timestamps of the oldest and newest."""
+    result = processes.get_querier().extent(call.tenant)
+    response = types_pb2.GetProfileStatsResponse(data_ingested=result.value is not None)
+    if result.value is not None:
+        response.oldest_profile_time = result.value.oldest_ms
+        response.newest_profile_time = result.value.newest_ms
+    return RpcResponse(MessageBody(response), result.sources)
 
 
 def analyze_query(call: RpcCall, request: querier_pb2.AnalyzeQueryRequest) -> RpcResponse:
-    """Say how much a query would have to read. ``query`` may carry the profile type as its metric name."""
+    """Estimate how much data a query would read. ``query`` may give the profile type as its metric name."""
     matchers = tuple(_with_type(one) for one in all_of([request.query])) if request.query.strip() else ()
-    answer = processes.get_querier().cost(Selection(call.tenants, matchers, None, request.start, request.end))
-    cost = answer.value
+    result = processes.get_querier().cost(Selection(call.tenants, matchers, None, request.start, request.end))
+    cost = result.value
     scopes = [_scope("Short term storage", cost.ingesters), _scope("Long term storage", cost.bucket)]
     impact = querier_pb2.QueryImpact(
         total_bytes_in_time_range=cost.ingesters.size_bytes + cost.bucket.size_bytes,
@@ -109,11 +109,11 @@ def analyze_query(call: RpcCall, request: querier_pb2.AnalyzeQueryRequest) -> Rp
         deduplication_needed=cost.has_replicas,
     )
     response = querier_pb2.AnalyzeQueryResponse(query_scopes=scopes, query_impact=impact)
-    return RpcResponse(MessageBody(response), answer.sources)
+    return RpcResponse(MessageBody(response), result.sources)
 
 
 def _scope(name: str, held: DataStats) -> querier_pb2.QueryScope:
-    """Return a scope; the bytes of a part are told as a whole, index and symbols lie in the same files."""
+    """Build a QueryScope. All bytes are reported as profile bytes, because index and symbols share the same files."""
     return querier_pb2.QueryScope(
         component_type=name,
         component_count=held.sources,
@@ -126,7 +126,7 @@ def _scope(name: str, held: DataStats) -> querier_pb2.QueryScope:
 
 
 def _with_type(matcher: Matcher) -> Matcher:
-    """Turn a metric name with colons into the profile type it is."""
+    """Convert a ``__name__`` matcher whose value contains a colon into a profile type matcher."""
     is_type = matcher.name == "__name__" and matcher.op == "=" and ":" in matcher.value
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher
 

@@ -1,5 +1,6 @@
-"""Answers that are too large to go through an ordinary message: a flame graph may hold a million numbers, a list of
-series as many labels.
+"""Custom encoders for large responses, for which generic protobuf serialization is too slow.
+
+A flame graph can have a million numbers, and a series list as many labels.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from ingest.profiles.flamegraph.diff import FlameGraphDiff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.stacks.columns import Labels
 
-#: Numbers of SelectMergeStacktracesResponse.pprof, PprofProfile.profile and SeriesResponse.labels_set.
+#: Field numbers of SelectMergeStacktracesResponse.pprof, PprofProfile.profile and SeriesResponse.labels_set.
 _PPROF_FIELD, _PROFILE_FIELD, _LABELS_SET_FIELD = 5, 1, 2
 
 
@@ -27,7 +28,7 @@ class FlameGraphBody:
     graph: FlameGraph
 
     def proto(self) -> bytes:
-        """Return the binary form."""
+        """Serialize as binary protobuf."""
         response = querier_pb2.SelectMergeStacktracesResponse()
         _fill(response.flamegraph, self.graph)
         encoded: bytes = response.SerializeToString()
@@ -45,7 +46,7 @@ class FlameGraphDiffBody:
     graph: FlameGraphDiff
 
     def proto(self) -> bytes:
-        """Return the binary form."""
+        """Serialize as binary protobuf."""
         response = querier_pb2.DiffResponse()
         _fill(response.flamegraph, self.graph)
         response.flamegraph.leftTicks = self.graph.left_total
@@ -65,12 +66,12 @@ class FlameGraphDiffBody:
 
 @dataclass(frozen=True, slots=True)
 class PprofBody:
-    """A google.v1.Profile that is encoded already."""
+    """An already encoded google.v1.Profile."""
 
     encoded: bytes  #: uncompressed
 
     def proto(self) -> bytes:
-        """Return the bytes as they are."""
+        """Return the encoded profile unchanged."""
         return self.encoded
 
     def json(self) -> bytes:
@@ -80,12 +81,12 @@ class PprofBody:
 
 @dataclass(frozen=True, slots=True)
 class PprofFieldBody:
-    """A SelectMergeStacktracesResponse with a google.v1.Profile that is encoded already."""
+    """A SelectMergeStacktracesResponse that wraps an already encoded google.v1.Profile."""
 
     encoded: bytes  #: uncompressed
 
     def proto(self) -> bytes:
-        """Return the binary form: field 5 with field 1, a length before each."""
+        """Serialize as binary protobuf, by wrapping the profile in two length-delimited fields."""
         return _field(_PPROF_FIELD, _field(_PROFILE_FIELD, self.encoded))
 
     def json(self) -> bytes:
@@ -95,12 +96,12 @@ class PprofFieldBody:
 
 @dataclass(frozen=True, slots=True)
 class NamesBody:
-    """A LabelNamesResponse or a LabelValuesResponse, which are alike."""
+    """A LabelNamesResponse or LabelValuesResponse. Both have the same wire format."""
 
     names: Sequence[str]
 
     def proto(self) -> bytes:
-        """Return the binary form."""
+        """Serialize as binary protobuf."""
         encoded: bytes = types_pb2.LabelValuesResponse(names=self.names).SerializeToString()
         return encoded
 
@@ -111,13 +112,13 @@ class NamesBody:
 
 @dataclass(frozen=True, slots=True)
 class SeriesBody:
-    """A SeriesResponse. A label is written once, however many series have it."""
+    """A SeriesResponse. Each distinct label is encoded only once."""
 
     series: Sequence[Labels]
-    shown: frozenset[str]  #: names of labels; series that differ only in others are one
+    shown: frozenset[str]  #: label names to include; series that differ only in other labels are merged
 
     def proto(self) -> bytes:
-        """Return the binary form."""
+        """Serialize as binary protobuf."""
         return b"".join(_field(_LABELS_SET_FIELD, one) for one in self._each_once(_label_proto))
 
     def json(self) -> bytes:
@@ -126,13 +127,13 @@ class SeriesBody:
         return b'{"labelsSet":[' + b",".join(found) + b"]}" if found else b"{}"
 
     def _each_once(self, write: Callable[[str, str], bytes]) -> Iterable[bytes]:
-        """Return the labels of each series, written one behind the other."""
+        """Return the concatenated encoded labels of each series, without duplicate series."""
         written = _EncodedLabels(lambda name, value: write(name, value) if name in self.shown else b"")
         return dict.fromkeys(b"".join(map(written.__getitem__, labels)) for labels in self.series)
 
 
 class _EncodedLabels(dict[tuple[str, str], bytes]):
-    """Labels as parts of an answer."""
+    """Cache of encoded labels, filled on first access."""
 
     def __init__(self, write: Callable[[str, str], bytes]) -> None:
         super().__init__()
@@ -149,12 +150,12 @@ def _label_proto(name: str, value: str) -> bytes:
 
 
 def _label_json(name: str, value: str) -> bytes:
-    """Return a label as a part of a list, with the comma before it; canonical JSON leaves empty texts out."""
+    """Encode a label as a JSON list item with a leading comma. Canonical JSON omits empty strings."""
     return b"," + msgspec.json.encode({key: text for key, text in (("name", name), ("value", value)) if text})
 
 
 def _field(number: int, content: bytes) -> bytes:
-    """Return a field of bytes with its tag and its length."""
+    """Encode a length-delimited protobuf field."""
     head = bytearray([number << 3 | 2])
     length = len(content)
     while length > 0x7F:
@@ -167,14 +168,14 @@ def _field(number: int, content: bytes) -> bytes:
 def _fill(target: Any, graph: FlameGraph | FlameGraphDiff) -> None:
     target.names.extend(graph.names)
     for level in graph.levels:
-        # A list, because the runtime reads an array number by number, eight times slower.
+        # The protobuf runtime reads a list eight times faster than a NumPy array.
         target.levels.add().values.extend(level.tolist())
     target.total = graph.total
     target.max_self = graph.max_self
 
 
 def _document(graph: FlameGraph | FlameGraphDiff) -> dict[str, Any]:
-    """Return canonical JSON, the numbers quoted by one replacement over the encoded list."""
+    """Return the canonical JSON document of a flame graph, in which 64-bit integers are strings."""
     document: dict[str, Any] = {
         "names": graph.names,
         "levels": [{"values": _quoted(level.tolist())} for level in graph.levels],

@@ -1,4 +1,4 @@
-"""What the methods of the querier have in common: which rows a request is about."""
+"""Converts querier requests into a :class:`Selection`."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import Selection
 
-#: Profile ids, spans or traces that one request may name.
+#: Maximum number of profile, span or trace ids per request.
 _MAX_IDS = 10_000
 
 _PROFILE_ID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}|[0-9a-f]{32}", re.ASCII | re.IGNORECASE)
 _TRACE_ID = re.compile(r"[0-9a-f]{32}", re.ASCII | re.IGNORECASE)
 _SPAN_ID = re.compile(r"[0-9a-f]{16}", re.ASCII | re.IGNORECASE)
 
-#: Names of the fields that choose samples; no message has all of them.
+#: Names of the request fields that filter samples. Each message type has only some of them.
 _STACKS, _PROFILES, _TRACES, _SPANS = (
     "stack_trace_selector",
     "profile_id_selector",
@@ -35,7 +35,7 @@ _STACKS, _PROFILES, _TRACES, _SPANS = (
 
 
 def selected(call: RpcCall, request: Any) -> Selection:
-    """Return the rows and samples that a Select request names: type, selector, range, ids and stacks."""
+    """Return the selection of a Select request: profile type, label selector, time range, ids and stack filter."""
     if not request.label_selector.strip():
         raise invalid("label_selector is missing; {} selects everything.")
     matchers = all_of([request.label_selector])
@@ -47,7 +47,7 @@ def selected(call: RpcCall, request: Any) -> Selection:
 
 
 def all_of(selectors: Iterable[str]) -> tuple[Matcher, ...]:
-    """Join several selectors: a series must match every one of them."""
+    """Parse several selectors into one list of matchers, all of which must match."""
     matchers: list[Matcher] = []
     for text in selectors:
         parsed = parse_selector(text)
@@ -58,7 +58,7 @@ def all_of(selectors: Iterable[str]) -> tuple[Matcher, ...]:
 
 
 def max_nodes(request: Any) -> int | None:
-    """Return the bound on nodes that a request sets, None when it sets none."""
+    """Return the request's node limit, or None if it is not set."""
     if not request.HasField("max_nodes"):
         return None
     if request.max_nodes < 0:
@@ -102,7 +102,7 @@ def _frame_filter(sent: types_pb2.StackFrameFilter) -> FrameFilter | None:
 
 
 def _ids(request: Any, field: str, form: re.Pattern[str], named: str) -> tuple[bytes, ...]:
-    """Return the ids in a field, sorted and each once."""
+    """Validate the ids in a field, and return them sorted and deduplicated."""
     texts = getattr(request, field)
     if len(texts) > _MAX_IDS:
         raise invalid(f"{field} has {len(texts)} ids; {_MAX_IDS} are allowed.")

@@ -1,4 +1,4 @@
-"""Methods of the querier whose answers are merged stacks: flame graphs, trees, drawings, profiles and differences."""
+"""Querier methods that return merged stacks: flame graphs, trees, DOT graphs, pprof profiles and diffs."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ _FLAME_GRAPH = (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORM
 
 
 def select_merge_stacktraces(call: RpcCall, request: querier_pb2.SelectMergeStacktracesRequest) -> RpcResponse:
-    """Merge the matching profiles into a flame graph, a tree, a drawing or a profile, as the format says."""
-    _refuse_async(request)
+    """Merge the matching profiles into a flame graph, tree, DOT graph or pprof profile, depending on ``format``."""
+    _reject_async(request)
     sel, nodes = selected(call, request), max_nodes(request)
     match request.format:
         case querier_pb2.PROFILE_FORMAT_UNSPECIFIED | querier_pb2.PROFILE_FORMAT_FLAMEGRAPH:
@@ -39,7 +39,7 @@ def select_merge_stacktraces(call: RpcCall, request: querier_pb2.SelectMergeStac
 
 
 def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpanProfileRequest) -> RpcResponse:
-    """Merge what the matching profiles spent in the named spans into a flame graph or a tree."""
+    """Merge the samples of the given spans into a flame graph or a tree."""
     sel, nodes = selected(call, request), max_nodes(request)
     if request.format in _FLAME_GRAPH:
         return _flamegraph(sel, nodes)
@@ -51,46 +51,46 @@ def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpa
 
 
 def select_merge_profile(call: RpcCall, request: querier_pb2.SelectMergeProfileRequest) -> RpcResponse:
-    """Merge the matching profiles into one pprof message; the empty message when there are none."""
-    answer = processes.get_querier().merge_profile(selected(call, request), max_nodes(request))
-    return RpcResponse(PprofBody(answer.value), answer.sources, profiles_header(answer))
+    """Merge the matching profiles into one pprof message, which is empty if nothing matches."""
+    result = processes.get_querier().merge_profile(selected(call, request), max_nodes(request))
+    return RpcResponse(PprofBody(result.value), result.sources, profiles_header(result))
 
 
 def diff(call: RpcCall, request: querier_pb2.DiffRequest) -> RpcResponse:
-    """Merge two selections and lay them out beside each other; their profile types may differ."""
+    """Return the diff flame graph of two selections. Their profile types may differ."""
     for side in ("left", "right"):
         if not request.HasField(side):
             raise invalid(f"{side} is missing.")
-        _refuse_async(getattr(request, side))
+        _reject_async(getattr(request, side))
         if getattr(request, side).format not in _FLAME_GRAPH:
             raise ConnectError(ConnectCode.UNIMPLEMENTED, f"Diff returns flame graphs only. Remove {side}.format.")
     nodes = max(max_nodes(side) or 0 for side in (request.left, request.right))
-    answer = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
-    return RpcResponse(FlameGraphDiffBody(answer.value), answer.sources, profiles_header(answer))
+    result = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
+    return RpcResponse(FlameGraphDiffBody(result.value), result.sources, profiles_header(result))
 
 
-def profiles_header(answer: QueryResult[T]) -> tuple[tuple[str, str], ...]:
-    """Say how many profiles an answer was made of."""
-    return (("Phlare-Profiles", str(answer.profiles)),)
+def profiles_header(result: QueryResult[T]) -> tuple[tuple[str, str], ...]:
+    """Return the header that reports how many profiles were merged."""
+    return (("Phlare-Profiles", str(result.profiles)),)
 
 
 def _flamegraph(sel: Selection, nodes: int | None) -> RpcResponse:
-    answer = processes.get_querier().merge_stacktraces(sel, nodes or 0)
-    graph = answer.value
-    if not answer.sources.complete:
-        graph = replace(graph, names=[f"INCOMPLETE total. {gap_sentence(answer.sources)}", *graph.names[1:]])
-    return RpcResponse(FlameGraphBody(graph), answer.sources, profiles_header(answer), shows_gaps=graph.total > 0)
+    result = processes.get_querier().merge_stacktraces(sel, nodes or 0)
+    graph = result.value
+    if not result.sources.complete:
+        graph = replace(graph, names=[f"INCOMPLETE total. {gap_sentence(result.sources)}", *graph.names[1:]])
+    return RpcResponse(FlameGraphBody(graph), result.sources, profiles_header(result), shows_gaps=graph.total > 0)
 
 
 def _dot(sel: Selection, nodes: int | None) -> RpcResponse:
-    answer = processes.get_querier().merge_by_name(sel, None)
+    result = processes.get_querier().merge_by_name(sel, None)
     kind = sel.profile_type
-    drawing = dot_graph(answer.value, kind.sample_unit, nodes or 0, kind.id) if kind else ""
+    drawing = dot_graph(result.value, kind.sample_unit, nodes or 0, kind.id) if kind else ""
     body = MessageBody(querier_pb2.SelectMergeStacktracesResponse(dot=drawing))
-    return RpcResponse(body, answer.sources, profiles_header(answer))
+    return RpcResponse(body, result.sources, profiles_header(result))
 
 
-def _refuse_async(request: querier_pb2.SelectMergeStacktracesRequest) -> None:
-    """Answers come at once here; a client that disables the other way explicitly asks for what it gets."""
+def _reject_async(request: querier_pb2.SelectMergeStacktracesRequest) -> None:
+    """Reject asynchronous queries, which are not implemented. Explicitly disabling them is allowed."""
     if request.async_query.type or request.async_query.request_id:
         raise ConnectError(ConnectCode.UNIMPLEMENTED, "async is not implemented.")

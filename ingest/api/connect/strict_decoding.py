@@ -1,4 +1,4 @@
-"""Decodes query requests and rejects what this server does not know.
+"""Decodes query requests, and rejects unknown fields and enum values.
 
 Protobuf skips unknown fields, and its JSON mapping also skips unknown enum names. In a query such a field is usually a
 filter of a newer client, and ignoring it would return unfiltered data as if it were filtered.

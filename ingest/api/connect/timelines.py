@@ -1,4 +1,4 @@
-"""Methods of the querier whose answers are values over time."""
+"""Querier methods that return time series and heatmaps."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ingest.wiring import processes
 #: Smallest step of a timeline.
 _MIN_STEP_SECONDS = 0.001
 
-#: Largest step: the range is bounded, and a larger one only overflows.
+#: Largest step. Ranges are bounded, so a larger step could only cause an overflow.
 _MAX_STEP_SECONDS = 1e9
 
 _EXEMPLARS = {
@@ -34,14 +34,16 @@ _COUNTED = {
     querier_pb2.HEATMAP_QUERY_TYPE_INDIVIDUAL: ExemplarKind.INDIVIDUAL,
     querier_pb2.HEATMAP_QUERY_TYPE_SPAN: ExemplarKind.SPAN,
 }
-#: The label of lines that lack what a missing source holds; legends show it.
+#: Label added to all series when a source was unavailable, so that legends show it.
 _INCOMPLETE = ("incomplete", "true")
 _MAX_INT32 = 2**31 - 1
 
 
 def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> RpcResponse:
-    """Return totals over time, one line a group, and for each point the profile or span with the largest."""
-    answer = processes.get_querier().select_series(
+    """Return one time series of totals per group, optionally with the largest profile or span as each
+    point's exemplar.
+    """
+    result = processes.get_querier().select_series(
         selected(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
@@ -50,23 +52,23 @@ def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> Rp
         _EXEMPLARS[request.exemplar_type],
     )
     response = querier_pb2.SelectSeriesResponse()
-    for line in answer.value:
+    for line in result.value:
         one = response.series.add()
-        _add_labels(one, line.labels if answer.sources.complete else (*line.labels, _INCOMPLETE))
+        _add_labels(one, line.labels if result.sources.complete else (*line.labels, _INCOMPLETE))
         exemplars = line.exemplars or [None] * len(line.values)
         for timestamp_ms, number, exemplar in zip(line.timestamps_ms, line.values, exemplars, strict=True):
             point = one.points.add(value=number, timestamp=timestamp_ms)
             if exemplar is not None:
                 _add_exemplar(point, exemplar)
-    return RpcResponse(MessageBody(response), answer.sources, profiles_header(answer), shows_gaps=bool(answer.value))
+    return RpcResponse(MessageBody(response), result.sources, profiles_header(result), shows_gaps=bool(result.value))
 
 
 def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> RpcResponse:
-    """Count profiles, or spans of them, by their values over time."""
+    """Return a heatmap that counts profiles or spans by time and value."""
     if request.start >= request.end:
         raise invalid("start must be before end.")
     with_exemplars = _EXEMPLARS[request.exemplar_type] is not ExemplarKind.NONE
-    answer = processes.get_querier().heatmap(
+    result = processes.get_querier().heatmap(
         selected(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
@@ -75,8 +77,8 @@ def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> 
         with_exemplars,
     )
     response = querier_pb2.SelectHeatmapResponse()
-    floors = [float(floor) for floor in answer.value.floors]
-    for line in answer.value.series:
+    floors = [float(floor) for floor in result.value.floors]
+    for line in result.value.series:
         one = response.series.add()
         _add_labels(one, line.labels)
         for slot in line.slots:
@@ -84,7 +86,7 @@ def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> 
             target = one.slots.add(timestamp=slot.timestamp_ms, y_min=floors, counts=counts)
             for exemplar in slot.exemplars:
                 _add_exemplar(target, exemplar)
-    return RpcResponse(MessageBody(response), answer.sources, profiles_header(answer))
+    return RpcResponse(MessageBody(response), result.sources, profiles_header(result))
 
 
 def _limit(request: Any) -> int | None:
@@ -96,7 +98,7 @@ def _limit(request: Any) -> int | None:
 def _step_ms(step_seconds: float) -> int:
     if not math.isfinite(step_seconds) or not _MIN_STEP_SECONDS <= step_seconds <= _MAX_STEP_SECONDS:
         raise invalid("step must be a number of seconds, at least 0.001.")
-    # As clients count: whole milliseconds of whole nanoseconds, so that a step as long as the range is not longer.
+    # Truncate as clients do (to nanoseconds, then milliseconds), so that a step equal to the range does not exceed it.
     return int(step_seconds * 1e9) // 1_000_000
 
 

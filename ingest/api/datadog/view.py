@@ -1,7 +1,7 @@
-"""What Datadog's open-source profilers expect of the agent they send to: ``/info``, and their profiles.
+"""The Datadog Agent endpoints that Datadog's open-source profilers need: ``/info`` and the profile intake.
 
-Such a client also brings traces, metrics and telemetry unless it is told not to, and asks for settings. Nothing of that
-is kept. It is answered as by an agent that wants nothing, because clients try again after errors.
+By default these clients also send traces, metrics and telemetry, and poll for configuration. Such requests get a
+success response and are discarded, because clients retry after errors.
 """
 
 from __future__ import annotations
@@ -34,34 +34,34 @@ from ingest.wiring.files import room_for
 logger = logging.getLogger(__name__)
 
 PATHS: Final = ("profiling/v1/input",)
-#: Without this one the Python client keeps asking, and warns its user of an old agent.
-_TAKEN_AND_DROPPED: Final = ("debugger/v2/input",)
-#: What clients send to an agent besides profiles, as the beginning of a path.
+#: Unless this endpoint is advertised, the Python client polls repeatedly and warns about an outdated agent.
+_DISCARDED_PATHS: Final = ("debugger/v2/input",)
+#: Path prefixes of the data other than profiles that clients send.
 UNWANTED: Final = r"^(?:v0\.[0-9]+/|telemetry/proxy/|dogstatsd/|debugger/|evp_proxy/|symdb/|tracer_flare/|config/set)"
 _TRACES: Final = re.compile(r"/v0\.[0-9]+/traces$")
-#: Clients that are told to keep none of their traces stop collecting them.
-_KEEP_NONE: Final = {"rate_by_service": {"service:,env:": 0.0}}
+#: A sampling rate of zero makes clients stop collecting traces.
+_ZERO_SAMPLING_RATE: Final = {"rate_by_service": {"service:,env:": 0.0}}
 #: Older clients send each tag as a part.
 _MAX_PARTS: Final = 256
 
 
 @audience(Audience.EVERYBODY)
 def info(request: HttpRequest) -> HttpResponse:
-    """Say what is taken here: clients leave out what is not listed."""
-    return json_response({"endpoints": [f"/{path}" for path in (*PATHS, *_TAKEN_AND_DROPPED)]})
+    """List the supported endpoints. Clients disable the features whose endpoints are missing."""
+    return json_response({"endpoints": [f"/{path}" for path in (*PATHS, *_DISCARDED_PATHS)]})
 
 
 @audience(Audience.EVERYBODY)
 def unwanted(request: HttpRequest) -> HttpResponse:
-    """Take what a client sends, and drop it."""
-    return json_response(_KEEP_NONE if _TRACES.search(request.path) else {})
+    """Accept a request and discard its data."""
+    return json_response(_ZERO_SAMPLING_RATE if _TRACES.search(request.path) else {})
 
 
-@audience(Audience.EVERYBODY)  # who may push is asked below, where the key of the client is known
+@audience(Audience.EVERYBODY)  # ``_push`` authenticates, because the token may be in the DD-API-KEY header
 def view(request: HttpRequest) -> HttpResponse:
     """Store the profiles of a request."""
     started = time.perf_counter()
-    response = _answer(request)
+    response = _handle(request)
     observe_request(request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started)
     return response
 
@@ -70,7 +70,7 @@ for _view in (unwanted, view):
     _view.csrf_exempt = True  # type: ignore[attr-defined]
 
 
-def _answer(request: HttpRequest) -> HttpResponse:
+def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     try:
@@ -90,9 +90,9 @@ def _push(request: HttpRequest) -> HttpResponse:
         return responses.refused(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.DATADOG, _client(request), content_length(environ))
     limits = processes.get_limits(tenant)
-    with room_for(origin.body_bytes) as refusal:
-        if refusal is not None:
-            return _unread(origin, refusal, responses.status_before_the_body(refusal))
+    with room_for(origin.body_bytes) as rejection:
+        if rejection is not None:
+            return _unread(origin, rejection, responses.status_before_the_body(rejection))
         body = read_body(environ, _max_body_bytes(limits))
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
@@ -104,7 +104,7 @@ def _push(request: HttpRequest) -> HttpResponse:
 
 
 def _max_body_bytes(limits: Limits) -> int:
-    """Return the limit of a form, which also applies to its decompressed files together."""
+    """Return the size limit of a form, which also applies to the total size of its decompressed files."""
     return min(limits.ingestion_body_limit_bytes, max(MAX_BATCH_BYTES, 2 * limits.max_profile_size_bytes))
 
 
@@ -116,7 +116,7 @@ def _converted(body: bytes, content_type: str, limits: Limits) -> list[Converted
 
 
 def _client(request: HttpRequest) -> str:
-    """Return the name and version of the client: its user agent is that of a library for HTTP."""
+    """Return the client's name and version. Its User-Agent only names an HTTP library, so that is the fallback."""
     name, version = (request.META.get(f"HTTP_DD_EVP_ORIGIN{end}", "") for end in ("", "_VERSION"))
     return f"{name}/{version}" if name else request.META.get("HTTP_USER_AGENT", "")
 

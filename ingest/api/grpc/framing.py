@@ -1,7 +1,6 @@
-"""Messages in gRPC's frames: ``uint8 flags, uint32 length (big endian), length bytes``.
+"""gRPC message framing: ``uint8 flags, uint32 length (big endian), length bytes``.
 
-Of the flags the lowest bit says that the message is compressed; the highest, in gRPC-Web, that the frame holds
-trailers as lines of text.
+The lowest flag bit marks a compressed message. In gRPC-Web, the highest bit marks a frame of trailers in text form.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ def frame(content: bytes, flags: int = 0) -> bytes:
 
 
 def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Return the one message of a unary request, decompressed; all that is not exactly one is refused."""
+    """Return the decompressed message of a unary request, or a rejection unless there is exactly one valid frame."""
     if len(framed) < PREFIX_BYTES:
         return Rejection(Reason.BAD_REQUEST, f"The request ended after {len(framed)} of the 5 bytes of a frame header.")
     flags, length = _PREFIX.unpack_from(framed)
@@ -51,10 +50,10 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
 
 
 def unpacked(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Return a message that the transport took out of its frame and left compressed.
+    """Decompress, within the limits, a message that the gRPC library has already unframed.
 
-    The flag is gone by then. The first byte of gzip, 0x1f, would be a protobuf tag of wire type 7, which does not
-    exist, so nothing that is a message is taken for gzip.
+    The compression flag is no longer available, so gzip is detected by its magic number. This is unambiguous: 0x1f
+    would be a protobuf tag with wire type 7, which does not exist.
     """
     allow_body(max_bytes)
     if len(message) > max_bytes:

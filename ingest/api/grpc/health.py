@@ -1,4 +1,4 @@
-"""grpc.health.v1.Health/Check: whether this process can take pushes, as ``/ready`` says it over HTTP."""
+"""grpc.health.v1.Health/Check: reports whether this process can accept pushes, like ``/ready`` over HTTP."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def check_health(message: bytes) -> bytes:
         health_pb2.HealthCheckRequest.FromString(message)
     except DecodeError:
         raise invalid("The message is not a HealthCheckRequest.") from None
-    answer = health_pb2.HealthCheckResponse
-    state = answer.SERVING if get_health_watch().verdict.is_ready else answer.NOT_SERVING
-    encoded: bytes = answer(status=state).SerializeToString()
+    response_type = health_pb2.HealthCheckResponse
+    state = response_type.SERVING if get_health_watch().verdict.is_ready else response_type.NOT_SERVING
+    encoded: bytes = response_type(status=state).SerializeToString()
     return encoded

@@ -35,22 +35,21 @@ from ingest.api.sources import source_headers
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 
-#: Calls that one connection may have open; a client that wants more waits by itself.
+#: Maximum concurrent calls per connection. Clients queue further calls themselves.
 _MAX_STREAMS = 128
-#: Connections end after this long, so that clients spread over processes that were started later.
+#: Maximum connection age. Reconnecting spreads clients over processes that were started later.
 _CONNECTION_SECONDS, _CONNECTION_GRACE_SECONDS = 1800, 60
-#: A silent peer is probed after the first, given up after the second; a client that probes more often than the third is
-#: told to go away.
+#: Keepalive interval, keepalive timeout, and the minimum ping interval for clients, below which they get a GOAWAY.
 _PING_SECONDS, _PING_TIMEOUT_SECONDS, _MIN_CLIENT_PING_SECONDS = 60, 20, 10
-#: Bytes of the metadata of a call.
+#: Maximum size of a call's metadata.
 _MAX_METADATA_BYTES = 16 << 10
-#: Compression algorithms, a bit each: identity and gzip. Deflate, the bit between, is not understood here.
+#: Bit set of the enabled compression algorithms. Deflate (bit 1) is not supported.
 _IDENTITY_AND_GZIP = 1 << 0 | 1 << 2
 
-#: Messages that wait for a thread or are being processed; further calls are rejected.
+#: Limit on the bytes of queued and running messages. Calls are rejected while it is exceeded.
 _MAX_PENDING_BYTES = 256 << 20
 
-#: Returns why calls are rejected at the moment, or None.
+#: Returns why calls are currently rejected, or None.
 WhyClosed = Callable[[], Rejection | None]
 _Context: TypeAlias = grpc.aio.ServicerContext
 _Metadata = list[tuple[str, str]]
@@ -58,7 +57,7 @@ _Metadata = list[tuple[str, str]]
 
 @dataclass(slots=True)
 class _Request:
-    """The metadata of a call as headers in the manner of WSGI."""
+    """The metadata of a call as WSGI-style headers."""
 
     META: dict[str, Any]
 
@@ -164,13 +163,13 @@ class GrpcServer:
         try:
             return await self._loop.run_in_executor(self._pool, self._perform, rpc, incoming)
         finally:
-            ended.set()  # also when the client is gone: the library cancels this task then
+            ended.set()  # also on client disconnect, when the library cancels this task
             self._pending_bytes -= len(message)
 
     def _perform(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:
             raise refused(why)
-        # Before and after, as Django does around a request.
+        # Close stale database connections before and after the call, as Django does for a request.
         close_old_connections()
         try:
             with RequestBudget(incoming.body_bytes):
@@ -228,7 +227,7 @@ def _options(max_message_bytes: int, idle_seconds: float) -> list[tuple[str, int
 
 
 def _headers(context: _Context) -> dict[str, Any]:
-    """Return the texts of the metadata; of a key that comes twice the values are joined, as HTTP has it."""
+    """Convert text metadata to WSGI-style headers. Values of a repeated key are joined with commas, as in HTTP."""
     headers: dict[str, Any] = {"REMOTE_ADDR": _address(context.peer())}
     for key, value in context.invocation_metadata():
         if isinstance(value, str):

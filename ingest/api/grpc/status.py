@@ -1,4 +1,4 @@
-"""Result of a gRPC call: codes, messages and the other trailers."""
+"""gRPC status codes, error messages and trailers."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ GRPC_STATUS: dict[ConnectCode, int] = {
     ConnectCode.UNAUTHENTICATED: 16,
 }
 
-#: Longest message, in characters. It is sent twice, percent-encoded and in the details, and clients take 8 KiB of
-#: trailers by default: beyond that they report the size of the trailers instead of the error.
+#: Maximum length of an error message. It is sent twice (percent-encoded and in the details), and clients accept 8 KiB
+#: of trailers by default. Beyond that they report the trailer size instead of the error.
 MAX_MESSAGE_CHARS = 600
 #: Longest value of any other trailer.
 _MAX_VALUE_CHARS = 600
 
-#: What a message may hold as it is, by the gRPC specification: printable ASCII but the percent sign.
+#: Characters that the gRPC specification allows unescaped in a message: printable ASCII except the percent sign.
 _UNQUOTED = "".join(chr(code) for code in range(0x20, 0x7F) if chr(code) != "%")
 _RETRY_INFO = "type.googleapis.com/google.rpc.RetryInfo"
 _TIMEOUT = re.compile(r"([0-9]{1,8})([HMSmun])", re.ASCII)
@@ -45,7 +45,7 @@ _UNIT_SECONDS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e
 
 
 def message_of(error: ConnectError) -> str:
-    """Return the text of an error as it is sent, before it is percent-encoded."""
+    """Return the error message, truncated and valid as UTF-8, but not yet percent-encoded."""
     message = error.message
     if len(message) > MAX_MESSAGE_CHARS:
         message = message[:MAX_MESSAGE_CHARS] + " …"
@@ -53,19 +53,19 @@ def message_of(error: ConnectError) -> str:
 
 
 def percent_encoded(message: str) -> str:
-    """Return a message as ``grpc-message`` carries it."""
+    """Encode a message for the ``grpc-message`` trailer."""
     return quote(message, safe=_UNQUOTED)
 
 
 def metadata_of(headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return headers as metadata: names in lower case, values that a header can hold."""
+    """Convert headers to gRPC metadata, with lower-case names and sanitized values."""
     return [(name.lower(), _clean(value)) for name, value in headers]
 
 
 def details_of(error: ConnectError) -> bytes | None:
-    """Return the google.rpc.Status with the time after which the call is worth repeating, or None without one.
+    """Return a serialized google.rpc.Status with RetryInfo, or None if the error has no ``Retry-After``.
 
-    Exporters of OpenTelemetry repeat ``resource_exhausted`` only when they are told this.
+    OpenTelemetry exporters retry ``resource_exhausted`` only if RetryInfo is present.
     """
     wait = error.headers.get("Retry-After", "")
     if not (wait.isascii() and wait.isdigit()):
@@ -78,7 +78,9 @@ def details_of(error: ConnectError) -> bytes | None:
 
 
 def timeout_seconds(text: str) -> float | None:
-    """Return the seconds that ``grpc-timeout`` grants, None when it is not there; raises ``invalid_argument``."""
+    """Parse ``grpc-timeout`` into seconds. Return None if it is empty; raise ``invalid_argument`` if it is
+    malformed.
+    """
     if not text:
         return None
     match = _TIMEOUT.fullmatch(text)

@@ -1,7 +1,7 @@
-"""gRPC-Web: gRPC's frames in an ordinary request and answer of HTTP, on the addresses of Connect.
+"""gRPC-Web: gRPC frames in plain HTTP requests and responses, served on the Connect routes.
 
-The answer is 200 whatever happened; what did stands in a last frame of trailers. In the text variants both bodies are
-base64. gRPC itself ends with trailers of HTTP/2, which WSGI has not; a client of it is told where it is served.
+The HTTP status is always 200; the real status is in a final frame of trailers. In the text variants both bodies are
+base64. Native gRPC needs HTTP/2 trailers, which WSGI lacks, so its clients get an error that names the gRPC port.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 _GRPC = re.compile(r"application/grpc(?:\+[a-z]+)?", re.ASCII)
 _WEB = re.compile(r"application/grpc-web(-text)?(?:\+(proto|json))?", re.ASCII)
 
-#: What clients may send besides the types of Connect.
+#: Content types that are accepted in addition to those of Connect.
 WEB_TYPES = "application/grpc-web, application/grpc-web+json, application/grpc-web+proto, application/grpc-web-text"
 
-#: One base64 text, padded or at the end; several may follow each other, since senders encode as they write.
+#: One base64 chunk. A body may have several padded chunks, because clients encode each write separately.
 _BASE64 = re.compile(rb"[A-Za-z0-9+/]+={0,2}")
 
 
@@ -54,29 +54,29 @@ def web_type_of(content_type: str) -> WebType | None:
 
 
 def is_grpc(content_type: str) -> bool:
-    """Return whether a content type is that of gRPC proper."""
+    """Return whether a content type is native gRPC, as opposed to gRPC-Web."""
     return _GRPC.fullmatch(content_type.partition(";")[0].strip().lower()) is not None
 
 
 def handle_grpc_web(
     rpc: Rpc[RequestT], request: HttpRequest, kind: WebType, started: float
 ) -> tuple[HttpResponse, int]:
-    """Answer a request of gRPC-Web; returns the answer, and the status of HTTP that metrics count it under."""
+    """Handle a gRPC-Web request. Return the response and the HTTP status to record in metrics."""
     try:
         content, headers = _call(rpc, request, kind, started)
     except Exception as error:
-        told = as_connect_error(error, rpc.path)
-        return web_error_response(kind, told), HTTP_STATUS[told.code]
+        failure = as_connect_error(error, rpc.path)
+        return web_error_response(kind, failure), HTTP_STATUS[failure.code]
     return _response(kind, content, {"grpc-status": str(status.OK)}, headers), 200
 
 
 def web_error_response(kind: WebType, error: ConnectError) -> HttpResponse:
-    """Return the answer of gRPC-Web for ``error``."""
+    """Return the gRPC-Web response for ``error``."""
     return _response(kind, b"", _trailers(error), [])
 
 
 def grpc_error_response() -> HttpResponse:
-    """Return the error for a client of gRPC at the wrong endpoint, in the only form that it reads."""
+    """Return an error, in a form that it can parse, to a native gRPC client that connected to the HTTP port."""
     port = settings.GRPC_PORT
     where = f"on port {port}" if port else "nowhere: PHLARE_GRPC_PORT is 0"
     message = f"This port speaks Connect and gRPC-Web; gRPC is served {where}."
@@ -121,7 +121,7 @@ def _call(
 
 def _read_framed(request: HttpRequest, max_bytes: int, is_text: bool) -> bytes | Rejection:
     max_framed_bytes = PREFIX_BYTES + max_bytes
-    # As text three bytes are four; a little more for padding inside.
+    # Base64 encodes three bytes as four. Allow a little more for padding between chunks.
     body = read_body(request.environ, max_framed_bytes // 3 * 4 + 64 if is_text else max_framed_bytes)
     if isinstance(body, Rejection) or not is_text:
         return body

@@ -1,1 +1,1 @@
-"""What all HTTP endpoints share: bounded request bodies, multipart forms, compression, JSON and error responses."""
+"""Helpers for all HTTP endpoints: bounded request bodies, multipart forms, compression, JSON and error responses."""

@@ -1,7 +1,7 @@
-"""Reading request bodies, bounded.
+"""Reads request bodies with a size limit.
 
-The body is read from the WSGI stream, not through ``request.body``: for a chunked request, and for HTTP/2 without a
-length, Django sees no ``CONTENT_LENGTH`` and hands out an empty body, which a push would answer with success.
+The body is read from the WSGI stream, not from ``request.body``. For chunked requests and HTTP/2 requests without a
+length, Django sees no ``CONTENT_LENGTH`` and returns an empty body, which would be acknowledged as a successful push.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ from ingest.profiles.reasons import Reason, Rejection
 _READ_BYTES = 1 << 16
 _GZIP_MAGIC = b"\x1f\x8b"
 
-#: Whether a text is a length; longer ones are not lengths of anything.
+#: Matches a plausible Content-Length: at most 18 digits.
 _is_length = re.compile(r"[0-9]{1,18}", re.ASCII).fullmatch
 
 
 def content_length(environ: Mapping[str, Any]) -> int:
-    """Return the announced length of the body; 0 when none is announced or what is announced is no length."""
+    """Return the Content-Length, or 0 if it is missing or invalid."""
     announced = environ.get("CONTENT_LENGTH") or ""
     return int(announced) if _is_length(announced) else 0
 
 
 def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
-    """Return the request body as it came over the wire.
+    """Return the raw request body.
 
-    Returns ``body_too_large`` above ``max_bytes`` (before reading, when the length is announced) and ``bad_request``
-    when the body ends before its announced length.
+    Returns ``body_too_large`` above ``max_bytes`` (without reading, if Content-Length is set), and ``bad_request`` if
+    the body is shorter than its Content-Length.
     """
     allow_body(max_bytes)
     announced = environ.get("CONTENT_LENGTH") or ""
@@ -53,7 +53,9 @@ def read_body(environ: Mapping[str, Any], max_bytes: int) -> bytes | Rejection:
 
 
 def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic: bytes) -> Rejection | None:
-    """Write a body to ``sink`` that is too large for memory, unless it does not begin with ``magic``."""
+    """Stream a large body to ``sink``. Return a rejection if it is too large, truncated or does not start with
+    ``magic``.
+    """
     allow_body(max_bytes)
     announced = content_length(environ)
     if announced > max_bytes:
@@ -77,7 +79,9 @@ def copy_body(environ: Mapping[str, Any], sink: IO[bytes], max_bytes: int, magic
 
 
 def read_decoded_body(environ: Mapping[str, Any], max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Return the request body with its ``Content-Encoding`` (gzip or identity) undone; both forms are bounded."""
+    """Return the request body, decoded by its ``Content-Encoding``. The size limit applies before and after
+    decoding.
+    """
     encoding = (environ.get("HTTP_CONTENT_ENCODING") or "identity").strip().lower()
     if encoding not in ("identity", "gzip"):
         return Rejection(
@@ -92,12 +96,14 @@ def read_decoded_body(environ: Mapping[str, Any], max_bytes: int, max_ratio: int
 
 
 def _ends_by_itself(environ: Mapping[str, Any]) -> bool:
-    """Return whether a body without a length can be read to its end: with other servers this could wait for ever."""
+    """Return whether the server signals the end of the body. If not, reading a body of unknown length may block
+    forever.
+    """
     return bool(environ.get("wsgi.input_terminated"))
 
 
 def _read_up_to(stream: Any, length: int) -> bytes:
-    """Read ``length`` bytes or to the end, whichever comes first; a read may return less than was asked for."""
+    """Read ``length`` bytes, or until the end of the stream. Handles short reads."""
     if length == 0:
         return b""
     first: bytes = stream.read(length if isinstance(stream, BufferedIOBase) else min(length, _READ_BYTES))

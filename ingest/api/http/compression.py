@@ -1,8 +1,8 @@
-"""Compressing answers for clients that ask for it.
+"""gzip compression of responses.
 
-gzip is what every client takes. Level 1 of ISA-L packs the 7 MB of JSON of a flame graph of 200 000 nodes in 12 to
-18 ms, where level 1 of zlib takes four times and its default ten times as long; the results differ by a few percent.
-Never the middleware, which knows no such thing.
+Every client supports gzip. ISA-L at level 1 compresses the 7 MB of JSON of a 200 000-node flame graph in 12 to 18 ms.
+zlib takes four times as long at level 1 and ten times as long by default, for a size within a few percent. Django's
+GZipMiddleware is not used, because it cannot use ISA-L.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from django.http import HttpResponse
 from isal import isal_zlib
 
-#: Answers below this fit one packet anyway.
+#: Smaller responses fit in one packet, and are not compressed.
 MIN_BYTES = 1400
 
 _LEVEL = 1
@@ -28,7 +28,7 @@ def offers_gzip(accept_encoding: str) -> bool:
 
 
 def compress(response: HttpResponse, accept_encoding: str) -> HttpResponse:
-    """Gzip the content of ``response`` in place when that is wanted and worth it."""
+    """Gzip ``response`` in place if the client accepts gzip and the content is large enough."""
     response["Vary"] = "Accept-Encoding"
     if "Content-Encoding" in response:
         return response

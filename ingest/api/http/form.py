@@ -1,4 +1,4 @@
-"""Multipart forms of agents: a few parts, read from a body that is in memory and bounded already."""
+"""Parses the multipart forms that agents send. The body is already in memory, and its size has been checked."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ _MAX_BOUNDARY_CHARS = 200
 
 
 def is_form(content_type: str) -> bool:
-    """Return whether a content type is that of a form with parts."""
     return "multipart/form-data" in content_type
 
 
@@ -30,7 +29,7 @@ class FormPart:
 
 
 def read_form(body: bytes, content_type: str) -> dict[str, bytes] | Rejection:
-    """Return the parts by their names, files or not; of a name that comes twice the first, as Go's reader does."""
+    """Return the content of each part by name. If a name is repeated, the first part wins, as in Go."""
     parts = read_parts(body, content_type)
     return parts if isinstance(parts, Rejection) else {part.name: part.content for part in reversed(parts)}
 

@@ -1,4 +1,4 @@
-"""Writing JSON answers. msgspec, because the standard library takes seven times as long on a large flame graph."""
+"""JSON responses. Uses msgspec, because the standard library is seven times slower on a large flame graph."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ def json_response(document: Any, status: int = 200) -> HttpResponse:
 
 
 def about_values(profile_type: ProfileType) -> dict[str, Any]:
-    """Return the part of an answer that describes its values: see
-    :class:`ingest.api.rest.serializers.ValuesResponse`.
-    """
+    """Return the response fields that describe the values. See :class:`ingest.api.rest.serializers.ValuesResponse`."""
     return {"unit": profile_type.sample_unit, "in_use": profile_type.is_gauge}
 
 

@@ -1,7 +1,6 @@
-"""Errors of the REST routes: ``{"code", "reason", "message"}``, the code being that of the Connect protocol.
+"""Error responses of the REST API: ``{"code", "reason", "message"}``, where ``code`` is a Connect error code.
 
-Never the framework's ``{"detail": ...}``: agents that speak Connect take it for a failure of the server and send the
-same bytes again up to ten times.
+DRF's ``{"detail": ...}`` format is never used: Connect clients treat it as a server error and retry up to ten times.
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from ingest.querier.types import QueryRejectedError, UnavailableError
 
 logger = logging.getLogger(__name__)
 
-#: Statuses that plain HTTP has a better word for than the Connect table.
+#: Overrides of the Connect status mapping, where HTTP has a more specific status.
 _HTTP_STATUS = {Reason.BODY_TOO_LARGE: 413}
 
-#: What a caller that may try again is told to wait.
+#: Default value of the ``Retry-After`` header.
 RETRY_AFTER_SECONDS = 2
 
 
 class RequestRejectedError(Exception):
-    """Ends a request with the error that reports a rejection."""
+    """Raised by a view to respond with a rejection."""
 
     def __init__(self, rejection: Rejection) -> None:
         super().__init__(rejection.message)
@@ -37,13 +36,13 @@ class RequestRejectedError(Exception):
 
 
 def refusal(rejection: Rejection, **extra: Any) -> HttpResponse:
-    """Return the answer that reports ``rejection``."""
+    """Return the error response for ``rejection``."""
     status = _HTTP_STATUS.get(rejection.reason) or http_status(rejection.reason)
     return _error(status, CONNECT_CODE[rejection.reason], rejection.reason, rejection.message, **extra)
 
 
 def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
-    """Return the answer for whatever a view raised; unknown errors are logged and become a bare 500."""
+    """Convert an exception from a view into a response. Unexpected errors are logged and become a generic 500."""
     match error:
         case RequestRejectedError() | QueryRejectedError():
             return refusal(error.rejection)
@@ -76,13 +75,13 @@ def _error(status: int, code: ConnectCode, reason: Reason, message: str, **extra
     if status == 503 or "retry_after_seconds" in extra:
         response["Retry-After"] = str(extra.get("retry_after_seconds") or RETRY_AFTER_SECONDS)
     if status == 401:
-        # Not Basic, which is accepted too: a browser would ask for a password in a window of its own.
+        # Basic is accepted too, but advertising it would make browsers show their own password dialog.
         response["WWW-Authenticate"] = 'Bearer realm="phlareweb"'
     return response
 
 
 def _reason_in(codes: Any) -> Reason | None:
-    """Return the first reason among the codes of a tree of complaints."""
+    """Return the first ``Reason`` among DRF's nested validation error codes, or None."""
     if isinstance(codes, dict | list):
         parts = codes.values() if isinstance(codes, dict) else codes
         return next((reason for part in parts if (reason := _reason_in(part)) is not None), None)
@@ -90,7 +89,7 @@ def _reason_in(codes: Any) -> Reason | None:
 
 
 def sentences(detail: Any) -> str:
-    """Flatten the framework's tree of complaints to ``name: complaint`` sentences."""
+    """Flatten DRF's nested validation errors into one string of ``field: message`` sentences."""
     if isinstance(detail, dict):
         return " ".join(
             text if name == "non_field_errors" else f"{name}: {text}"

@@ -1,7 +1,7 @@
-"""The answers of ``/ingest``: an empty 200, or a status that old agents know with the reason as JSON.
+"""Responses of ``/ingest``: an empty 200, or a status that old agents understand with a JSON error.
 
-Agents compare with 200 and no other status. What is wrong with a file is 422 here, where the push protocol says 400;
-a failure of ours is 503 as everywhere, so that agents that try again do.
+Agents treat only 200 as success. An invalid file is 422 here, whereas the push protocol uses 400. Server failures are
+503, as elsewhere, so that agents retry.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection
 _UNPROCESSABLE = 422
 _RETRY_AFTER_SECONDS = 2
 
-#: Formats all of whose errors are 422; of the others that is only what makes the body unreadable.
+#: Formats for which any invalid content is 422. For other formats, only an unparsable body is.
 _STRICT_FORMATS = frozenset({BodyFormat.FORM, BodyFormat.PPROF, BodyFormat.JFR, BodyFormat.SPEEDSCOPE})
 
-#: The code in the body follows from the status.
+#: Error code in the response body for each HTTP status.
 _CODE_OF_STATUS: dict[int, ConnectCode] = {
     400: ConnectCode.INVALID_ARGUMENT,
     401: ConnectCode.UNAUTHENTICATED,
@@ -38,12 +38,12 @@ _CODE_OF_STATUS: dict[int, ConnectCode] = {
 
 
 def stored(push_id: str) -> HttpResponse:
-    """Return the answer to a push that was stored, or held nothing to store."""
+    """Return the response to a push that was stored or had nothing to store."""
     return HttpResponse(b"", content_type="text/plain", headers={"Phlare-Push-Id": push_id} if push_id else {})
 
 
 def refused(rejection: Rejection, status: int, headers: Mapping[str, str] | None = None) -> HttpResponse:
-    """Return the answer that reports ``rejection`` with ``status``."""
+    """Return the error response for ``rejection`` with ``status``."""
     code = _CODE_OF_STATUS.get(status, ConnectCode.UNKNOWN)
     content = msgspec.json.encode({"code": code.value, "message": rejection.message[:MAX_MESSAGE_CHARS]})
     response = HttpResponse(content, status=status, content_type="application/json", headers=dict(headers or {}))
@@ -52,7 +52,7 @@ def refused(rejection: Rejection, status: int, headers: Mapping[str, str] | None
 
 
 def status_before_the_body(rejection: Rejection) -> int:
-    """Return the status for what is wrong with a request before its body is looked at, or with reading it."""
+    """Return the status for a request that was rejected before its body was parsed."""
     return http_status(rejection.reason)
 
 
@@ -62,9 +62,9 @@ def status_of_body(rejection: Rejection) -> int:
 
 
 def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
-    """Return the status for a body that is not what its format says.
+    """Return the status for a body that could not be converted from its format.
 
-    An application name whose end says nothing is a bad request, but only for formats that need it.
+    An application name without a known suffix is a bad request, but only for formats that need the suffix.
     """
     if rejection.reason is Reason.DEADLINE:  # no reader process was free, so the agent should retry
         return http_status(rejection.reason)
@@ -74,7 +74,7 @@ def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
 
 
 def status_of_push(reason: Reason, body_format: BodyFormat) -> int:
-    """Return the status for a profile that was read and refused."""
+    """Return the status for a profile that was parsed and then rejected."""
     status = http_status(reason)
     if status >= 500 or _exhausted(reason) or body_format not in _STRICT_FORMATS:
         return status
@@ -86,7 +86,7 @@ def _exhausted(reason: Reason) -> bool:
 
 
 def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse:
-    """Return the answer that reports a push: what failed before what was refused, else success."""
+    """Return the response for a push result. Server failures take precedence over rejections."""
     headers = {"Phlare-Push-Id": result.push_id}
     if result.ok:
         return stored(result.push_id)
@@ -99,7 +99,7 @@ def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse
 
 
 def _rejection_of(result: PushResult) -> Rejection:
-    """Return the rejection that stands for all: the first failure, else the first refusal, with their number."""
+    """Summarize a push as one rejection: the first failure, or else the first rejection, with a count of the others."""
     failed = [item for item in result.items if item.outcome is Outcome.FAILED]
     bad = failed or [item for item in result.items if item.outcome is Outcome.REJECTED]
     first: ItemResult = bad[0]

@@ -1,6 +1,6 @@
-"""``POST /ingest``: the endpoint of agents older than the push protocol, and of those for Go, Node and Java.
+"""``POST /ingest``: used by the Go, Node and Java agents, and by agents that predate the push protocol.
 
-A plain view without a framework, like the push protocol's: agents come through here as often.
+Like the push endpoint, it has a high request rate, so it is a plain Django view without REST framework.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ PATHS = ("ingest", "pyroscope/ingest")
 
 #: Agents send about ten.
 _MAX_PARAMETERS = 100
-#: Read by compiled code, which holds up nobody; what is text or a tree of names is not.
+#: Formats parsed by compiled code, which does not block other requests. Other formats go to a reader process.
 _COMPILED = frozenset({BodyFormat.FORM, BodyFormat.PPROF, BodyFormat.JFR})
-#: A profile of one span: accepted from agents that still send them, and not kept.
+#: Marks a per-span profile. Some agents still send these; they are accepted and discarded.
 _LABEL_PROFILE_ID = "profile_id"
 
 
 def view(request: HttpRequest) -> HttpResponse:
-    """Answer a request."""
+    """Handle a push and record its request metrics."""
     started = time.perf_counter()
-    response = _answer(request)
+    response = _handle(request)
     observe_request(request.method or "", "/ingest", response.status_code, time.perf_counter() - started)
     return response
 
@@ -47,7 +47,7 @@ def view(request: HttpRequest) -> HttpResponse:
 view.csrf_exempt = True  # type: ignore[attr-defined]
 
 
-def _answer(request: HttpRequest) -> HttpResponse:
+def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     try:
@@ -72,9 +72,9 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     if isinstance(parameters, Rejection):
         return _unread(origin, parameters, responses.status_before_the_body(parameters))
     content_type = environ.get("CONTENT_TYPE", "")
-    with room_for(origin.body_bytes) as refusal:
-        if refusal is not None:
-            return _unread(origin, refusal, responses.status_before_the_body(refusal))
+    with room_for(origin.body_bytes) as rejection:
+        if rejection is not None:
+            return _unread(origin, rejection, responses.status_before_the_body(rejection))
         body = read_body(environ, processes.get_limits(tenant).ingestion_body_limit_bytes)
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
@@ -109,9 +109,9 @@ def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpRespon
 
 
 def _query(query_string: str) -> dict[str, str] | Rejection:
-    """Return the parameters; of a name that comes twice the first, as Go's reader does."""
+    """Parse the query string. If a name is repeated, the first value wins, as in Go."""
     try:
-        # WSGI hands bytes out as characters; names in them are UTF-8, escaped or not.
+        # WSGI decodes the query string as Latin-1, but clients send UTF-8, with or without percent-encoding.
         text = query_string.encode("latin-1", "replace").decode()
         pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=_MAX_PARAMETERS, errors="strict")
     except UnicodeDecodeError:

@@ -1,7 +1,7 @@
-"""Common part of the tools: their arguments, and the profiles that a service, a range and a type select.
+"""Arguments shared by the MCP tools, and their conversion into a selection.
 
-Arguments are read as kindly as those of the REST routes, and more: whoever asks here learned of selectors and profile
-types a moment ago. What cannot be read is refused with what to write instead.
+Parsing is more lenient than in the REST API, because callers may not know the syntax of selectors and profile types.
+Errors suggest what to write instead.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from ingest.wiring import processes
 
 T = TypeVar("T")
 
-#: Similar names that a refusal lists.
+#: Maximum number of names suggested in an error.
 _SIMILAR: Final = 8
-#: ``version=1.4.0`` as people write it, without quotes.
+#: Matches a label matcher with an unquoted value, such as ``version=1.4.0``.
 _BARE: Final = re.compile(r"([\w.]+)\s*(=~|!~|!=|=)\s*([^\s\",{}][^\",{}]*)")
 
 
@@ -45,7 +45,7 @@ class ToolArguments(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class RangeArguments(ToolArguments):
-    """Arguments of a tool that looks at a range of time."""
+    """Arguments of a tool that queries a time range."""
 
     start: Annotated[
         str,
@@ -55,7 +55,7 @@ class RangeArguments(ToolArguments):
 
 
 class ProfileArguments(RangeArguments, kw_only=True):
-    """Arguments of a tool that looks at the profiles of a service."""
+    """Arguments of a tool that queries the profiles of a service."""
 
     service: Annotated[
         str,
@@ -70,36 +70,36 @@ class ProfileArguments(RangeArguments, kw_only=True):
 
 
 class FunctionArguments(ProfileArguments, kw_only=True):
-    """Arguments of a tool that looks at one function."""
+    """Arguments of a tool that inspects one function."""
 
     function: Annotated[str, Meta(description="Name of the function as other tools print it, or a unique part of it.")]
 
 
 class ToolError(Exception):
-    """Ends a tool with a sentence that says what to do."""
+    """Aborts a tool call. The message is returned to the caller and should suggest a fix."""
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Sender and time of a question."""
+    """The context of a tool call: its tenants, the site URL and the current time."""
 
     tenants: tuple[str, ...]
-    names_tenant: bool  #: whether links have to say whose data they show
-    origin: str  #: address of the site, without a slash at its end
+    names_tenant: bool  #: whether links must include the tenant
+    origin: str  #: base URL of the site, without a trailing slash
     now_ns: int
 
     def link(self, page: str, **parameters: object) -> str:
-        """Return the address of a page."""
+        """Return the absolute URL of a page. Empty parameters are omitted."""
         given = {name.rstrip("_"): value for name, value in parameters.items() if value not in ("", None)}
         if self.names_tenant:
             given["tenant"] = "|".join(self.tenants)
         return f"{self.origin}/{page}" + (f"?{urlencode(given)}" if given else "")
 
 
-def complete(answer: QueryResult[T]) -> T:
-    """Return the value of an answer. Raises UnavailableError if a part of it is missing."""
-    check_complete(answer.sources)
-    return answer.value
+def complete(result: QueryResult[T]) -> T:
+    """Return the value of a query result. Raises UnavailableError if the result is partial."""
+    check_complete(result.sources)
+    return result.value
 
 
 def range_ms(start: str, until: str, now_ns: int) -> tuple[int, int]:
@@ -116,7 +116,7 @@ def range_ms(start: str, until: str, now_ns: int) -> tuple[int, int]:
 
 
 def matchers_of(text: str) -> tuple[Matcher, ...]:
-    """Return the conditions that a service's name, a selector or both in one stand for."""
+    """Parse a service name, a selector, or both (``name{...}``) into matchers."""
     name, brace, rest = text.strip().partition("{")
     if not brace and re.search(r"[=~]", name):
         name, brace, rest = "", "{", f"{name}}}"
@@ -129,19 +129,19 @@ def matchers_of(text: str) -> tuple[Matcher, ...]:
     return (*service, *labels)
 
 
-def selection_of(caller: Caller, question: ProfileArguments) -> Selection:
-    """Return the profiles that a question is about. Raises ToolError when there are none, with what there is."""
-    return typed(untyped(caller, question), question.profile_type)
+def selection_of(caller: Caller, args: ProfileArguments) -> Selection:
+    """Return the selection for a tool's arguments. Raises ToolError, listing what exists, if no profile matches."""
+    return typed(untyped(caller, args), args.profile_type)
 
 
-def untyped(caller: Caller, question: ProfileArguments) -> Selection:
-    """Return the profiles of every type that a question is about; there may be none."""
-    start_ms, end_ms = range_ms(question.start, question.until, caller.now_ns)
-    return Selection(caller.tenants, matchers_of(question.service), None, start_ms, end_ms)
+def untyped(caller: Caller, args: ProfileArguments) -> Selection:
+    """Return the selection for a tool's arguments, without a profile type. It may match nothing."""
+    start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
+    return Selection(caller.tenants, matchers_of(args.service), None, start_ms, end_ms)
 
 
 def typed(selection: Selection, wanted: str) -> Selection:
-    """Return a selection with its profile type: the one that is wanted, or what most people look for first."""
+    """Add a profile type to a selection: the most commonly used of the stored types whose id contains ``wanted``."""
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))
     types = [one for one in map(parse_profile_type, ids) if isinstance(one, ProfileType)]
     if not types:
@@ -149,17 +149,17 @@ def typed(selection: Selection, wanted: str) -> Selection:
     fitting = [one for one in types if wanted.strip().lower() in one.id.lower()]
     if not fitting:
         raise ToolError(f"It has no profile type {wanted[:100]!r}. It has: {', '.join(map(short_type, types))}.")
-    chosen = min(fitting, key=_less_asked_for)
+    chosen = min(fitting, key=_type_priority)
     return Selection(selection.tenants, selection.matchers, chosen, selection.start_ms, selection.end_ms)
 
 
 def short_type(one: ProfileType) -> str:
-    """Return a profile type as answers name it, which :func:`typed` understands."""
+    """Return the short name of a profile type for tool output. :func:`typed` accepts it."""
     return shown(f"{one.name}:{one.sample_type}")
 
 
 def about(selection: Selection) -> str:
-    """Return the subject of an answer, on one line."""
+    """Describe a selection in one line."""
     assert selection.profile_type is not None
     return (
         f"{shown(selector_text(selection.matchers))}, {short_type(selection.profile_type)}, "
@@ -168,20 +168,20 @@ def about(selection: Selection) -> str:
 
 
 def amount(selection: Selection, value: int, profiles: int) -> str:
-    """Return the size of so many profiles, in words."""
+    """Format a value with its unit and the number of profiles that it came from."""
     assert selection.profile_type is not None
     held = "in use on average, from" if selection.is_gauge else "in"
     return f"{quantity(value, selection.profile_type.sample_unit)} {held} {counted(profiles, 'profile')}"
 
 
 def span(start_ms: int, end_ms: int) -> str:
-    """Return a range as people read it; the day is said once."""
+    """Format a time range. The end date is omitted if it equals the start date."""
     start, end = moment(start_ms), moment(end_ms)
     return f"{start} to {end[11:] if start[:10] == end[:10] else end} UTC"
 
 
 def moment(time_ms: int) -> str:
-    """Return a time to the minute, in UTC."""
+    """Format a timestamp in UTC, to the minute."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M")
 
 
@@ -193,20 +193,22 @@ def explore_link(caller: Caller, selection: Selection, **more: object) -> str:
     return caller.link("explore", query=selector, type=selection.profile_type.id, **ends, **more)
 
 
-def function_named(names: Collection[str], asked: str) -> str:
-    """Return the one name that is meant. Raises ToolError with similar ones."""
-    if asked in names:
-        return asked
-    start, _, end = asked.partition(CUT)
-    cut = [name for name in names if CUT in asked and name.startswith(start) and name.endswith(end)]
-    found = cut or [name for name in names if asked.lower() in name.lower()]
+def function_named(names: Collection[str], wanted: str) -> str:
+    """Resolve a full, truncated or partial function name. Raises ToolError with suggestions unless exactly
+    one matches.
+    """
+    if wanted in names:
+        return wanted
+    start, _, end = wanted.partition(CUT)
+    cut = [name for name in names if CUT in wanted and name.startswith(start) and name.endswith(end)]
+    found = cut or [name for name in names if wanted.lower() in name.lower()]
     if len(found) == 1:
         return found[0]
     if found:
-        raise ToolError(f"Several functions have {shown(asked)} in their name: {_listed(found)}. Name one of them.")
-    similar = get_close_matches(asked, names, _SIMILAR, cutoff=0.5)
+        raise ToolError(f"Several functions have {shown(wanted)} in their name: {_listed(found)}. Name one of them.")
+    similar = get_close_matches(wanted, names, _SIMILAR, cutoff=0.5)
     hint = f"Similar names: {_listed(similar)}." if similar else "top_functions lists the functions."
-    raise ToolError(f"No function {shown(asked)} is in these profiles. {hint}")
+    raise ToolError(f"No function {shown(wanted)} is in these profiles. {hint}")
 
 
 def _listed(names: Iterable[str]) -> str:
@@ -215,17 +217,19 @@ def _listed(names: Iterable[str]) -> str:
 
 
 def _nothing_there(selection: Selection) -> str:
-    """Return why a selection is empty, as far as a look at the services of its range tells."""
+    """Return the error message for an empty selection, listing the services that have data in its range."""
     between = span(selection.start_ms, selection.end_ms)
     everything = Selection(selection.tenants, (), None, selection.start_ms, selection.end_ms)
     services = complete(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
-    said = f"No profile matches {shown(selector_text(selection.matchers))} from {between}."
+    message = f"No profile matches {shown(selector_text(selection.matchers))} from {between}."
     if not services:
-        return f"{said} Nothing at all is stored of this range. Call why_no_data."
-    return f"{said} Services with data there: {_listed(services)}. For a service that should be there call why_no_data."
+        return f"{message} Nothing at all is stored of this range. Call why_no_data."
+    return (
+        f"{message} Services with data there: {_listed(services)}. For a service that should be there call why_no_data."
+    )
 
 
-def _less_asked_for(one: ProfileType) -> tuple[bool, bool, bool, str]:
-    """Sort profile types: CPU time, other time, memory in use, the rest."""
+def _type_priority(one: ProfileType) -> tuple[bool, bool, bool, str]:
+    """Sort key for profile types: CPU time, other time, memory in use, then the rest."""
     is_time = one.sample_unit == "nanoseconds"
     return not (is_time and one.sample_type == "cpu"), not is_time, one.sample_type != "inuse_space", one.id

@@ -1,4 +1,4 @@
-"""The tool that says what got slower between two releases or ranges, and how sure that is."""
+"""The ``compare`` tool: what got slower between two releases or time ranges, and whether the change is significant."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 
-#: Share from which a change is of interest.
+#: Smallest change in share that is reported.
 _SMALLEST_CHANGE: Final = 0.01
 _SENTENCE_CHARS: Final = 600
 
@@ -48,11 +48,11 @@ class Compare(ProfileArguments):
     base_until: Annotated[str, Meta(description="End of the base's range.")] = ""
 
 
-def compare(caller: Caller, ask: Compare) -> TextBuilder:
-    """Return the functions that changed, which of them are the cause, and which changes may be chance."""
-    after = selection_of(caller, ask)
+def compare(caller: Caller, args: Compare) -> TextBuilder:
+    """Return the functions that changed, each marked as a cause, significant or not significant."""
+    after = selection_of(caller, args)
     assert after.profile_type is not None
-    before = typed(_base_of(caller, ask, after), after.profile_type.id)
+    before = typed(_base_of(caller, args, after), after.profile_type.id)
     found = complete(processes.get_querier().compare(before, after, _SMALLEST_CHANGE))
     report = TextBuilder(_link(caller, before, after))
     report.add(
@@ -67,9 +67,9 @@ def compare(caller: Caller, ask: Compare) -> TextBuilder:
     return report
 
 
-def _base_of(caller: Caller, ask: Compare, after: Selection) -> Selection:
-    """Return the base: what is not said of it is as in the selection that it is compared with."""
-    matchers = matchers_of(ask.base) or after.matchers
+def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
+    """Return the baseline selection. Anything that the arguments omit is derived from ``after``."""
+    matchers = matchers_of(args.base) or after.matchers
     if not any(one.name == LABEL_SERVICE_NAME for one in matchers):
         matchers = (*(one for one in after.matchers if one.name == LABEL_SERVICE_NAME), *matchers)
     length_ms = after.end_ms - after.start_ms
@@ -77,8 +77,8 @@ def _base_of(caller: Caller, ask: Compare, after: Selection) -> Selection:
     start_ms, end_ms = (
         (after.start_ms - length_ms, after.start_ms - 1) if is_earlier else (after.start_ms, after.end_ms)
     )
-    if ask.base_from or ask.base_until:
-        start_ms, end_ms = range_ms(ask.base_from or str(start_ms), ask.base_until or str(end_ms), caller.now_ns)
+    if args.base_from or args.base_until:
+        start_ms, end_ms = range_ms(args.base_from or str(start_ms), args.base_until or str(end_ms), caller.now_ns)
     return replace(after, matchers=matchers, profile_type=None, start_ms=max(1, start_ms), end_ms=end_ms)
 
 

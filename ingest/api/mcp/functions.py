@@ -1,4 +1,4 @@
-"""The tools that look into profiles: the table of functions, one function between its neighbours, and its lines."""
+"""Tools that inspect profiles: top functions, a function's callers and callees, and its source lines."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from ingest.querier.types import Selection
 from ingest.text.units import counted
 from ingest.wiring import processes
 
-#: Lines of a function that are looked at: an answer has room for fewer.
+#: Maximum number of source lines per function. This is more than fit in a response.
 _MOST_LINES = 1000
 
 
@@ -41,27 +41,27 @@ class TopFunctions(ProfileArguments):
     contains: Annotated[str, Meta(description="Only functions with this text in their name, such as a package.")] = ""
 
 
-def top_functions(caller: Caller, ask: TopFunctions) -> TextBuilder:
+def top_functions(caller: Caller, args: TopFunctions) -> TextBuilder:
     """Return the table of functions."""
-    selection = selection_of(caller, ask)
+    selection = selection_of(caller, args)
     merged = processes.get_querier().merge_by_name(selection, None)
     profile = complete(merged)
     whole = int(profile.node_self.sum())
-    rows = [row for row in table_of(profile) if ask.contains.lower() in row[0].lower()]
-    if ask.sort == "total":
+    rows = [row for row in table_of(profile) if args.contains.lower() in row[0].lower()]
+    if args.sort == "total":
         rows.sort(key=lambda row: (-row[2], row[0]))
-    report = TextBuilder(explore_link(caller, selection, view="table", q=ask.contains))
+    report = TextBuilder(explore_link(caller, selection, view="table", q=args.contains))
     report.add(_headline(selection, whole, merged.profiles), f"{counted(len(rows), 'function')}: self, total, name")
     report.add(*(f"{part(own, whole)} {part(total, whole)}  {shown(name)}" for name, own, total in rows))
     return report
 
 
-def function_neighbors(caller: Caller, ask: FunctionArguments) -> TextBuilder:
+def function_neighbors(caller: Caller, args: FunctionArguments) -> TextBuilder:
     """Return the callers and callees of a function."""
-    selection = selection_of(caller, ask)
+    selection = selection_of(caller, args)
     merged = processes.get_querier().merge_by_name(selection, None)
     profile = complete(merged)
-    function = function_named([name for name, _, _ in table_of(profile)], ask.function)
+    function = function_named([name for name, _, _ in table_of(profile)], args.function)
     found, whole = passage_of(profile, function), int(profile.node_self.sum())
     assert found is not None
     report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
@@ -77,12 +77,12 @@ def function_neighbors(caller: Caller, ask: FunctionArguments) -> TextBuilder:
     return report
 
 
-def function_lines(caller: Caller, ask: FunctionArguments) -> TextBuilder:
+def function_lines(caller: Caller, args: FunctionArguments) -> TextBuilder:
     """Return the source lines at which a function spends its time."""
-    selection = selection_of(caller, ask)
+    selection = selection_of(caller, args)
     merged = processes.get_querier().merge_by_location(selection)
     profile = complete(merged)
-    function = function_named(set(function_names(profile.symbols)), ask.function)
+    function = function_named(set(function_names(profile.symbols)), args.function)
     found = lines_of_function(profile, function, _MOST_LINES)
     if not any(row.line for row in found.lines):
         raise ToolError(f"The profiler of this service recorded no line numbers for {shown(function)}.")
@@ -100,7 +100,7 @@ def function_lines(caller: Caller, ask: FunctionArguments) -> TextBuilder:
 
 
 def part(value: int, whole: int) -> str:
-    """Return a share in per cent, aligned."""
+    """Format a share as a right-aligned percentage."""
     return f"{100 * value / whole if whole else 0:5.1f}%"
 
 

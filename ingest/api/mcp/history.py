@@ -1,4 +1,4 @@
-"""The tool that says since when a function takes what it takes."""
+"""The ``function_history`` tool: how a function's cost changed over time."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
 
-#: Longest range that is read from profiles, step by step; longer ones are answered from sums by the hour.
+#: Longest range that is read from raw profiles. Longer ranges use hourly roll-ups.
 _FROM_PROFILES_MS: Final = 24 * MS_PER_HOUR
 _PROFILE_STEPS: Final = 12
-#: Most points of an answer from sums.
+#: Maximum number of points read from roll-ups.
 _POINTS: Final = 60
-#: What a long range is asked for when nothing else is said: its profiles may be gone, and their types with them.
+#: Default profile type for long ranges, whose profiles may have been deleted, so that their types cannot be listed.
 _CPU: Final = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: Smallest change that is pointed out, in percentage points.
 _LEAST_CHANGE: Final = 1.0
@@ -67,16 +67,16 @@ class Point(NamedTuple):
     whole: int
 
 
-def function_history(caller: Caller, ask: FunctionHistory) -> TextBuilder:
+def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
     """Return the share of a function over time, and when it changed most."""
-    selection = untyped(caller, ask)
+    selection = untyped(caller, args)
     notes: list[str] = []
     if selection.end_ms - selection.start_ms <= _FROM_PROFILES_MS:
-        selection = typed(selection, ask.profile_type)
-        function, points = _from_profiles(selection, ask.function)
+        selection = typed(selection, args.profile_type)
+        function, points = _from_profiles(selection, args.function)
     else:
-        function, selection = ask.function, _outlived(selection, ask.profile_type)
-        points, notes = _from_sums(selection, function)
+        function, selection = args.function, _outlived(selection, args.profile_type)
+        points, notes = _from_rollups(selection, function)
     report = TextBuilder(explore_link(caller, selection, view="sandwich", fn=function))
     report.add(f"{shown(function)} in {about(selection)}")
     if not any(point.total for point in points):
@@ -88,7 +88,9 @@ def function_history(caller: Caller, ask: FunctionHistory) -> TextBuilder:
 
 
 def _outlived(selection: Selection, wanted: str) -> Selection:
-    """Return a selection with its type, also where its profiles were deleted, or may not be read, and sums are left."""
+    """Add a profile type to a selection, even if only roll-ups are available because its profiles are deleted or out of
+    range.
+    """
     try:
         return typed(selection, wanted)
     except (ToolError, QueryRejectedError):
@@ -98,8 +100,8 @@ def _outlived(selection: Selection, wanted: str) -> Selection:
         return replace(selection, profile_type=whole)
 
 
-def _from_profiles(selection: Selection, asked: str) -> tuple[str, list[Point]]:
-    """Return the function that is meant, and its values in equal steps; those without profiles are left out."""
+def _from_profiles(selection: Selection, wanted: str) -> tuple[str, list[Point]]:
+    """Resolve the function name, and return it with its values in equal steps. Steps without profiles are omitted."""
     step_ms = max(1, -(-(selection.end_ms - selection.start_ms) // _PROFILE_STEPS))
     tables: list[tuple[int, int, dict[str, tuple[int, int]]]] = []
     for start_ms in range(selection.start_ms, selection.end_ms, step_ms):
@@ -109,12 +111,12 @@ def _from_profiles(selection: Selection, asked: str) -> tuple[str, list[Point]]:
         if merged.profiles:
             table = {name: (own, total) for name, own, total in top_functions(profile)}
             tables.append((start_ms, int(profile.node_self.sum()), table))
-    function = function_named({name for _, _, table in tables for name in table}, asked)
+    function = function_named({name for _, _, table in tables for name in table}, wanted)
     return function, [Point(start, *table.get(function, (0, 0)), whole) for start, whole, table in tables]
 
 
-def _from_sums(selection: Selection, function: str) -> tuple[list[Point], list[str]]:
-    """Return the values of a function from the sums by hour, and which hours these lack."""
+def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], list[str]]:
+    """Return a function's values from the hourly roll-ups, and notes on missing or double-counted hours."""
     assert selection.profile_type is not None
     length_ms = selection.end_ms - selection.start_ms
     step_ms = -(-length_ms // _POINTS // MS_PER_HOUR) * MS_PER_HOUR

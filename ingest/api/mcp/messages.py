@@ -1,8 +1,8 @@
-"""The messages of the Model Context Protocol: one comes in, one goes out, and nothing is remembered in between.
+"""Stateless handling of Model Context Protocol messages.
 
-There are two generations of clients. Since 2026-07-28 each request says in ``params._meta`` which version it speaks,
-and repeats in headers what proxies look at. Before, a client began with ``initialize``; of that handshake nothing has
-to be kept here, so no session is given out. Batches, which one old version allowed, are refused.
+Two generations of clients are supported. Since version 2026-07-28, each request carries its version in ``params._meta``
+and repeats routing information in headers for proxies. Older clients begin with an ``initialize`` handshake; it leaves
+no state here, so no session id is issued. Batches, which one old version allowed, are rejected.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-#: Versions whose requests stand alone, and those that begin with a handshake, the newest first.
+#: Supported protocol versions without and with a handshake, newest first.
 MODERN: Final = ("2026-07-28",)
 HANDSHAKE: Final = ("2025-11-25", "2025-06-18", "2025-03-26")
 
@@ -20,32 +20,32 @@ PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS = -32700, -32600,
 HEADER_MISMATCH, UNSUPPORTED_VERSION = -32020, -32022
 
 _META: Final = "io.modelcontextprotocol"
-#: How long a client may keep the list of tools, which only changes with the server.
+#: Cache hints for the tool list, which changes only with the server version.
 _LISTING: Final = {"ttlMs": 3_600_000, "cacheScope": "public"}
 
 
 class Toolbox(Protocol):
     """The tools of a server, and its description."""
 
-    info: Mapping[str, str]  #: its name and version
+    info: Mapping[str, str]  #: server name and version
     instructions: str
 
     def listing(self) -> list[dict[str, Any]]:
         """Return the tools as ``tools/list`` describes them."""
 
     def call(self, name: str, arguments: Mapping[str, Any]) -> dict[str, Any] | None:
-        """Return the result of a tool; None when there is none of this name."""
+        """Run a tool and return its result, or None if there is no such tool."""
 
 
 class McpResponse(NamedTuple):
-    """A response."""
+    """The HTTP status and JSON-RPC body of a response."""
 
-    status: int  #: of HTTP
-    document: dict[str, Any] | None = None  #: None for a notification, which gets no answer
+    status: int
+    document: dict[str, Any] | None = None  #: None for a notification, which has no response body
 
 
 class _ProtocolError(Exception):
-    """Ends a request with an error of the protocol."""
+    """Aborts a request with a JSON-RPC error."""
 
     def __init__(self, code: int, message: str, status: int = 400, data: Any = None) -> None:
         super().__init__(message)
@@ -54,12 +54,12 @@ class _ProtocolError(Exception):
 
 
 def reply_to(body: bytes, headers: Mapping[str, str], toolbox: Toolbox) -> McpResponse:
-    """Answer a message. ``headers`` are those that begin with ``mcp-``, in lower case."""
+    """Handle one message. ``headers`` holds the ``mcp-*`` request headers, with lower-case names."""
     request_id = None
     try:
         message = _message(body)
         if "method" not in message or "id" not in message:
-            return McpResponse(202)  # a notification, or an answer to a question that nobody here asked
+            return McpResponse(202)  # a notification, or an unsolicited response
         request_id = _request_id(message)
         return McpResponse(200, {"jsonrpc": "2.0", "id": request_id, "result": _result(message, headers, toolbox)})
     except _ProtocolError as error:
@@ -101,14 +101,16 @@ def _result(message: dict[str, Any], headers: Mapping[str, str], toolbox: Toolbo
 
 
 def _check_modern(method: str, params: dict[str, Any], meta: dict[str, Any], headers: Mapping[str, str]) -> None:
-    """Refuse a request whose parts are missing or contradict each other: a proxy may have acted on the headers."""
+    """Reject a request that lacks metadata, or whose headers contradict its body: a proxy may have acted on the
+    headers.
+    """
     if missing := [key for key in ("protocolVersion", "clientCapabilities") if f"{_META}/{key}" not in meta]:
         raise _ProtocolError(INVALID_PARAMS, f"params._meta lacks {_META}/{missing[0]}.")
     version = meta[f"{_META}/protocolVersion"]
-    said = {"mcp-protocol-version": version, "mcp-method": method}
+    expected = {"mcp-protocol-version": version, "mcp-method": method}
     if method == "tools/call":
-        said["mcp-name"] = params.get("name")
-    for header, value in said.items():
+        expected["mcp-name"] = params.get("name")
+    for header, value in expected.items():
         if headers.get(header) != value:
             raise _ProtocolError(HEADER_MISMATCH, f"The header {header} does not match the body.")
     if version not in MODERN:
@@ -135,9 +137,9 @@ def _modern_result(method: str, params: dict[str, Any], toolbox: Toolbox) -> dic
 def _handshake_result(method: str, params: dict[str, Any], toolbox: Toolbox) -> dict[str, Any]:
     match method:
         case "initialize":
-            asked = params.get("protocolVersion")
+            requested = params.get("protocolVersion")
             return {
-                "protocolVersion": asked if asked in HANDSHAKE else HANDSHAKE[0],
+                "protocolVersion": requested if requested in HANDSHAKE else HANDSHAKE[0],
                 "capabilities": {"tools": {}},
                 "serverInfo": toolbox.info,
                 "instructions": toolbox.instructions,

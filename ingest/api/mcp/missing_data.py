@@ -1,4 +1,4 @@
-"""The tool that says why there is no data: what was refused, what is stored instead, and which limits are hit."""
+"""The ``why_no_data`` tool: reports rejected pushes, the data that is stored, and limits that are reached."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ingest.text.units import counted
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 
-#: Share of a limit from which on it is told.
+#: A limit is reported once this fraction of it is used.
 _NEARLY_FULL: Final = 0.8
 
 
@@ -41,13 +41,13 @@ class WhyNoData(RangeArguments):
     service: Annotated[str, Meta(description="The service that lacks data. Omit it to check all services.")] = ""
 
 
-def why_no_data(caller: Caller, ask: WhyNoData) -> TextBuilder:
-    """Return the stored data, the fate of recent pushes, and the limits that are nearly reached."""
+def why_no_data(caller: Caller, args: WhyNoData) -> TextBuilder:
+    """Report the stored data, the outcome of recent pushes, and the limits that are nearly reached."""
     tenant = only_one(caller.tenants)
     if isinstance(tenant, Rejection):
         raise ToolError(tenant.message)
-    matchers = matchers_of(ask.service)
-    start_ms, end_ms = range_ms(ask.start, ask.until, caller.now_ns)
+    matchers = matchers_of(args.service)
+    start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
     report = TextBuilder(caller.link("inbox"))
     report.add(*_stored(Selection((tenant,), matchers, None, start_ms, end_ms)))
     report.add(*_limits(tenant))
@@ -56,7 +56,7 @@ def why_no_data(caller: Caller, ask: WhyNoData) -> TextBuilder:
 
 
 def _stored(selection: Selection) -> list[str]:
-    """Return whether there are profiles in the range, and if not, where there are."""
+    """Report whether the range has matching profiles, and if not, which ranges and services have data."""
     querier, what = processes.get_querier(), shown(selector_text(selection.matchers))
     between = span(selection.start_ms, selection.end_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
@@ -77,7 +77,7 @@ def _stored(selection: Selection) -> list[str]:
 
 
 def _limits(tenant: str) -> list[str]:
-    """Name the limits that are used up, or nearly."""
+    """List the limits that are reached or nearly reached."""
     in_force = processes.get_limits(tenant)
     rows = limit_rows(settings.LIMITS, {}, in_force, used_now(tenant, in_force))
     return [
@@ -96,21 +96,21 @@ def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
     except UnavailableError as error:
         return [f"The push inbox cannot be read: {error}"]
     services = [one for one in matchers if one.name == LABEL_SERVICE_NAME]
-    # A push that was refused unread has no service: it may be the one that is missed.
+    # A push that was rejected before parsing has no service name, so it could be the missing one.
     rows = [row for row in rows if all(one.matches(_service(row)) for one in services) or not _service(row)]
     if not rows:
         return ["No recent push arrived: the agent is not running, or sends to another URL or tenant."]
     trouble = [row for row in rows if row.document["verdict"] != PushStatus.ACCEPTED or row.document["suspects"]]
     stored = sum(row.count for row in rows if row.document["verdict"] == PushStatus.ACCEPTED)
     head = f"Recent pushes: {counted(stored, 'profile')} stored as sent"
-    return [f"{head}; with trouble:" if trouble else f"{head}, none with trouble.", *map(_told, trouble)]
+    return [f"{head}; with trouble:" if trouble else f"{head}, none with trouble.", *map(_format_row, trouble)]
 
 
 def _service(row: Row) -> str:
     return str(row.document["service_name"])
 
 
-def _told(row: Row) -> str:
+def _format_row(row: Row) -> str:
     document: dict[str, Any] = row.document
     who = shown(_service(row) or document["client"] or "an unknown sender")
     limit = f" Limit: {document['limit']}." if document["limit"] else ""

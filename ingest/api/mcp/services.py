@@ -1,4 +1,4 @@
-"""The tool that says what there is: services, what is measured of them, and labels to compare by."""
+"""The ``list_services`` tool: services, their profile types, and labels to compare by."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from ingest.querier.types import Selection
 from ingest.text.units import counted
 from ingest.wiring import processes
 
-#: Values of a label that are listed.
+#: Maximum number of values listed per label.
 _VALUES: Final = 6
-#: Moments of a range among which that of the last data is told, and the shortest distance of two.
+#: Number of steps used to find a service's latest data, and the minimum step.
 _STEPS, _LEAST_STEP_MS = 60, 60_000
-#: How old the last profile of a service may be that still sends.
+#: A service counts as active if its latest profile is at most this old.
 _CURRENT_MS: Final = 5 * 60_000
 
 
@@ -34,9 +34,9 @@ class ListServices(RangeArguments):
     contains: Annotated[str, Meta(description="Only services with this text in their name.")] = ""
 
 
-def list_services(caller: Caller, ask: ListServices) -> TextBuilder:
+def list_services(caller: Caller, args: ListServices) -> TextBuilder:
     """Return a line for each service with data in the range."""
-    start_ms, end_ms = range_ms(ask.start, ask.until, caller.now_ns)
+    start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
     everything = Selection(caller.tenants, (), None, start_ms, end_ms)
     querier = processes.get_querier()
     names = (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE, *settings.INGEST.rollup_labels)
@@ -46,10 +46,10 @@ def list_services(caller: Caller, ask: ListServices) -> TextBuilder:
         service = labels.pop(LABEL_SERVICE_NAME, "")
         for name, value in labels.items():
             found[service][name].add(value)
-    wanted = sorted(name for name in found if ask.contains.lower() in name.lower())
+    wanted = sorted(name for name in found if args.contains.lower() in name.lower())
     report = TextBuilder(caller.link("explore", from_=start_ms, until=end_ms))
     if not wanted:
-        which = f" with {shown(ask.contains)!r} in its name" if ask.contains else ""
+        which = f" with {shown(args.contains)!r} in its name" if args.contains else ""
         report.add(f"No service{which} has data from {span(start_ms, end_ms)}. Call why_no_data to find out why.")
         return report
     last_ms = _last_data(everything, wanted)
