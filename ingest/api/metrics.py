@@ -1,4 +1,4 @@
-"""Metrics of the HTTP endpoints, under the names that existing dashboards ask for."""
+"""Prometheus metrics of the HTTP endpoints, under the names that existing dashboards use."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _DISCARDED_BYTES = Counter(
 _SUSPECT = Counter("phlare_suspect_profiles", "Accepted profiles that look unusable, by reason.", ["reason", "tenant"])
 _LANGUAGES = Counter("phlare_pushed_languages", "Accepted profiles, by language.", ["language", "tenant"])
 
-#: What each push counts up, found without the library's check of the labels, which makes text of members of enums.
+#: Cached label lookups for the push path. ``labels()`` would validate and stringify its arguments on every call.
 _request_seconds = lru_cache(1024)(_REQUEST_SECONDS.labels)
 _pushed = lru_cache(1024)(_PUSHED.labels)
 _samples = lru_cache(1024)(_SAMPLES.labels)
@@ -43,12 +43,12 @@ _languages = lru_cache(1024)(_LANGUAGES.labels)
 
 
 def observe_request(method: str, route: str, status: int, seconds: float) -> None:
-    """Count one request. ``route`` is a pattern, never a path with values in it."""
+    """Record one request. ``route`` must be a URL pattern, not a concrete path."""
     _request_seconds(method, route, status).observe(seconds)
 
 
 def observe_push(tenant: str, result: PushResult) -> None:
-    """Count what became of a push."""
+    """Count the outcome of each profile in a push."""
     for item in result.items:
         _pushed(tenant, item.outcome).inc()
         if item.outcome is Outcome.REJECTED or item.reason is Reason.EMPTY_PROFILE:
@@ -63,29 +63,33 @@ def observe_push(tenant: str, result: PushResult) -> None:
 
 
 def observe_rejected(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
-    """Count the profiles of a push that was refused as a whole. Those over the tenant's rate are rejected ones."""
+    """Count the profiles of a push that was rejected as a whole. Rate-limited ones also count as pushed and
+    rejected.
+    """
     observe_discarded(tenant, reason, profiles, size_bytes)
     if reason is Reason.RATE_LIMITED:
         _pushed(tenant, Outcome.REJECTED).inc(profiles)
 
 
 def observe_samples(tenant: str, result: PushResult) -> None:
-    """Count what became of the samples of a remote write."""
+    """Count the outcomes of the samples in a metrics push."""
     for item in result.items:
-        refused = sum(item.dropped.values())
-        _samples(tenant, item.outcome.value).inc(item.samples or refused)
-        if refused:
-            observe_discarded(tenant, item.reason or Reason.UNKNOWN, refused, 0)
+        rejected = sum(item.dropped.values())
+        _samples(tenant, item.outcome.value).inc(item.samples or rejected)
+        if rejected:
+            observe_discarded(tenant, item.reason or Reason.UNKNOWN, rejected, 0)
 
 
 def observe_discarded(tenant: str, reason: Reason, profiles: int, size_bytes: int) -> None:
-    """Count what was not stored for a reason that trying again does not change."""
+    """Count profiles that were discarded for a non-retryable reason."""
     _DISCARDED.labels(reason.value, tenant).inc(profiles)
     _DISCARDED_BYTES.labels(reason.value, tenant).inc(size_bytes)
 
 
 def exposition(accept: str) -> tuple[bytes, str]:
-    """Return the metrics page and its content type: of all processes when they share a folder, else of this one."""
+    """Return the metrics page and its content type. Covers all processes in multiprocess mode, otherwise
+    only this one.
+    """
     families = collected()
     page = CollectorRegistry()
     page.register(_Families([*families, *_write_de_amplification(families), *_limits()]))
@@ -94,7 +98,7 @@ def exposition(accept: str) -> tuple[bytes, str]:
 
 
 def discarded_profiles() -> dict[tuple[str, str], float]:
-    """Return the number of refused or empty profiles since the web processes started, by reason and tenant."""
+    """Return the number of rejected or empty profiles since the web processes started, by reason and tenant."""
     found: dict[tuple[str, str], float] = {}
     for family in collected():
         for sample in family.samples:
@@ -105,7 +109,7 @@ def discarded_profiles() -> dict[tuple[str, str], float]:
 
 
 class _Families(Collector):
-    """Families that were collected already."""
+    """A collector for metric families that have already been collected."""
 
     def __init__(self, families: list[Metric]) -> None:
         self._families = families
@@ -116,7 +120,7 @@ class _Families(Collector):
 
 
 def _limits() -> list[Metric]:
-    """Return the limits that are numbers: the defaults, and what was set for single tenants. Durations in seconds."""
+    """Return the numeric limits as gauges: defaults and per-tenant overrides. Durations are in seconds."""
     defaults = GaugeMetricFamily("pyroscope_limits_defaults", "Default limits.", labels=["limit_name"])
     overrides = GaugeMetricFamily(
         "pyroscope_limits_overrides", "Limits overridden for single tenants.", labels=["limit_name", "tenant"]
@@ -132,9 +136,9 @@ def _limits() -> list[Metric]:
 
 
 def _write_de_amplification(families: list[Metric]) -> list[Metric]:
-    """Return the objects and bytes that ingesters upload for each stored profile, which shows the gain of batching.
+    """Return gauges of the objects and bytes uploaded per stored profile, which show the effect of batching.
 
-    Without batching it would be one object for each replica of each profile. Absent until something was uploaded.
+    Without batching there would be one object per replica of each profile. Empty until the first upload.
     """
     totals: dict[str, float] = {}
     for family in families:

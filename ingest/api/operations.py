@@ -19,7 +19,7 @@ _TEXT = "text/plain; charset=utf-8"
 @audience(Audience.EVERYBODY)
 @require_safe
 def ready(request: HttpRequest) -> HttpResponse:
-    """Answer 200 ``ready`` while pushes are accepted, else 503; and below it what is wrong, with what to do."""
+    """Return 200 ``ready`` while pushes are accepted, otherwise 503. The body lists any problems, with advice."""
     verdict = get_health_watch().verdict
     problems = "".join(f"{line}\n" for line in verdict.problems)
     if not verdict.is_ready:
@@ -30,21 +30,21 @@ def ready(request: HttpRequest) -> HttpResponse:
 @audience(Audience.EVERYBODY)
 @require_safe
 def healthz(request: HttpRequest) -> HttpResponse:
-    """Answer 200 as long as the process answers at all."""
+    """Liveness probe: always returns 200."""
     return HttpResponse("ok", content_type=_TEXT)
 
 
 @audience(Audience.METRICS)
 @require_safe
 def metrics(request: HttpRequest) -> HttpResponse:
-    """Answer the metrics of all processes in the format the Accept header prefers."""
+    """Serve the metrics of all processes in the format that the Accept header prefers."""
     page, content_type = exposition(request.META.get("HTTP_ACCEPT", ""))
     return HttpResponse(page, content_type=content_type)
 
 
 @require_safe
 def buildinfo(request: HttpRequest) -> HttpResponse:
-    """Answer what is running, in the shape clients of Pyroscope read."""
+    """Return build information in the format that Pyroscope's clients expect."""
     data = {
         "version": settings.VERSION,
         "revision": "",

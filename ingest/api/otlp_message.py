@@ -1,8 +1,7 @@
-"""A merged profile as OpenTelemetry's request to store it: what is exported can be sent to any OTLP receiver.
+"""Converts a merged profile into an OTLP export request that can be sent to any OTLP receiver.
 
-Receivers name a profile by ``type:unit:period type:period unit`` and know CPU time only as numbers of samples, which
-they multiply by the period. So nanoseconds of CPU are written as samples with a period of 1; everything else keeps its
-type and its values.
+Receivers identify a profile by ``type:unit:period type:period unit``, and expect CPU time as sample counts that they
+multiply by the period. CPU nanoseconds are therefore written as samples with a period of 1. Other types are unchanged.
 """
 
 from __future__ import annotations
@@ -13,9 +12,9 @@ SERVICE_NAME = "service.name"
 
 
 def otlp_request(pprof: bytes, service_name: str) -> bytes:
-    """Return an ``ExportProfilesServiceRequest`` that holds an uncompressed pprof message of one sample type.
+    """Convert an uncompressed pprof message with one sample type into an ``ExportProfilesServiceRequest``.
 
-    ``service_name`` becomes the resource's, unless it is empty.
+    A non-empty ``service_name`` is set as a resource attribute.
     """
     source = profile_pb2.Profile.FromString(pprof)
     request = otlp_pb2.ExportProfilesServiceRequest()
@@ -32,7 +31,7 @@ def otlp_request(pprof: bytes, service_name: str) -> bytes:
 
 
 def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_pb2.Profile) -> None:
-    """Copy the tables. Index 0 of each means nothing, which suits ids: those of merged profiles count from 1."""
+    """Copy the lookup tables. OTLP reserves index 0 of each for "none", which matches pprof ids that start at 1."""
     dictionary.string_table.extend(source.string_table)
     dictionary.link_table.add()
     dictionary.attribute_table.add()
@@ -95,7 +94,7 @@ def _write_profile(
 
 
 def _string(dictionary: otlp_pb2.ProfilesDictionary, strings: dict[str, int], text: str) -> int:
-    """Return the index of ``text`` in the dictionary, where it is added when it is not there."""
+    """Return the index of ``text`` in the string table, adding it if necessary."""
     if text not in strings:
         strings[text] = len(dictionary.string_table)
         dictionary.string_table.append(text)

@@ -1,8 +1,7 @@
-"""The shortest way to the endpoints of agents: past what sessions, forms and pages need.
+"""A WSGI fast path for the push endpoints that bypasses Django's middleware and request handling.
 
-A push costs its view 50 µs, the middleware of the site would cost it 200 µs and the framework's own handling of
-requests 100 µs more, on a path where every microsecond is paid a thousand times a second and nothing of that is used:
-no session, no database connection to look after, no error page.
+A push spends 50 µs in its view. Middleware would add 200 µs and Django's request handling another 100 µs, at a thousand
+requests per second. Pushes need none of it: no session, database connection management or error page.
 """
 
 from __future__ import annotations
@@ -24,8 +23,8 @@ Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
 
 class PlainRequest:
-    """The part of a request that Connect methods need. Making the framework's own takes a tenth of the time of an
-    answer.
+    """The part of a request that Connect methods need. Building a Django request would take a tenth of a
+    push's time.
     """
 
     __slots__ = ("META", "environ", "method")
@@ -36,9 +35,9 @@ class PlainRequest:
 
 
 class PlainResponse(dict[str, str]):
-    """A successful answer, which is its headers, with what this application and Connect want of one.
+    """A minimal 200 response: a dict of headers plus the content.
 
-    The framework's own takes longer to make than to send.
+    Django's HttpResponse takes longer to build than to send.
     """
 
     __slots__ = ("content",)
@@ -52,7 +51,7 @@ class PlainResponse(dict[str, str]):
 
 
 class PushApplication:
-    """A WSGI application that answers pushes at once and passes everything else on to ``application``."""
+    """A WSGI application that handles pushes directly and delegates all other requests to ``application``."""
 
     def __init__(self, application: Application) -> None:
         self._application = application
@@ -65,18 +64,17 @@ class PushApplication:
         }
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
-        """Answer a request."""
         path = environ.get("PATH_INFO", "")
         found = self._views.get(path)
         if found is None and path.startswith("//"):
-            # Agents put their path behind the address that they were given, which may end in a slash.
+            # Agents append their path to the configured URL, which may end in a slash.
             found = self._views.get("/" + path.lstrip("/"))
         if found is None:
             return self._application(environ, start_response)
         view, request = found
         response = view(request(environ))
         content = response.content
-        # Otherwise the work of a middleware; without a length the connection could not be used again.
+        # Normally set by middleware. Without it, the connection could not be reused.
         response["Content-Length"] = str(len(content))
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))
         return [content]

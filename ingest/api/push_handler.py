@@ -18,7 +18,7 @@ from ingest.wiring.inbox import get_inbox_buffer
 
 log = structlog.get_logger(__name__)
 
-#: Characters of a sentence that reach the log: senders choose parts of it, label names for instance.
+#: Logged messages are truncated, because they contain client input such as label names.
 _MAX_MESSAGE_CHARS = 300
 
 
@@ -33,7 +33,7 @@ class Endpoint(StrEnum):
     DATADOG = "datadog"  #: /profiling/v1/input
 
 
-#: What the push inbox calls metrics, where a profile has its name.
+#: Placeholder series under which the push inbox lists a push of metrics.
 _METRICS = (RawSeries((("__name__", "metrics"),), ()),)
 
 
@@ -43,11 +43,11 @@ class PushOrigin(NamedTuple):
     tenant: str
     endpoint: Endpoint
     user_agent: str = ""  #: as sent, unchecked
-    body_bytes: int = 0  #: of the request as it came; 0 when it is not known
+    body_bytes: int = 0  #: request size on the wire; 0 if unknown
 
 
 def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
-    """Store a push; returns once every profile has its quorum or its refusal, or at the deadline."""
+    """Store a push. Blocks until every profile has reached quorum or been rejected, or until the deadline."""
     result = processes.get_distributor().push(origin.tenant, series, os.urandom(16).hex())
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
@@ -60,7 +60,7 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
 
 
 def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], SentSamples | Rejection]) -> PushResult:
-    """Store the metrics of a request that ``read`` understands; returns as :func:`store` does."""
+    """Store the metrics in ``message``, which ``read`` parses. Blocks like :func:`store`."""
     result = processes.get_distributor().samples.push(origin.tenant, message, os.urandom(16).hex(), read)
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
@@ -73,23 +73,23 @@ def store_samples(origin: PushOrigin, message: bytes, read: Callable[[bytes], Se
 
 
 def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:
-    """Record a push that was refused before its profiles were read."""
+    """Record a push that was rejected before its profiles were parsed."""
     observe_discarded(origin.tenant, rejection.reason, 1, origin.body_bytes)
     log_unread_push(origin.tenant, rejection)
     get_inbox_buffer().note_unread(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, rejection)
 
 
 def log_push(tenant: str, result: PushResult) -> None:
-    """Log what went wrong in a push, under the identifier that its sender was told, with the first reason."""
+    """Log an unsuccessful push with its first error, and the push id that the client received."""
     if result.request_rejection is not None:
         log_unread_push(tenant, result.request_rejection, result.push_id)
         return
     bad = [item for item in result.items if item.outcome in (Outcome.REJECTED, Outcome.FAILED)]
     failed = [item for item in bad if item.outcome is Outcome.FAILED]
     first = failed[0] if failed else bad[0]
-    # Refusals are the sender's to mend; failures are ours, so they stand out.
-    say = log.warning if failed else log.info
-    say(
+    # Rejections are client errors. Failures are server errors, so they are logged as warnings.
+    emit = log.warning if failed else log.info
+    emit(
         "push_failed" if failed else "push_refused",
         tenant=tenant,
         push_id=result.push_id,
@@ -102,7 +102,7 @@ def log_push(tenant: str, result: PushResult) -> None:
 
 
 def log_unread_push(tenant: str, rejection: Rejection, push_id: str = "") -> None:
-    """Log a push that was refused as a whole; without an identifier when it was refused before it was read."""
+    """Log a push that was rejected as a whole. ``push_id`` is empty if it was rejected before parsing."""
     log.info(
         "push_refused",
         tenant=tenant,

@@ -63,9 +63,9 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
 
 
 def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
-    """Return when the last profile of each service is from, but for those that go on until the end of the range.
+    """Return the time of the latest profile of each service that stopped sending before the end of the range.
 
-    Only for the others are profiles read, which costs more than a look at which series there are.
+    Active services are found by a label lookup first, which is cheaper than reading their profiles.
     """
     querier = processes.get_querier()
     newest = replace(everything, start_ms=max(everything.start_ms, everything.end_ms - _CURRENT_MS))
@@ -74,10 +74,10 @@ def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
     if not ended:
         return {}
     only_ended = make_matcher(LABEL_SERVICE_NAME, "=~", "|".join(map(re.escape, ended)))
-    matchers = () if isinstance(only_ended, Rejection) else (only_ended,)  # too many to name
+    matchers = () if isinstance(only_ended, Rejection) else (only_ended,)  # too many services for one regex
     step_ms = max(_LEAST_STEP_MS, (everything.end_ms - everything.start_ms) // _STEPS)
-    asked = replace(everything, matchers=matchers)
-    lines = complete(querier.select_series(asked, step_ms, (LABEL_SERVICE_NAME,), None, False))
+    selection = replace(everything, matchers=matchers)
+    lines = complete(querier.select_series(selection, step_ms, (LABEL_SERVICE_NAME,), None, False))
     last = {dict(one.labels).get(LABEL_SERVICE_NAME, ""): one.timestamps_ms[-1] for one in lines}
     return {service: min(last.get(service, everything.start_ms), everything.end_ms) for service in ended}
 

@@ -1,4 +1,4 @@
-"""The tools as models see them: names, descriptions and schemas, written to be understood without any other text."""
+"""The list of MCP tools, with descriptions and schemas that a model can use without other documentation."""
 
 from __future__ import annotations
 
@@ -116,17 +116,17 @@ class Tools:
         return _listing()
 
     def call(self, name: str, arguments: Mapping[str, Any]) -> dict[str, Any] | None:
-        """Return the result of a tool; None when there is none of this name.
+        """Run a tool and return its result, or None if there is no such tool.
 
-        What goes wrong is a result too: the model reads it and asks better.
+        Errors are returned as results, so that the model can read them and correct its call.
         """
         tool = next((one for one in TOOLS if one.name == name), None)
         if tool is None:
             return None
         try:
-            question = read_arguments(tool.question, arguments)
-            max_bytes = min(max(question.max_bytes, LEAST_BYTES), MOST_BYTES)
-            return _result(tool.answer(self._caller, question).text(max_bytes))
+            args = read_arguments(tool.question, arguments)
+            max_bytes = min(max(args.max_bytes, LEAST_BYTES), MOST_BYTES)
+            return _result(tool.answer(self._caller, args).text(max_bytes))
         except (ToolError, QueryRejectedError) as error:
             return _failure(str(error))
         except UnavailableError as error:
@@ -136,20 +136,20 @@ class Tools:
             return _failure("Internal server error; see the server's log.")
 
 
-def read_arguments(question: type[ToolArguments], arguments: Mapping[str, Any]) -> ToolArguments:
-    """Return the arguments of a tool. Numbers may be texts and the other way around; null is an argument left out."""
-    fields = msgspec.structs.fields(question)
+def read_arguments(arguments_type: type[ToolArguments], arguments: Mapping[str, Any]) -> ToolArguments:
+    """Decode a tool's arguments. Numbers and strings are converted as needed, and null counts as omitted."""
+    fields = msgspec.structs.fields(arguments_type)
     counts = {field.encode_name for field in fields if int in (field.type, *get_args(field.type))}
     given = {name: _plain(name, value, name in counts) for name, value in arguments.items() if value is not None}
     try:
-        return msgspec.convert(given, question, strict=False)
+        return msgspec.convert(given, arguments_type, strict=False)
     except msgspec.ValidationError as error:
         known = ", ".join(field.encode_name for field in fields)
         raise ToolError(f"{error}. The arguments of this tool are: {known}.") from None
 
 
 def _plain(name: str, value: Any, is_count: bool) -> Any:
-    """Return a number as the text that any kind of argument is read from, and the number that a text means."""
+    """Parse a string as a number for integer arguments. Convert numbers to strings, which any argument type accepts."""
     if is_count and isinstance(value, str):
         number = parse_count(value)
         if number is None:
@@ -180,7 +180,7 @@ def _listing() -> list[dict[str, Any]]:
     ]
 
 
-def _schema(question: type[ToolArguments]) -> dict[str, Any]:
-    _, parts = msgspec.json.schema_components([question])
-    schema = parts[question.__name__]
+def _schema(arguments_type: type[ToolArguments]) -> dict[str, Any]:
+    _, parts = msgspec.json.schema_components([arguments_type])
+    schema = parts[arguments_type.__name__]
     return {name: schema[name] for name in ("type", "properties", "required", "additionalProperties") if name in schema}

@@ -1,4 +1,4 @@
-"""The endpoint for coding agents: the Model Context Protocol over HTTP, answered in JSON."""
+"""The endpoint for coding agents: the Model Context Protocol over HTTP, with JSON responses."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from ingest.api.metrics import observe_request
 from ingest.profiles.reasons import Reason, Rejection
 
 PATH = "mcp"
-#: Largest message; questions have some hundred bytes.
+#: Maximum message size. Typical requests are a few hundred bytes.
 _MAX_BODY_BYTES = 1 << 20
 
 
-@csrf_exempt  # a session's POST is checked by tenants_of, which knows when a token has to come along
+@csrf_exempt  # tenants_of checks the CSRF token of requests that use a session
 def view(request: HttpRequest) -> HttpResponse:
-    """Answer one message."""
+    """Handle one MCP message and record its request metrics."""
     started = time.perf_counter()
-    response = _answer(request)
+    response = _handle(request)
     observe_request(request.method or "", f"/{PATH}", response.status_code, time.perf_counter() - started)
     return response
 
 
-def _answer(request: HttpRequest) -> HttpResponse:
+def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
-    if _is_from_a_strange_page(request):
+    if _is_cross_origin(request):
         return refusal(Rejection(Reason.FORBIDDEN, "Cross-origin requests are not allowed."))
     tenants = tenants_of(request, Scope.QUERY)
     if isinstance(tenants, Rejection):
@@ -52,11 +52,11 @@ def _answer(request: HttpRequest) -> HttpResponse:
     return HttpResponse(status=reply.status) if reply.document is None else json_response(reply.document, reply.status)
 
 
-def _is_from_a_strange_page(request: HttpRequest) -> bool:
-    """Return whether a browser sends the request for a page of another site.
+def _is_cross_origin(request: HttpRequest) -> bool:
+    """Return whether the request must be rejected as cross-origin.
 
-    While nobody has to sign in, the name of the site has to be one that no stranger can give it: a page could have its
-    own name lead to this machine and then pass for the site.
+    With access control off and any host allowed, a matching origin must also be localhost or an IP address. This
+    prevents DNS rebinding.
     """
     origin = request.headers.get("Origin")
     if origin is None or origin in settings.CSRF_TRUSTED_ORIGINS:

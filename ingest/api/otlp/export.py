@@ -1,9 +1,8 @@
-"""Exports of OpenTelemetry's profiles and metrics, whether they came over HTTP or gRPC.
+"""Handles OTLP export requests for profiles and metrics, for both HTTP and gRPC.
 
-The protocol knows three outcomes. A *partial success* tells of profiles that are refused for good, so that the sender
-does not repeat them, or, with none refused, warns of an export that left nothing behind. As soon as anything failed on
-the server's side the whole export is an error that is worth repeating: what was stored is recognised when it comes
-again. Pyroscope never fills a partial success in; here a sender is told.
+An export ends in success, partial success or an error. A partial success reports permanently rejected profiles, which
+the client must not retry, or warns that nothing was stored. (Pyroscope never reports partial success.) Any server-side
+failure makes the whole export a retryable error; profiles that were already stored are deduplicated.
 """
 
 from __future__ import annotations
@@ -20,39 +19,41 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
 
-#: Profiles named in a message; the count in front covers the rest.
+#: Maximum number of profiles listed in a message. The rest are only counted.
 _MAX_NAMED = 20
 
 
 def max_body_bytes(limits: Limits) -> int:
-    """Return the largest request of a tenant, before and after decompression."""
+    """Return a tenant's request size limit, which applies before and after decompression."""
     return min(limits.ingestion_body_limit_bytes, MAX_REQUEST_BYTES)
 
 
 def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceResponse:
-    """Store the profiles of an encoded request; raises ConnectError unless something was taken."""
+    """Store the profiles of an encoded request. Raises ConnectError on a server failure or if everything is
+    rejected.
+    """
     converted = convert_otlp(data, processes.get_limits(origin.tenant).max_profile_size_bytes)
     if isinstance(converted, Rejection):
         reject_unread(origin, converted)
         if converted.reason is Reason.NO_PROFILES:
             return _partial(0, converted.message)
         raise refused(converted)
-    _tell_of(origin, converted)
+    _record_rejections(origin, converted)
     if converted.profiles:
         result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted.profiles])
-        return _answer(converted, result)
+        return _response(converted, result)
     if converted.rejected:
         raise refused(Rejection(converted.rejected[0][1].reason, _described(converted, {})))
     return _partial(0, f"None of the {converted.profile_count} profiles has a sample; there was nothing to store.")
 
 
-def _tell_of(origin: PushOrigin, converted: ConvertedRequest) -> None:
-    """Have metrics and log tell of profiles that could not be read, once for each reason."""
+def _record_rejections(origin: PushOrigin, converted: ConvertedRequest) -> None:
+    """Count and log the profiles that could not be converted, once per reason."""
     for rejection in {one.reason: one for _, one in converted.rejected}.values():
         reject_unread(origin, rejection)
 
 
-def _answer(converted: ConvertedRequest, result: PushResult) -> otlp_pb2.ExportProfilesServiceResponse:
+def _response(converted: ConvertedRequest, result: PushResult) -> otlp_pb2.ExportProfilesServiceResponse:
     if result.request_rejection is not None or result.failed:
         raise push_error(result)
     rejected = {
@@ -79,7 +80,7 @@ def _partial(count: int, message: str) -> otlp_pb2.ExportProfilesServiceResponse
 
 
 def _described(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> str:
-    """Return the refused profiles of a request with their reasons."""
+    """List the rejected profiles of a request with their reasons."""
     bad = sorted({**rejected, **dict(converted.rejected)}.items())
     named = [f"profile {number}: {one.reason.value}: {one.message}" for number, one in bad[:_MAX_NAMED]]
     if len(bad) > _MAX_NAMED:
@@ -88,16 +89,16 @@ def _described(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> s
 
 
 def export_metrics(origin: PushOrigin, data: bytes) -> otlp_metrics_pb2.ExportMetricsServiceResponse:
-    """Store the metrics of an encoded request; raises ConnectError unless something was taken."""
+    """Store the metrics of an encoded request. Raises ConnectError on a server failure or if everything is rejected."""
     result = store_samples(origin, data, read_metrics)
     bad = [item for item in result.items if item.outcome is not Outcome.STORED]
     if result.request_rejection is not None or result.failed or (bad and len(bad) == len(result.items)):
         raise push_error(result)
     if not bad:
         return otlp_metrics_pb2.ExportMetricsServiceResponse()
-    told = "; ".join(f"{sum(one.dropped.values())} {one.reason}: {one.message}" for one in bad)
+    message = "; ".join(f"{sum(one.dropped.values())} {one.reason}: {one.message}" for one in bad)
     partial = otlp_metrics_pb2.ExportMetricsPartialSuccess(
         rejected_data_points=sum(sum(one.dropped.values()) for one in bad),
-        error_message=told[:MAX_MESSAGE_CHARS].encode("utf-8", "replace").decode(),
+        error_message=message[:MAX_MESSAGE_CHARS].encode("utf-8", "replace").decode(),
     )
     return otlp_metrics_pb2.ExportMetricsServiceResponse(partial_success=partial)

@@ -1,7 +1,7 @@
-"""A request in OpenTelemetry's JSON as the same request in protobuf.
+"""Converts OTLP/JSON requests to binary protobuf.
 
-It is protobuf's own JSON with one difference: identifiers of traces, spans and profiles are hexadecimal, not base64.
-Names are those of the current revision; two of them are accepted in the singular as well, as OTLP 1.8 has them.
+OTLP/JSON is protobuf's JSON mapping, except that trace, span and profile ids are hexadecimal instead of base64. Field
+names follow the current revision; the singular ``line`` and ``sample`` of OTLP 1.8 are accepted too.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from ingest.api.rpc.errors import ConnectError, invalid, refused
 from ingest.profiles.budget import MAX_VALUES, check_json_values
 from ingest.profiles.reasons import Reason, Rejection
 
-#: Largest body as JSON: it is read number by number, a hundred times slower than protobuf.
+#: Maximum size of a JSON body. JSON is parsed about a hundred times more slowly than protobuf.
 MAX_JSON_BYTES = 8 << 20
 
 _IDENTIFIERS = ("traceId", "trace_id", "spanId", "span_id")
 _TO_METRICS = (("resourceMetrics", "resource_metrics"), ("scopeMetrics", "scope_metrics"), ("metrics",))
 _WITH_EXEMPLARS = ("gauge", "sum", "histogram", "exponentialHistogram", "exponential_histogram")
-#: Fields that are not looked at, some of which are written in ways of their own.
+#: Fields that are dropped before decoding: they are not needed, and some have nonstandard encodings.
 _UNUSED = ("profileId", "profile_id", "originalPayload", "original_payload")
 
 
 def proto_of(body: bytes) -> bytes | Rejection:
-    """Return a request with profiles in protobuf; ``bad_request`` for anything that is not one."""
+    """Convert a JSON profiles request to protobuf. Returns ``bad_request`` if it is malformed."""
     try:
         return _profiles_of(body)
     except ConnectError as error:
@@ -39,7 +39,7 @@ def proto_of(body: bytes) -> bytes | Rejection:
 
 
 def metrics_of(body: bytes) -> bytes | Rejection:
-    """Return a request with metrics in protobuf; ``bad_request`` for anything that is not one."""
+    """Convert a JSON metrics request to protobuf. Returns ``bad_request`` if it is malformed."""
     try:
         document = _document(body)
         found = [document]
@@ -69,7 +69,7 @@ def _document(body: bytes) -> dict[str, Any]:
 
 
 def _encoded(document: dict[str, Any], message_type: type[Message]) -> bytes:
-    # The tables of a request may be long; the readers of the protobuf form limit them.
+    # Allow long tables here. Their limits are enforced when the protobuf form is parsed.
     encoded: bytes = decode(Codec.JSON, msgspec.json.encode(document), message_type, MAX_VALUES).SerializeToString()
     return encoded
 
@@ -95,7 +95,7 @@ def _objects(document: dict[str, Any], outer: str, *names: str) -> list[dict[str
 
 
 def _list_of(document: dict[str, Any], *names: str) -> list[dict[str, Any]]:
-    """Return the objects in a list of ``document``; anything else is left for the decoder to refuse."""
+    """Return the objects in the first list found under ``names``. Other values are left for the decoder to reject."""
     found = next((document[name] for name in names if name in document), None)
     return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
 

@@ -1,4 +1,4 @@
-"""OTLP over gRPC: the services that take profiles and metrics."""
+"""The OTLP gRPC services for profiles and metrics."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _origin(call: RpcCall) -> PushOrigin:
 def _service(
     path: str, export: Callable[[PushOrigin, bytes], Message], of_json: Callable[[bytes], bytes | Rejection]
 ) -> Rpc[bytes]:
-    """Return the method that stores requests, which are read without the protobuf runtime."""
+    """Build an Export method. Its handler gets raw bytes, because requests are parsed without the protobuf runtime."""
 
     def parsed(codec: Codec, body: bytes) -> bytes:
         encoded = of_json(body) if codec is Codec.JSON else body

@@ -1,9 +1,8 @@
-"""``POST /v1development/profiles`` and ``/v1/metrics``: OTLP over HTTP,
-https://opentelemetry.io/docs/specs/otlp/#otlphttp.
+"""``POST /v1development/profiles`` and ``/v1/metrics``: OTLP over HTTP.
 
-Errors are the protocol's: a ``google.rpc.Status`` in the encoding of the request. Exporters repeat 429, 502, 503 and
-504 and drop everything else, so what may succeed later is 503 and says when. Of profiles a success is protobuf even
-when the request was JSON, as Pyroscope has it.
+Errors are a ``google.rpc.Status`` in the encoding of the request. Exporters retry only 429, 502, 503 and 504, so
+temporary failures are 503 with ``Retry-After``. As in Pyroscope, a successful profiles response is protobuf even if the
+request was JSON. See https://opentelemetry.io/docs/specs/otlp/#otlphttp.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from ingest.wiring import processes
 _PROTOBUF, _JSON = "application/x-protobuf", "application/json"
 _CONTENT_TYPES = {_PROTOBUF: _PROTOBUF, "application/protobuf": _PROTOBUF, _JSON: _JSON}
 
-#: Statuses that say more over HTTP than that of their code.
+#: Overrides of the Connect status mapping, where HTTP has a more specific status.
 _STATUS: dict[str, int] = {
     Reason.BODY_TOO_LARGE: 413,
     Reason.DECOMPRESSED_TOO_LARGE: 413,
@@ -43,19 +42,19 @@ _STATUS: dict[str, int] = {
 
 @dataclass(frozen=True, eq=False)
 class Signal:
-    """One kind of data (profiles, metrics) with its addresses. Call it to answer a request."""
+    """An OTLP signal (profiles or metrics) and its URL paths. Instances are Django views."""
 
     paths: tuple[str, ...]
     export: Callable[[PushOrigin, bytes], Message]  #: stores an encoded request; raises ConnectError
-    of_json: Callable[[bytes], bytes | Rejection]  #: the request in protobuf
-    answers: Mapping[str, Codec]  #: by content type of the request
+    of_json: Callable[[bytes], bytes | Rejection]  #: converts a JSON request to protobuf
+    answers: Mapping[str, Codec]  #: response codec for each request content type
 
     csrf_exempt = True
 
     def __call__(self, request: HttpRequest) -> HttpResponse:
-        """Answer a request."""
+        """Handle an export and record its request metrics."""
         started = time.perf_counter()
-        response = _answer(request, self)
+        response = _handle(request, self)
         observe_request(request.method or "", "/" + self.paths[0], response.status_code, time.perf_counter() - started)
         return response
 
@@ -66,7 +65,7 @@ METRICS = Signal(
 )
 
 
-def _answer(request: HttpRequest, signal: Signal) -> HttpResponse:
+def _handle(request: HttpRequest, signal: Signal) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     content_type = _CONTENT_TYPES.get(request.META.get("CONTENT_TYPE", "").partition(";")[0].strip().lower())
@@ -79,8 +78,8 @@ def _answer(request: HttpRequest, signal: Signal) -> HttpResponse:
         )
     try:
         codec = signal.answers[content_type]
-        answer = encode(codec, MessageBody(_export(request, content_type, signal)))
-        return HttpResponse(answer, content_type=_PROTOBUF if codec is Codec.PROTO else _JSON)
+        content = encode(codec, MessageBody(_export(request, content_type, signal)))
+        return HttpResponse(content, content_type=_PROTOBUF if codec is Codec.PROTO else _JSON)
     except Exception as error:
         return _error_response(as_connect_error(error, signal.paths[0]), content_type)
 

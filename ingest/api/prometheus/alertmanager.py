@@ -1,4 +1,4 @@
-"""The addresses of Mimir's Alertmanager: a tenant's configuration, and the API of the process that runs with it."""
+"""Mimir's Alertmanager endpoints: a tenant's configuration, and a proxy to the API of its Alertmanager process."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from ingest.wiring.alertmanager import ask, config_of, delete_config, load_confi
 PREFIX: Final = "alertmanager/api/v2"
 _FILTERS: Final = ("filter", "receiver", "active", "silenced", "inhibited", "unprocessed", "muted")
 _WITHHELD: Final = BLANK.alertmanager_config.replace("No configuration is loaded", "Only admins see the configuration")
-#: Grafana tests its data source by the status, before anybody can load a configuration with it.
+#: Status of a tenant without a configuration. Grafana's data source test needs it before one can be loaded.
 _BLANK_STATUS: Final = {
     "cluster": {"status": "disabled", "peers": []},
     "config": {"original": BLANK.alertmanager_config},
@@ -40,24 +40,24 @@ _BLANK_STATUS: Final = {
 
 
 class _DisabledError(Exception):
-    """The server runs no Alertmanagers."""
+    """Alertmanager is disabled on this server."""
 
 
 class _AlertmanagerView(PrometheusView):
-    """The base of views that need the right to query for reading, and that of an administrator for all else."""
+    """Base view that requires the query scope for reads and the admin scope for writes."""
 
     reading_scope = Scope.QUERY
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
-        """Check the rights, then whether there is anything to ask."""
+        """Check permissions, then check that Alertmanager is enabled."""
         self.scope = self.reading_scope if request.method in ("GET", "HEAD") else Scope.ADMIN
         super().initial(request, *args, **kwargs)
         if not settings.INGEST.alertmanager_program:
             raise _DisabledError
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
-        """Return the error answer for whatever the view raised."""
-        if isinstance(exc, _DisabledError):  # no 404: of that mimirtool does not show the text
+        """Convert an exception into an error response."""
+        if isinstance(exc, _DisabledError):  # not 404, for which mimirtool hides the message
             return responses.failure(
                 412, "unavailable", "Tenants have no Alertmanager: set PHLARE_ALERTMANAGER_PROGRAM."
             )
@@ -73,7 +73,9 @@ class _AlertmanagerView(PrometheusView):
         return body
 
     def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
-        """Return the answer of the tenant's Alertmanager, or ``blank`` if there is none."""
+        """Proxy the request to the tenant's Alertmanager. If it has none, return ``blank`` as JSON, or 412 without
+        that.
+        """
         query = urlencode({name: request.query_params.getlist(name) for name in _FILTERS}, doseq=True)
         method = "GET" if request.method == "HEAD" else request.method
         reply = ask(self.tenant(), method, f"/api/v2/{path}?{query}", self.body(request))
@@ -87,11 +89,13 @@ class _AlertmanagerView(PrometheusView):
 class ConfigView(_AlertmanagerView):
     """The configuration of a tenant's Alertmanager."""
 
-    reading_scope = Scope.ADMIN  # it has passwords
+    reading_scope = Scope.ADMIN  # the configuration contains passwords
 
     @extend_schema(operation_id="alertmanagerConfig", responses={(200, "application/yaml"): OpenApiTypes.OBJECT})
     def get(self, _request: Request) -> HttpResponse:
-        """Return `alertmanager_config` and `template_files` as YAML; without any, a configuration that tells nobody."""
+        """Return `alertmanager_config` and `template_files` as YAML. The default is a configuration that
+        sends nothing.
+        """
         return yaml_response(msgspec.structs.asdict(config_of(self.tenant()) or BLANK))
 
     @extend_schema(
@@ -100,7 +104,7 @@ class ConfigView(_AlertmanagerView):
         responses={201: None},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Replace the configuration by `alertmanager_config` and `template_files`; answers once it is in force."""
+        """Replace the configuration with `alertmanager_config` and `template_files`. Returns once it is in effect."""
         text = settings_text(self.body(request))
         if isinstance(text, Rejection):
             raise InvalidConfigError(text.message)
@@ -117,10 +121,10 @@ class ConfigView(_AlertmanagerView):
 class AlertmanagerStatusView(_AlertmanagerView):
     """The state of a tenant's Alertmanager."""
 
-    schema: Any = None  # Alertmanager describes its API itself
+    schema: Any = None  # Alertmanager has its own OpenAPI document
 
     def get(self, request: Request) -> HttpResponse:
-        """Return the status. Its configuration has the addresses of webhooks, which are as good as passwords."""
+        """Return the status. Only admins see the configuration, because webhook URLs are secrets."""
         response = self.passed_on(request, "status", _BLANK_STATUS)
         principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
         is_admin = principal is None or (isinstance(principal, Principal) and principal.may(self.tenant(), Scope.ADMIN))
@@ -130,32 +134,32 @@ class AlertmanagerStatusView(_AlertmanagerView):
 
 
 class ListView(_AlertmanagerView):
-    """Receivers, or groups of alerts."""
+    """Lists receivers or alert groups."""
 
-    schema: Any = None  # Alertmanager describes its API itself
+    schema: Any = None  # Alertmanager has its own OpenAPI document
 
     def get(self, request: Request, path: str) -> HttpResponse:
-        """List them."""
+        """Proxy a list request. The list is empty if the tenant has no Alertmanager."""
         return self.passed_on(request, path, [])
 
 
 class ListAndAddView(ListView):
-    """Silences or alerts."""
+    """Lists and creates silences or alerts."""
 
     def post(self, request: Request, path: str) -> HttpResponse:
-        """Add some."""
+        """Create a silence, or post alerts."""
         return self.passed_on(request, path)
 
 
 class SilenceView(_AlertmanagerView):
     """One silence."""
 
-    schema: Any = None  # Alertmanager describes its API itself
+    schema: Any = None  # Alertmanager has its own OpenAPI document
 
     def get(self, request: Request, silence: UUID) -> HttpResponse:
-        """Return it."""
+        """Return the silence."""
         return self.passed_on(request, f"silence/{silence}")
 
     def delete(self, request: Request, silence: UUID) -> HttpResponse:
-        """End it."""
+        """Expire the silence."""
         return self.passed_on(request, f"silence/{silence}")

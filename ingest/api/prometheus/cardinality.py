@@ -1,4 +1,4 @@
-"""Numbers of stored series by metric, label and value, as Prometheus and Mimir tell them."""
+"""The cardinality APIs of Prometheus and Mimir: series counts by metric, label and value."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from ingest.api.prometheus.view import LIMIT, BadParameterError, PrometheusView,
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Labels
 
-#: Entries of each list where the request names no number: of Prometheus' status, and of what Mimir has, and the most.
+#: Default list length for Prometheus' TSDB status; default and maximum for Mimir's endpoints.
 _TOP_OF_STATUS, _TOP, _MOST = 10, 20, 500
-#: A series is active for so long after its last sample, as in Mimir.
+#: A series is active for this long after its last sample, as in Mimir.
 _ACTIVE_MS: Final = 20 * 60_000
 
 
 class _CountView(PrometheusView):
-    """The base of views that count stored series. Metrics made of profiles take no room of their own."""
+    """Base view for counting stored series. Metrics derived from profiles are not stored, so they are not counted."""
 
     def active(self, request: Request, text: str) -> list[Labels]:
-        """Return the label sets with samples of the last minutes that a selector matches."""
+        """Return the label sets of the active series that match the selector ``text``."""
         return sorted(self.source().stored.label_sets(selected(text), *self.bounds(request, _ACTIVE_MS)))
 
     def top(self, request: Request) -> int:
-        """Return the number of entries that each list is to have."""
+        """Return the validated ``limit`` parameter."""
         wanted = self.limit(request, default=_TOP)
         if not 0 < wanted <= _MOST:
             raise BadParameterError(f"invalid parameter 'limit': it has to be from 1 to {_MOST}")
@@ -39,7 +39,7 @@ class _CountView(PrometheusView):
 
 
 class TsdbStatusView(_CountView):
-    """Sizes of what is stored."""
+    """Prometheus' TSDB status."""
 
     @extend_schema(
         operation_id="prometheusTsdbStatus", parameters=[LIMIT], responses={200: serializers.PrometheusResponse}
@@ -60,8 +60,8 @@ class TsdbStatusView(_CountView):
             "seriesCountByLabelValuePair": {f"{name}={value}": count for (name, value), count in pairs.items()},
         }
         head = {"numSeries": len(found), "numLabelPairs": len(pairs), "minTime": start_ms, "maxTime": end_ms}
-        told = {name: _entries(counts, top, "name", "value") for name, counts in lists.items()}
-        return responses.success({"headStats": head, **told})
+        stats = {name: _entries(counts, top, "name", "value") for name, counts in lists.items()}
+        return responses.success({"headStats": head, **stats})
 
 
 class LabelNamesCountView(_CountView):
@@ -85,7 +85,7 @@ class LabelNamesCountView(_CountView):
 
 
 class LabelValuesCountView(_CountView):
-    """Number of series of each value."""
+    """Number of series per label value."""
 
     @extend_schema(
         operation_id="cardinalityLabelValues",
@@ -135,6 +135,6 @@ class ActiveSeriesView(_CountView):
 
 
 def _entries(counts: Mapping[str, int], top: int, name: str, value: str) -> list[dict[str, Any]]:
-    """Return the largest counts, equal ones by name, under these names."""
+    """Return the ``top`` largest counts as objects with the keys ``name`` and ``value``. Ties are sorted by name."""
     ordered = sorted(counts.items(), key=lambda one: (-one[1], one[0]))
     return [{name: key, value: count} for key, count in ordered[:top]]

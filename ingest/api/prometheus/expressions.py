@@ -1,4 +1,4 @@
-"""Expressions in PromQL: their results, and the expressions themselves, put in order or as a tree."""
+"""PromQL endpoints: instant and range queries, exemplars, formatting and parsing."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from ingest.text.units import no_duration, parse_duration
 from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import get_results_cache
 
-#: As many points of a line as Prometheus gives.
+#: Maximum number of points per series, as in Prometheus.
 _MAX_STEPS = 11_000
-#: As programs print it: 15.000 seconds are 15, whatever a person would mean.
+#: A plain decimal number. The dot is always a decimal point: 15.000 is 15 seconds.
 _DECIMAL = re.compile(r"[0-9]{1,18}(?:\.[0-9]{1,18})?")
 _QUERY = OpenApiParameter("query", required=True)
 _PARTIAL = OpenApiParameter(
@@ -35,23 +35,23 @@ _PARTIAL = OpenApiParameter(
 
 
 class _ExpressionView(PrometheusView):
-    """The base of views of results."""
+    """Base view for instant and range queries."""
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
-        """Go on without sources that are missing if the request allows it, by the parameter that Thanos has."""
+        """Tolerate unavailable sources if the request sets ``partial_response``, as in Thanos."""
         super().initial(request, *args, **kwargs)
         self.accepts_gaps = self.given(request).get("partial_response") in BooleanField.TRUE_VALUES
-        self._gaps = self._while_asked.enter_context(accepting_gaps()) if self.accepts_gaps else []
+        self._gaps = self._request_scope.enter_context(accepting_gaps()) if self.accepts_gaps else []
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request."""
-        with ExitStack() as self._while_asked:
+        with ExitStack() as self._request_scope:
             return super().dispatch(request, *args, **kwargs)
 
     def result(self, request: Request, found: dict[str, Any], evaluator: Evaluator) -> HttpResponse:
-        """Return a result, cut to the series that the request wants, with what the evaluation noted."""
+        """Build the response: the result, truncated to ``limit`` series, with the evaluation's warnings and infos."""
         notes, cut = evaluator.notes, list[str]()
-        for gap in self._gaps:  # an empty part could not be told from an answer that says that there are no data
+        for gap in self._gaps:  # an empty partial result would be indistinguishable from no data
             check_complete(gap, accepts_partial=bool(found["result"]))
         gaps = dict.fromkeys(map(gap_sentence, self._gaps))
         if found["resultType"] in ("vector", "matrix"):
@@ -62,7 +62,7 @@ class _ExpressionView(PrometheusView):
 
 
 class InstantQueryView(_ExpressionView):
-    """PromQL at one moment."""
+    """PromQL instant queries."""
 
     @extend_schema(
         operation_id="prometheusQuery",
@@ -70,22 +70,22 @@ class InstantQueryView(_ExpressionView):
         responses={200: serializers.ExpressionResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Evaluate an expression at one moment, by default now."""
-        moment_ms = self.moment(request, "time", time.time_ns() // NS_PER_MS)
+        """Evaluate an expression at a single timestamp, by default now."""
+        time_ms = self.moment(request, "time", time.time_ns() // NS_PER_MS)
         expression = parse(self.given(request).get("query", ""))
-        evaluator = Evaluator(self.source(), Range(moment_ms, moment_ms))
+        evaluator = Evaluator(self.source(), Range(time_ms, time_ms))
         if is_range(expression):
-            found = responses.instant(evaluator.samples(expression), moment_ms)
+            found = responses.instant(evaluator.samples(expression), time_ms)
         else:
             value = evaluator.evaluate(expression)
-            found = responses.instant(value, moment_ms, are_ordered=is_ordered(expression))
+            found = responses.instant(value, time_ms, are_ordered=is_ordered(expression))
         return self.result(request, found, evaluator)
 
     post = both(get)
 
 
 class RangeQueryView(_ExpressionView):
-    """PromQL over time."""
+    """PromQL range queries."""
 
     @extend_schema(
         operation_id="prometheusQueryRange",
@@ -117,13 +117,13 @@ class RangeQueryView(_ExpressionView):
         evaluator = Evaluator(self.source(), when)
         tenant, *others = self.tenants()
         if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
-            value, kept = evaluator.evaluate(_drawable(query)), 0
+            value, cached_steps = evaluator.evaluate(_drawable(query)), 0
         else:
-            value, kept = get_results_cache().evaluate(tenant, query, _drawable, evaluator)
+            value, cached_steps = get_results_cache().evaluate(tenant, query, _drawable, evaluator)
         if isinstance(value, str):
             raise BadParameterError("a range query cannot return a string")
         response = self.result(request, responses.over_time(value, when), evaluator)
-        response["Phlare-Kept-Steps"] = str(kept)
+        response["Phlare-Kept-Steps"] = str(cached_steps)
         return response
 
     post = both(get)
@@ -153,26 +153,26 @@ class ExemplarsView(PrometheusView):
 
 
 class FormatView(PrometheusView):
-    """An expression, written anew."""
+    """Formats PromQL expressions."""
 
     @extend_schema(
         operation_id="prometheusFormatQuery", parameters=[_QUERY], responses={200: serializers.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return an expression with the spaces and lines that it is read best with."""
+        """Return an expression in pretty-printed form."""
         return responses.success(parse(self.given(request).get("query", "")).prettify())
 
     post = both(get)
 
 
 class ParseView(PrometheusView):
-    """An expression as a tree."""
+    """Parses PromQL expressions."""
 
     @extend_schema(
         operation_id="prometheusParseQuery", parameters=[_QUERY], responses={200: serializers.PrometheusResponse}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return the parts of an expression, each with its own parts."""
+        """Return the syntax tree of an expression."""
         return responses.success(tree(parse(self.given(request).get("query", ""))))
 
     post = both(get)

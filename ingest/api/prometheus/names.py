@@ -1,4 +1,4 @@
-"""Series, labels and metrics that there are."""
+"""Prometheus' metadata endpoints: series, label names and values, metric metadata and build information."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from ingest.api.prometheus.view import LIMIT, MATCH, RANGE, PrometheusView, both
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.querier.profile_metrics import METRICS
 
-#: The version of Prometheus whose API this is; Grafana decides by it what it may ask.
+#: The Prometheus version that this API emulates. Grafana uses it to choose which features to use.
 _VERSION = "2.45.0"
 _ESCAPED: Final = re.compile(r"__|_([0-9A-Fa-f]{1,6})_|[^_]")
 
 
 def unescaped(name: str) -> str:
-    """Return a label as it is stored. Where clients know no dots, they ask for ``U__http_2e_status``."""
+    """Decode an escaped label name, such as ``U__http_2e_status`` for ``http.status``. Other names are returned
+    unchanged.
+    """
     found = list(_ESCAPED.finditer(name.removeprefix("U__")))
     if not name.startswith("U__") or sum(len(one[0]) for one in found) != len(name) - 3:
         return name
@@ -94,15 +96,15 @@ class MetadataView(PrometheusView):
         found = {name: [{"type": "gauge", "help": text, "unit": ""}] for name, text in METRICS.items()}
         found |= self.source().stored.metadata(*self.bounds(request))
         wanted, each = self.given(request).get("metric"), self.limit(request, "limit_per_metric")
-        told = [(name, some[: each or None]) for name, some in found.items() if not wanted or name == wanted]
-        return responses.success(dict(told[: self.limit(request) or None]))
+        entries = [(name, some[: each or None]) for name, some in found.items() if not wanted or name == wanted]
+        return responses.success(dict(entries[: self.limit(request) or None]))
 
 
 class BuildInfoView(PrometheusView):
-    """The version."""
+    """Build information."""
 
     @extend_schema(operation_id="prometheusBuildInfo", responses={200: serializers.PrometheusResponse})
     def get(self, _request: Request) -> HttpResponse:
-        """Name the version of Prometheus whose API this is. Grafana changes rules where it finds the feature."""
+        """Return the emulated Prometheus version. The `ruler_config_api` feature enables rule editing in Grafana."""
         features = {"ruler_config_api": "true"}
         return responses.success({"version": _VERSION, "application": "phlareweb", "features": features})

@@ -1,4 +1,4 @@
-"""``POST /prometheus/api/v1/read``: Prometheus' remote read, by which other servers and tools take stored samples."""
+"""``POST /prometheus/api/v1/read``: Prometheus remote read."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from ingest.profiles.reasons import Rejection
 from ingest.promql.series import Series, TooManySamplesError
 from ingest.querier.samples import StoredSamples
 
-#: A request has some selectors.
+#: Maximum request size. A request only contains selectors.
 _MAX_BYTES = 1 << 20
-#: Of all queries of a request together; a single query has the same limit in the querier.
+#: Limit on all queries of a request together. The querier applies the same limit to each query.
 MAX_SAMPLES = 3_000_000
 
 
 class ReadView(PrometheusView):
-    """Samples as they are stored."""
+    """Returns raw samples."""
 
-    schema: Any = None  # generated clients know no protobuf
+    schema: Any = None  # generated clients do not support protobuf
 
     def post(self, request: Request) -> HttpResponse:
         """Return the samples of the series that each query of the request selects."""
@@ -55,7 +55,7 @@ def _select(stored: StoredSamples, queries: Sequence[RemoteReadQuery]) -> list[S
 
 
 def _weight(found: Series) -> int:
-    """Return the size of a result in samples. A label and a bucket of a histogram count as one each."""
+    """Return the size of a result in samples. Each label and each histogram bucket counts as one sample."""
     buckets = 0 if found.histograms is None else len(found.histograms.table.counts)
     return len(found.times_ms) + sum(map(len, found.labels)) + buckets
 

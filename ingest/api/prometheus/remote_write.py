@@ -1,9 +1,9 @@
-"""``POST /api/v1/push`` and ``/api/v1/write``: Prometheus' remote write, at the addresses of Mimir and of Prometheus.
+"""Prometheus remote write, at Mimir's path (``/api/v1/push``) and at Prometheus' (``/api/v1/write``).
 
-Which version a request has is said by the name of its message in the ``Content-Type``.
+The ``proto`` parameter of the ``Content-Type`` selects the protocol version.
 
-Prometheus repeats what is answered with 5xx, and 429 if it is told to; everything else it drops and logs the first line
-of the answer, which therefore says it all.
+Prometheus retries on 5xx, and on 429 if configured to. On other errors it drops the request and logs only the first
+line of the response, so error messages are a single line.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ PATHS = ("api/v1/push", "api/v1/write")
 
 _VERSION_1, _VERSION_2 = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 _READERS = {_VERSION_1: read_version_1, _VERSION_2: read_version_2}
-#: Headers that tell a sender of version 2 what was stored; with none at all it takes the server for one of version 1.
+#: Headers that report to a version 2 sender what was stored. Without them, it assumes a version 1 server.
 _WRITTEN = "X-Prometheus-Remote-Write-{}-Written"
 
 _RETRY_AFTER_SECONDS = 2
-#: Statuses that mean to Prometheus what the reason says.
+#: Overrides of the Connect status mapping, where HTTP has a more specific status.
 _STATUS = {Reason.BODY_TOO_LARGE: 413, Reason.UNSUPPORTED_ENCODING: 415}
 
 
 class _WriteCounts(NamedTuple):
-    """How much need not be sent again, by the words of the headers."""
+    """The values of the ``Written`` headers: items that do not need to be sent again."""
 
     samples: int = 0
     histograms: int = 0
@@ -48,9 +48,9 @@ class _WriteCounts(NamedTuple):
 
 
 def view(request: HttpRequest) -> HttpResponse:
-    """Answer a request."""
+    """Handle a remote write and record its request metrics."""
     started = time.perf_counter()
-    response = _answer(request)
+    response = _handle(request)
     observe_request(request.method or "", f"/{PATHS[0]}", response.status_code, time.perf_counter() - started)
     return response
 
@@ -58,7 +58,7 @@ def view(request: HttpRequest) -> HttpResponse:
 view.csrf_exempt = True  # type: ignore[attr-defined]
 
 
-def _answer(request: HttpRequest) -> HttpResponse:
+def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
     _, _, named = request.META.get("CONTENT_TYPE", "").partition("proto=")
@@ -67,7 +67,7 @@ def _answer(request: HttpRequest) -> HttpResponse:
         response, written = _write(request, version)
     except Exception:
         logger.exception("remote write failed")
-        response = _refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
+        response = _error_response(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
         written = _WriteCounts()
     if version == _VERSION_2:
         for what, count in written._asdict().items():
@@ -76,23 +76,23 @@ def _answer(request: HttpRequest) -> HttpResponse:
 
 
 def _write(request: HttpRequest, version: str) -> tuple[HttpResponse, _WriteCounts]:
-    """Return the answer, and what was written."""
+    """Store the samples. Return the response and the written counts."""
     environ = request.META
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return _refused(tenant), _WriteCounts()
+        return _error_response(tenant), _WriteCounts()
     origin = PushOrigin(tenant, Endpoint.WRITE, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     max_bytes = min(processes.get_limits(tenant).ingestion_body_limit_bytes, MAX_BATCH_BYTES)
     message = _message(request, version, max_bytes)
     if isinstance(message, Rejection):
         reject_unread(origin, message)
-        return _refused(message), _WriteCounts()
+        return _error_response(message), _WriteCounts()
     result = store_samples(origin, message, _READERS[version])
     if result.request_rejection is not None:
-        return _refused(result.request_rejection, result.retry_after_seconds), _WriteCounts()
+        return _error_response(result.request_rejection, result.retry_after_seconds), _WriteCounts()
     samples = sum(item.samples for item in result.items) + result.passed_over
-    return _told(result), _WriteCounts(samples - result.histograms, result.histograms, result.exemplars)
+    return _result_response(result), _WriteCounts(samples - result.histograms, result.histograms, result.exemplars)
 
 
 def _message(request: HttpRequest, version: str, max_bytes: int) -> bytes | Rejection:
@@ -106,21 +106,21 @@ def _message(request: HttpRequest, version: str, max_bytes: int) -> bytes | Reje
     return body if isinstance(body, Rejection) else unpack_snappy(body, max_bytes)
 
 
-def _told(result: PushResult) -> HttpResponse:
-    """Return the answer to a request that was read: what failed comes first, for trying again stores it."""
+def _result_response(result: PushResult) -> HttpResponse:
+    """Return the response for a push result. Server failures take precedence, so that the sender retries."""
     bad = [item for item in result.items if item.outcome is not Outcome.STORED]
     if not bad:
         return HttpResponse(b"", content_type="text/plain")
     first = bad[0]
     if result.failed:
-        return _refused(Rejection(first.reason or Reason.UNKNOWN, first.message))
-    told = "; ".join(f"{sum(one.dropped.values())} samples {one.reason}: {one.message}" for one in bad)
-    response = _refused(Rejection(first.reason or Reason.UNKNOWN, told))
-    response.status_code = 400  # also beyond the number of series: all else of the request is stored
+        return _error_response(Rejection(first.reason or Reason.UNKNOWN, first.message))
+    message = "; ".join(f"{sum(one.dropped.values())} samples {one.reason}: {one.message}" for one in bad)
+    response = _error_response(Rejection(first.reason or Reason.UNKNOWN, message))
+    response.status_code = 400  # also for the series limit: the rest of the request is stored
     return response
 
 
-def _refused(rejection: Rejection, retry_after_seconds: int | None = None) -> HttpResponse:
+def _error_response(rejection: Rejection, retry_after_seconds: int | None = None) -> HttpResponse:
     status = _STATUS.get(rejection.reason, http_status(rejection.reason))
     message = rejection.message[:MAX_MESSAGE_CHARS].encode("utf-8", "replace")
     response = HttpResponse(message + b"\n", status=status, content_type="text/plain; charset=utf-8")

@@ -1,4 +1,4 @@
-"""Answers in the form that Prometheus gives them."""
+"""Responses in the JSON format of the Prometheus HTTP API."""
 
 from __future__ import annotations
 
@@ -22,36 +22,38 @@ from ingest.time_units import MS_PER_SECOND
 
 _TEXTS = pa.large_binary()
 
-#: The points of one kind that a series has, written already.
+#: The float points or histogram points of one series, already encoded as JSON.
 _Line = msgspec.Raw | None
 
 
 def success(data: Any, *, warnings: Sequence[str] = (), infos: Sequence[str] = ()) -> HttpResponse:
-    """Return the answer that has this data, with what whoever asked should know about it."""
+    """Return a success response with optional warnings and infos."""
     notes = {"warnings": warnings, "infos": infos}
-    return json_response({"status": "success", "data": data, **{name: told for name, told in notes.items() if told}})
+    return json_response(
+        {"status": "success", "data": data, **{name: messages for name, messages in notes.items() if messages}}
+    )
 
 
 def limited(found: Sequence[Any], limit: int, *, notes: Sequence[str] = ()) -> HttpResponse:
-    """Return the answer that has the first of what was found; 0 = all."""
+    """Return a success response with the first ``limit`` items. A limit of 0 means all."""
     return success(found[: limit or None], warnings=[*notes, *truncation(found, limit)])
 
 
 def truncation(found: Sequence[Any], limit: int) -> Sequence[str]:
-    """Return the warning of an answer that has not all that was found."""
+    """Return the truncation warning if ``found`` has more than ``limit`` items."""
     return ("results truncated due to limit",) if 0 < limit < len(found) else ()
 
 
 def failure(status: int, kind: str, message: str) -> HttpResponse:
-    """Return the answer that says why there is no data."""
+    """Return an error response with ``kind`` as its ``errorType``."""
     clean = message.encode("utf-8", "replace").decode()
     return json_response({"status": "error", "errorType": kind, "error": clean}, status=status)
 
 
 def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -> dict[str, Any]:
-    """Return a result of one moment. Its series are in the order of their labels, unless they have one already.
+    """Encode the result of an instant query. Series are sorted by labels unless ``are_ordered`` is set.
 
-    Otherwise tables and colours would change with the ingesters that answer.
+    Without sorting, table rows and colours would depend on which ingesters responded.
     """
     time = time_ms / MS_PER_SECOND
     if isinstance(value, str):
@@ -75,7 +77,7 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
 
 
 def over_time(value: Value, when: Range) -> dict[str, Any]:
-    """Return a result at each step."""
+    """Encode the result of a range query."""
     assert not isinstance(value, str)
     times, whole_line = _written_steps(when)
     if isinstance(value, np.ndarray):
@@ -99,15 +101,15 @@ def over_time(value: Value, when: Range) -> dict[str, Any]:
     return _matrix(value.labels, lines, _histogram_lines(histograms))
 
 
-@lru_cache(16)  # all panels of a dashboard have one range
+@lru_cache(16)  # the panels of a dashboard share one range
 def _written_steps(when: Range) -> tuple[list[bytes], bytes]:
-    """Return the time of each step, and the points of a line that has all of them, with a gap for each value."""
+    """Return the encoded step timestamps, and a format string for a series that has a value at every step."""
     times = _written(when.steps / MS_PER_SECOND).split(b",")
     return times, b"[[" + b',"%b"],['.join(times) + b',"%b"]]'
 
 
 def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Sequence[_Line]) -> dict[str, Any]:
-    """Return the series that have points of either kind, by their labels."""
+    """Build a matrix result, sorted by labels. Series without points are omitted."""
     found = []
     for row in sorted(range(len(labels)), key=labels.__getitem__):
         kinds = {"values": floats[row], "histograms": histograms[row]}
@@ -134,13 +136,13 @@ def _histogram_lines(series: Series) -> list[_Line]:
 
 
 def _histogram_texts(table: Histograms) -> list[bytes]:
-    """Return each histogram as an object of JSON."""
+    """Encode each histogram as a JSON object."""
     if not len(table):
         return []
     rows, lower, upper, counts = table.buckets()
     is_custom = table.is_custom[rows]
     has_lower, has_upper = np.where(is_custom, np.isneginf(lower), lower <= 0), is_custom | (upper >= 0)
-    # Which bounds belong to a bucket: 0 the upper one, 1 the lower one, 3 both.
+    # Boundary rule of each bucket: 0 includes the upper bound, 1 the lower bound, 3 both.
     rules = pa.array([b"0", b"1", b"3"], _TEXTS).take(has_lower.astype(np.int8) * (1 + has_upper))
     buckets = _joined(b"[", rules, b',"', _column(lower), b'","', _column(upper), b'","', _column(counts), b'"]')
     offsets = np.searchsorted(rows, np.arange(len(table) + 1))
@@ -152,7 +154,7 @@ def _histogram_texts(table: Histograms) -> list[bytes]:
 
 
 def _column(numbers: F64) -> Any:
-    """Return the text of each number of histograms, where very small and very large ones have an exponent."""
+    """Format histogram numbers as an Arrow array. Very small and very large numbers use exponent notation."""
     bits, places = np.unique(numbers.view(np.uint64), return_inverse=True)
     distinct = bits.view(np.float64)
     texts, sizes = _number_texts(distinct), np.abs(distinct)
@@ -162,14 +164,14 @@ def _column(numbers: F64) -> Any:
 
 
 def _joined(*parts: Any) -> Any:
-    """Return columns of texts, and texts that are the same for all, side by side."""
+    """Concatenate Arrow string arrays and constant byte strings element by element."""
     return pc.binary_join_element_wise(
         *(pa.scalar(one, _TEXTS) if isinstance(one, bytes) else one for one in (*parts, b""))
     )
 
 
 def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str]]]) -> dict[str, Any]:
-    """Return the exemplars of a series, each with time, value and labels of its own."""
+    """Encode the exemplars of a series, given as (time, value, labels) tuples."""
     shown = [
         {"labels": own, "value": number_text(value), "timestamp": time_ms / MS_PER_SECOND}
         for time_ms, value, own in found
@@ -178,20 +180,20 @@ def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str
 
 
 def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
-    """Return the points of a line, written already: an answer may have a million."""
+    """Join timestamps and values into raw JSON. This avoids an object per point: a response may have a million."""
     return msgspec.Raw(b"[[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]]')
 
 
 def _number_texts(values: F64) -> list[bytes]:
-    """Return the text of each value, as :func:`number_text` does: mostly as in JSON, but for a zero at the end."""
+    """Format values like :func:`number_text`, but faster: encode them as JSON and strip each trailing ``.0``."""
     written = _written(values)
     texts = (written + b",").replace(b".0,", b",").split(b",")
-    if b"e" in written or b"n" in written:  # an exponent, or null for what is no number in JSON
+    if b"e" in written or b"n" in written:  # an exponent, or null for NaN and infinity
         for place in [place for place, text in enumerate(texts) if b"e" in text or b"n" in text]:
             texts[place] = number_text(values[place]).encode()
     return texts
 
 
 def _written(numbers: F64) -> bytes:
-    """Return numbers in JSON, with commas between them."""
+    """Encode numbers as a JSON list without its brackets."""
     return msgspec.json.encode(numbers.tolist())[1:-1]

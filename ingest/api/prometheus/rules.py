@@ -1,4 +1,4 @@
-"""Rules and alerts as Prometheus shows them, and the addresses by which Mimir's clients change rules."""
+"""Prometheus' rules and alerts API, and Mimir's ruler configuration API."""
 
 from __future__ import annotations
 
@@ -51,8 +51,10 @@ class RulesView(PrometheusView):
         responses=PrometheusResponse,
     )
     def get(self, request: Request) -> HttpResponse:
-        """List rules with their state and their alerts. Alerts have the path of the page with their profiles, groups
-        their `lag`: the seconds for which an evaluation has been due.
+        """List rules with their state and alerts.
+
+        Each alert has the path of the page that shows its profiles. Each group has a `lag`: how many seconds its
+        evaluation is overdue.
         """
         given = self.given(request)
         kind = given.get("type", "")
@@ -62,18 +64,20 @@ class RulesView(PrometheusView):
         in_group, in_file = _chosen(given.getlist("rule_group[]")), _chosen(given.getlist("file[]"))
         with_alerts = given.get("exclude_alerts", "") not in ("true", "1")
         groups = []
-        for kept in groups_of(self.tenants()):
-            if not (in_group(kept.group.name) and in_file(kept.namespace)):
+        for stored in groups_of(self.tenants()):
+            if not (in_group(stored.group.name) and in_file(stored.namespace)):
                 continue
-            states = kept.states()
-            pairs = zip(kept.group.rules, kept.group.rule_keys(), strict=True)
+            states = stored.states()
+            pairs = zip(stored.group.rules, stored.group.rule_keys(), strict=True)
             rules = [
-                _rule(kept.group, rule, states.get(key, RuleState()), kept.tenant, with_alerts)
+                _rule(stored.group, rule, states.get(key, RuleState()), stored.tenant, with_alerts)
                 for rule, key in pairs
                 if chosen(rule.name) and kind in ("", "alert" if rule.is_alert else "record")
             ]
             if rules:
-                groups.append(_group(kept.group, kept.namespace, rules, lag_ms(kept.group, states, kept.now_ms)))
+                groups.append(
+                    _group(stored.group, stored.namespace, rules, lag_ms(stored.group, states, stored.now_ms))
+                )
         return responses.success({"groups": groups})
 
     post = both(get)
@@ -87,9 +91,9 @@ class AlertsView(PrometheusView):
         """List the alerts that are pending or firing."""
         found = [
             alert
-            for kept in groups_of(self.tenants())
-            for state in kept.states().values()
-            for alert in _active(state, kept.tenant)
+            for stored in groups_of(self.tenants())
+            for state in stored.states().values()
+            for alert in _active(state, stored.tenant)
         ]
         return responses.success({"alerts": found})
 
@@ -97,17 +101,17 @@ class AlertsView(PrometheusView):
 
 
 class _ConfigView(PrometheusView):
-    """The base of views that administrators of a tenant change its rules by."""
+    """Base view of the ruler configuration API."""
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
-        """Require more rights for requests that change something."""
+        """Require the admin scope for any method other than GET."""
         self.scope = Scope.QUERY if request.method == "GET" else Scope.ADMIN
         super().initial(request, *args, **kwargs)
         if any("\0" in name for name in kwargs.values()):
             raise BadParameterError("names cannot contain the NUL character")
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
-        """Return the error answer for whatever the view raised."""
+        """Convert an exception into an error response."""
         if isinstance(exc, InvalidRulesError):
             return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, ValidationError):
@@ -115,20 +119,20 @@ class _ConfigView(PrometheusView):
         return super().handle_exception(exc)
 
     def listed(self, namespace: str | None = None) -> HttpResponse:
-        """Return the groups of the tenant by their namespaces."""
+        """Return the tenant's rule groups by namespace, as YAML."""
         found: dict[str, list[Any]] = {}
-        for kept in groups_of((self.tenant(),), namespace):
-            found.setdefault(kept.namespace, []).append(group_document(kept.group))
+        for stored in groups_of((self.tenant(),), namespace):
+            found.setdefault(stored.namespace, []).append(group_document(stored.group))
         return yaml_response(found)
 
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
-        """Delete a group, or all of a namespace."""
+        """Delete one group, or the whole namespace if ``name`` is None."""
         if not delete_groups(self.tenant(), namespace, name, actor_in(request)):
             return responses.failure(404, "not_found", "group does not exist")
         return _accepted()
 
     def set_group(self, request: Request, namespace: str) -> HttpResponse:
-        """Add the group of the body to a namespace, or replace the one of its name."""
+        """Create or replace a rule group from the request body."""
         body = read_body(request.META, MAX_CHARS)
         if isinstance(body, Rejection):
             raise RequestRejectedError(body)
@@ -163,7 +167,7 @@ class NamespaceView(_ConfigView):
         responses={202: PrometheusResponse},
     )
     def post(self, request: Request, namespace: str) -> HttpResponse:
-        """Add a group, given as YAML, or replace the one of its name."""
+        """Create a rule group from YAML, or replace the group with the same name."""
         return self.set_group(request, namespace)
 
     @extend_schema(operation_id="deleteRuleNamespace", responses={202: PrometheusResponse})
@@ -178,32 +182,34 @@ class GroupView(_ConfigView):
     @extend_schema(operation_id="ruleGroup", responses=_GROUPS)
     def get(self, _request: Request, namespace: str, name: str) -> HttpResponse:
         """Return a group as YAML."""
-        namespace, group = self._meant(namespace, name)
+        namespace, group = self._resolve_path(namespace, name)
         if group is None:
             return self.listed(namespace)
-        for kept in groups_of((self.tenant(),), namespace):
-            if kept.group.name == group:
-                return yaml_response(group_document(kept.group))
+        for stored in groups_of((self.tenant(),), namespace):
+            if stored.group.name == group:
+                return yaml_response(group_document(stored.group))
         return responses.failure(404, "not_found", "group does not exist")
 
     @extend_schema(exclude=True)
     def post(self, request: Request, namespace: str, name: str) -> HttpResponse:
-        """Add a group to a namespace such as ``alloy/default/rules``: groups themselves are not posted to."""
+        """Add a group to a namespace that contains slashes, such as ``alloy/default/rules``. A POST never names a
+        group.
+        """
         return self.set_group(request, f"{namespace}/{name}")
 
     @extend_schema(operation_id="deleteRuleGroup", responses={202: PrometheusResponse})
     def delete(self, request: Request, namespace: str, name: str) -> HttpResponse:
         """Delete a group."""
-        return self.delete_of(request, *self._meant(namespace, name))
+        return self.delete_of(request, *self._resolve_path(namespace, name))
 
-    def _meant(self, first: str, rest: str) -> tuple[str, str | None]:
-        """Return the namespace and the group that an address means, None for all of the namespace.
+    def _resolve_path(self, first: str, rest: str) -> tuple[str, str | None]:
+        """Split a URL path into namespace and group. The group is None if the path names a whole namespace.
 
-        A slash may be part of either name, for web servers decode ``%2F``: what exists tells which. Nothing is guessed
-        where two are possible.
+        Either name may contain slashes, because web servers decode ``%2F``, so the path is matched against the existing
+        groups. Raises BadParameterError if it is ambiguous.
         """
         address = f"{first}/{rest}"
-        groups = [(kept.namespace, kept.group.name) for kept in groups_of((self.tenant(),))]
+        groups = [(stored.namespace, stored.group.name) for stored in groups_of((self.tenant(),))]
         found: set[tuple[str, str | None]] = {one for one in groups if "/".join(one) == address}
         found |= {(namespace, None) for namespace, _ in groups if namespace == address}
         if len(found) > 1:
@@ -212,7 +218,7 @@ class GroupView(_ConfigView):
 
 
 def actor_in(request: Request) -> Any:
-    """Return who sent a request, for the audit log."""
+    """Return the sender of a request, for the audit log."""
     principal = principal_of(request._request)
     return actor_of(request._request, principal.name if isinstance(principal, Principal) else UNKNOWN)
 
@@ -286,7 +292,7 @@ def _alert(alert: Alert, tenant: str) -> dict[str, Any]:
 
 
 def _scientific(value: float) -> str:
-    """Return a number as Prometheus has it here."""
+    """Format an alert's value in scientific notation, as Prometheus does."""
     if not math.isfinite(value):
         return shown(value)
     return np.format_float_scientific(value, trim="-", exp_digits=2)

@@ -1,4 +1,4 @@
-"""Descriptions of Prometheus' answers for the API schema."""
+"""Serializers that describe the Prometheus API's responses in the OpenAPI schema."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ingest.api.rest.serializers import ErrorResponse
 
 
 class PrometheusResponse(serializers.Serializer):
-    """An answer as Prometheus gives it."""
+    """A response in the format of the Prometheus API."""
 
     status = serializers.CharField(help_text="`success`.")
     data = serializers.JSONField(allow_null=True)
@@ -35,7 +35,7 @@ class ExpressionResponse(PrometheusResponse):
 
 
 class CardinalityResponse(serializers.Serializer):
-    """Numbers of series and values, in the form that Mimir gives them."""
+    """Series and label value counts in Mimir's format."""
 
     label_names_count = serializers.IntegerField(required=False)
     label_values_count_total = serializers.IntegerField(required=False)
@@ -46,14 +46,14 @@ class CardinalityResponse(serializers.Serializer):
 
 
 class FailureResponse(serializers.Serializer):
-    """An error as Prometheus gives it."""
+    """An error in the format of the Prometheus API."""
 
     status = serializers.CharField(help_text="`error`.")
     errorType = serializers.CharField(help_text="Such as `bad_data`.")
     error = serializers.CharField()
 
 
-#: Whoever may not ask is told as on every route.
+#: Authentication and permission errors use the same format as on all other routes.
 FAILURE = PolymorphicProxySerializer(
     "PrometheusFailure", [FailureResponse, ErrorResponse], resource_type_field_name=None
 )

@@ -1,4 +1,4 @@
-"""The base of the views below ``/prometheus/api/v1``, which answer and refuse as Prometheus does."""
+"""Base view for ``/prometheus/api/v1``, with Prometheus' parameter handling and error format."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from ingest.text.units import no_time, parse_time_ns
 from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import get_metrics
 
-#: Times of the first minutes of 1970, which elsewhere are taken for a slip: Grafana tests a data source with `4`.
+#: Very small timestamps, which other routes reject as likely mistakes. Grafana's data source test sends `4`.
 _FEW_SECONDS = re.compile(r"[0-9]{1,3}")
 
 TIME = "Unix seconds, or written as the times of `/api/v1`."
@@ -37,36 +37,36 @@ LIMIT = OpenApiParameter(
     "limit", int, description="Maximum number of entries. The response has a warning if there are more."
 )
 MATCH = OpenApiParameter("match[]", many=True, description="Selectors of series.")
-#: Refusals that are no answer to the question: their status says so.
-_OF_ACCESS = frozenset({Reason.UNAUTHENTICATED, Reason.FORBIDDEN})
+#: Rejections that retain their own status (401, 403) instead of becoming a query error.
+_ACCESS_REASONS = frozenset({Reason.UNAUTHENTICATED, Reason.FORBIDDEN})
 
 
 class BadParameterError(Exception):
-    """A parameter that cannot be read."""
+    """A request parameter is invalid."""
 
 
 class PrometheusView(ApiView):
-    """A view whose errors have the form of Prometheus' API. Parameters come in the address or as a form."""
+    """A view that returns errors in Prometheus' format. Parameters come from the query string or a form."""
 
     takes_partial = False
     error_response = serializers.FAILURE
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-        """Serve a request, packed where the client takes that: series over a day are megabytes."""
+        """Serve a request and compress the response: a day of series can be several megabytes."""
         response = super().dispatch(request, *args, **kwargs)
-        if isinstance(response, SimpleTemplateResponse):  # of OPTIONS, which has no content yet
+        if isinstance(response, SimpleTemplateResponse):  # an OPTIONS response, which is not rendered yet
             return response
         return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
-        """Return the error answer for whatever the view raised."""
+        """Convert an exception into an error response."""
         if isinstance(exc, BadParameterError | QuerySyntaxError):
             return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, UnavailableError):
             return responses.failure(503, "unavailable", str(exc))
         if isinstance(exc, QueryError):
             return responses.failure(422, "execution", str(exc))
-        if isinstance(exc, RequestRejectedError | QueryRejectedError) and exc.rejection.reason not in _OF_ACCESS:
+        if isinstance(exc, RequestRejectedError | QueryRejectedError) and exc.rejection.reason not in _ACCESS_REASONS:
             return responses.failure(422, "execution", exc.rejection.message)
         return handle(exc, self.request)
 
@@ -76,7 +76,7 @@ class PrometheusView(ApiView):
         return found
 
     def moment(self, request: Request, name: str, default_ms: int) -> int:
-        """Return a time of the request in Unix milliseconds."""
+        """Return the time parameter ``name`` in Unix milliseconds."""
         text = self.given(request).get(name)
         if not text:
             return default_ms
@@ -88,7 +88,7 @@ class PrometheusView(ApiView):
         return timestamp_ns // NS_PER_MS
 
     def limit(self, request: Request, name: str = "limit", default: int = 0) -> int:
-        """Return the most entries that the client wants; 0 = all."""
+        """Return the limit parameter ``name``. 0 means no limit."""
         text = self.given(request).get(name) or str(default)
         if not (text.isascii() and text.isdecimal()) or len(text) > 18:
             raise BadParameterError(f"invalid parameter {name!r}: {text[:40]!r} is not a non-negative integer")
@@ -111,7 +111,9 @@ class PrometheusView(ApiView):
 
 
 def selected(text: str) -> Sequence[Sequence[Matcher]]:
-    """Return the conditions of a selector: all of any of the lists."""
+    """Parse a series selector into alternatives. A series is selected if it satisfies all matchers of any
+    one of them.
+    """
     if text.replace(" ", "") == "{}":
         return [[]]
     expression = parse(text)
@@ -121,7 +123,7 @@ def selected(text: str) -> Sequence[Sequence[Matcher]]:
 
 
 def both(view: Callable[..., HttpResponse]) -> Callable[..., HttpResponse]:
-    """Have a method of a view answer both ways of asking."""
+    """Return a POST handler that delegates to the GET handler ``view``, and is hidden from the schema."""
 
     def post(self: PrometheusView, request: Request, *args: Any, **kwargs: Any) -> HttpResponse:
         return view(self, request, *args, **kwargs)

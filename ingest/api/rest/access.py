@@ -1,4 +1,4 @@
-"""Access over REST: who I am, the tokens of a tenant, and the whole audit log."""
+"""REST endpoints for access control: the caller's identity, API tokens and the audit log."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class ChooseTenantView(ApiView):
         responses={200: shapes.WhoResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Have this session work with one of the user's tenants, where a request names none."""
+        """Set the session's default tenant to one of the user's tenants."""
         if not settings.ACCESS_ENABLED:
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "Access control is off: set the tenant in the X-Scope-OrgID header.")
@@ -77,14 +77,16 @@ class ChooseTenantView(ApiView):
 
 
 class TenantAdminView(ApiView):
-    """The base of routes for administrators of a tenant."""
+    """Base view for routes that require a tenant's admin."""
 
     scope = Scope.ADMIN
     always_authenticates = True
     actor: Actor
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
-        """While access control is off only administrators may: what is done then still counts once it is on."""
+        """Identify the actor. With access control off, a site administrator is required, since changes outlast that
+        setting.
+        """
         super().initial(request, *args, **kwargs)
         if settings.ACCESS_ENABLED:
             self.actor = actor_of(request._request, _principal(request._request).name)
@@ -111,7 +113,7 @@ class TokensView(TenantAdminView):
         responses={201: shapes.NewTokenResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Make a token. It is in the answer and is never shown again; it works within seconds."""
+        """Create a token. It is returned only in this response, and becomes valid within seconds."""
         tenant = self.tenant()
         query = self.read_query(shapes.CreateTokenQuery, reject_others=True)
         lifetime_ms = query["expires_in"]
@@ -132,7 +134,7 @@ class TokenView(TenantAdminView):
 
     @extend_schema(operation_id="revokeToken", responses={200: shapes.TokenResponse, **_ERRORS, 404: ErrorResponse})
     def delete(self, request: Request, prefix: str) -> HttpResponse:
-        """Revoke a token of the tenant, for good. Again changes nothing."""
+        """Permanently revoke a token of the tenant. This is idempotent."""
         tenant, prefix = self.tenant(), token_name(prefix)
         token = find_token_by_prefix(prefix)
         if token is None or token.tenant != tenant:
@@ -150,14 +152,16 @@ class AccessLogView(AdministrationView):
         responses={200: shapes.AccessLogResponse, 401: ErrorResponse, 403: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List who did what, or tried to, newest first: tokens, roles, settings, ingesters, refused access."""
+        """List audit log entries, newest first: changes to tokens, roles, settings and ingesters, and
+        denied requests.
+        """
         limit = self.read_query(LinesQuery)["limit"]
         lines = [{**line, "at": line["at"].isoformat()} for line in AuditEntry.objects.values(*_AUDIT_FIELDS)[:limit]]
         return json_response({"entries": lines})
 
 
 def _novelty(tenant: str) -> dict[str, object]:
-    """Return whether a token makes the tenant, which may be misspelt."""
+    """Return the response fields that warn if the tenant does not exist yet, in case its name is misspelt."""
     found = new_tenant(tenant)
     return {"tenant_is_new": found is not None, "similar_tenant": found.similar if found else ""}
 

@@ -1,4 +1,4 @@
-"""Parameters and answers of the routes for access."""
+"""Serializers for the access control endpoints."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class TenantField(serializers.CharField):
     """The id of one tenant."""
 
     def to_internal_value(self, data: Any) -> str:
-        """Return the id; refuses what is none."""
+        """Validate and return the tenant id."""
         found = validate_tenant(super().to_internal_value(data))
         if isinstance(found, Rejection):
             raise serializers.ValidationError(found.message)
@@ -28,7 +28,7 @@ class ScopesField(WordsField):
     """Scopes in one parameter, separated by commas."""
 
     def to_internal_value(self, data: Any) -> frozenset[Scope]:
-        """Return the scopes; refuses words that are none."""
+        """Parse the scopes. At least one is required, and unknown names are rejected."""
         names = comma_separated(super().to_internal_value(data))
         unknown = sorted(set(names) - set(Scope))
         if unknown or not names:
@@ -40,7 +40,7 @@ class LifetimeField(PeriodField):
     """Lifetime of a token, in milliseconds."""
 
     def to_internal_value(self, data: Any) -> int:
-        """Return milliseconds; refuses what is no duration, and more than a thousand years."""
+        """Parse a duration into milliseconds. It must be positive and less than a thousand years."""
         lifetime_ms: int = super().to_internal_value(data)
         if not 0 < lifetime_ms < 1000 * 366 * 86_400_000:
             raise serializers.ValidationError("Must be more than zero and less than a thousand years.")
@@ -48,7 +48,7 @@ class LifetimeField(PeriodField):
 
 
 class ChooseTenantQuery(serializers.Serializer):
-    """Tenant of a session."""
+    """Parameters for selecting the session's tenant."""
 
     tenant = TenantField(help_text="Id of the tenant.")
 
@@ -97,7 +97,7 @@ class TokenResponse(serializers.Serializer):
 
 
 class NoveltyResponse(serializers.Serializer):
-    """State of a tenant's name: the first token or role of a new name creates the tenant, also of a misspelt one."""
+    """Whether the tenant is new. The first token or role creates a tenant, even if its name is misspelt."""
 
     tenant_is_new = serializers.BooleanField(
         help_text="Whether the tenant has no profiles, settings, roles or other active tokens."
@@ -106,7 +106,7 @@ class NoveltyResponse(serializers.Serializer):
 
 
 class NewTokenResponse(TokenResponse, NoveltyResponse):
-    """A token that was just made."""
+    """A newly created token, including its secret."""
 
     token = serializers.CharField(help_text="The token itself. It is shown only once.")
 
@@ -118,7 +118,7 @@ class TokensResponse(NoveltyResponse):
 
 
 class AccessLineResponse(serializers.Serializer):
-    """One line of the audit log."""
+    """One audit log entry."""
 
     at = serializers.DateTimeField()
     actor = serializers.CharField()
@@ -131,6 +131,6 @@ class AccessLineResponse(serializers.Serializer):
 
 
 class AccessLogResponse(serializers.Serializer):
-    """The latest lines of the audit log, newest first."""
+    """The latest audit log entries, newest first."""
 
     entries = AccessLineResponse(many=True)

@@ -1,4 +1,4 @@
-"""What needs attention, over REST: the sentences of the first page."""
+"""REST endpoint for the "Needs attention" findings on the home page."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ingest.wiring.attention import get_attention
 
 
 class FindingShownResponse(serializers.Serializer):
-    """One sentence."""
+    """One finding."""
 
     id = serializers.CharField(help_text="Stable identifier of the finding.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
@@ -29,7 +29,7 @@ class FindingShownResponse(serializers.Serializer):
 
 
 class AttentionResponse(ShownResponse):
-    """All there is to say, the worst first."""
+    """All findings, the most severe first."""
 
     findings = FindingShownResponse(many=True)
     judged_ms = serializers.IntegerField(allow_null=True, help_text="When the profiles were last analysed.")
@@ -37,12 +37,12 @@ class AttentionResponse(ShownResponse):
 
 
 class AttentionView(ApiView):
-    """What needs attention."""
+    """Findings that need attention."""
 
     @extend_schema(operation_id="attention", responses={200: AttentionResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
-        """List what needs attention: alerts that fire, slower releases, unusual load, growing memory, refused senders
-        and the state of the server.
+        """List findings that need attention: firing alerts, slower releases, unusual load, memory growth, rejected
+        pushes and server problems.
         """
         found = get_attention(self.tenant(), caller_of(request._request).name)
         return self.shown(

@@ -1,4 +1,4 @@
-"""Native binaries of a tenant over REST: whose functions have names, and whose debug information is missing."""
+"""REST endpoint that lists a tenant's native binaries and the state of their debug information."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class BinaryResponse(serializers.Serializer):
 
 
 class BinariesResponse(serializers.Serializer):
-    """Binaries, those that changed last first."""
+    """Binaries, most recently changed first."""
 
     binaries = BinaryResponse(many=True)
 

@@ -1,4 +1,4 @@
-"""The comparison that knows chance, over REST."""
+"""REST endpoint that compares two selections with a significance test."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ingest.wiring import processes
 
 
 class CompareQuery(DiffQuery):
-    """Two queries of which the left one is the base."""
+    """Two queries to compare. The left one is the baseline."""
 
     smallest_change = PercentageField(
         required=False,
@@ -34,14 +34,14 @@ class CompareQuery(DiffQuery):
 
 
 class SizeResponse(serializers.Serializer):
-    """Size of a side."""
+    """Number of profiles and total value of one side."""
 
     profiles = serializers.IntegerField()
     total = serializers.IntegerField()
 
 
 class FindingResponse(serializers.Serializer):
-    """A function whose share changed. Shares are of its total in all of a side."""
+    """A function whose share changed. A share is the function's total value divided by the total of its side."""
 
     function = serializers.CharField()
     change = serializers.ChoiceField(choices=[one.value for one in ChangeKind])
@@ -77,14 +77,16 @@ class CompareView(ApiView):
         responses={200: CompareResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Name the functions that changed between two selections, told from chance, and which of them are causes."""
+        """List the functions that changed between two selections, with their significance and whether they
+        are a cause.
+        """
         query = self.read_query(CompareQuery)
         left, right = (_selection(self.tenants(), query[side]) for side in ("left", "right"))
         smallest_change = query["smallest_change"] / 100
-        answer = processes.get_querier().compare(left, right, smallest_change)
-        found = answer.value
+        result = processes.get_querier().compare(left, right, smallest_change)
+        found = result.value
         return self.answer(
-            answer,
+            result,
             sentence=sentence(found, query["left"]["profile_type"], smallest_change),
             named=functions_named(found),
             verdict=found.verdict,

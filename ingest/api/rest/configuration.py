@@ -1,4 +1,4 @@
-"""The configuration of the web process, as YAML: what is in force, what differs from the defaults, the defaults."""
+"""The web process's configuration as YAML: effective values, overrides and defaults."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 
 _YAML = "application/yaml"
-_ANSWERS = {
+_RESPONSES = {
     (200, _YAML): {"type": "object", "additionalProperties": {"type": "string"}},
     401: ErrorResponse,
     403: ErrorResponse,
@@ -24,13 +24,13 @@ _ANSWERS = {
 
 @audience(Audience.STAFF)
 class ConfigurationView(ApiView):
-    """The configuration in force."""
+    """The effective configuration."""
 
     scope = None
 
-    @extend_schema(operation_id="configuration", responses=_ANSWERS)
+    @extend_schema(operation_id="configuration", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
-        """Answer every setting with its value. Of a secret only whether it is set, of an address no password."""
+        """Return every setting with its value. Secrets and passwords in URLs are redacted."""
         return _yaml((one.name, one.value) for one in settings.PHLARE_ENVIRONMENT.in_force())
 
 
@@ -40,9 +40,9 @@ class ConfigurationDiffView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="configurationDiff", responses=_ANSWERS)
+    @extend_schema(operation_id="configurationDiff", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
-        """Answer the settings that were set."""
+        """Return the settings that were set explicitly."""
         return _yaml((one.name, one.value) for one in settings.PHLARE_ENVIRONMENT.in_force() if one.is_set)
 
 
@@ -52,13 +52,13 @@ class ConfigurationDefaultView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="configurationDefault", responses=_ANSWERS)
+    @extend_schema(operation_id="configurationDefault", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
-        """Answer every setting with its default."""
+        """Return every setting with its default."""
         return _yaml((one.name, one.default) for one in settings.PHLARE_ENVIRONMENT.in_force())
 
 
 def _yaml(pairs: Iterable[tuple[str, str]]) -> HttpResponse:
-    """Return a mapping of texts as YAML; text in the form of JSON is YAML as well."""
+    """Return string pairs as a YAML mapping. Values are quoted as JSON, which is valid YAML."""
     lines = [f"{name}: {json.dumps(value)}\n" for name, value in pairs]
     return HttpResponse("".join(lines) or "{}\n", content_type=_YAML)

@@ -1,4 +1,4 @@
-"""What libraries and functions cost in all services, over REST."""
+"""REST endpoint for the CPU cost of libraries and functions across all services."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from ingest.querier.types import Selection
 from ingest.wiring import processes
 
 MOST_ROWS: Final = 1000
-#: Stands for the library without a name where an empty text means that none is chosen.
+#: The API's name for the unnamed library. An empty string would mean that no library is selected.
 UNKNOWN_LIBRARY: Final = "unknown"
 
 
 class CostsQuery(shapes.RangeQuery):
-    """A list of all libraries or functions, or the lists about one."""
+    """Parameters for listing all libraries or functions, or the details of one."""
 
     default_seconds = 86_400
     service = serializers.CharField(required=False, trim_whitespace=False, help_text="Only this service.")
@@ -55,16 +55,16 @@ class CostsQuery(shapes.RangeQuery):
         return attrs
 
 
-def cost_query(tenants: tuple[str, ...], asked: dict[str, Any]) -> CostQuery:
-    """Return the query of validated :class:`CostsQuery` parameters."""
-    matchers = (Matcher(LABEL_SERVICE_NAME, "=", asked["service"]),) if "service" in asked else ()
-    if "library" in asked:
-        library = "" if asked["library"] == UNKNOWN_LIBRARY else asked["library"]
-        choice = CostFilter(CostView.CALLS, library, asked.get("function"))
+def cost_query(tenants: tuple[str, ...], params: dict[str, Any]) -> CostQuery:
+    """Build a query from validated :class:`CostsQuery` parameters."""
+    matchers = (Matcher(LABEL_SERVICE_NAME, "=", params["service"]),) if "service" in params else ()
+    if "library" in params:
+        library = "" if params["library"] == UNKNOWN_LIBRARY else params["library"]
+        choice = CostFilter(CostView.CALLS, library, params.get("function"))
     else:
-        choice = CostFilter(CostView.FUNCTIONS if asked["by"] == "function" else CostView.LIBRARIES)
-    selection = Selection(tenants, matchers, None, asked["from"], asked["until"])
-    return CostQuery(selection, choice, asked["order"], asked["limit"])
+        choice = CostFilter(CostView.FUNCTIONS if params["by"] == "function" else CostView.LIBRARIES)
+    selection = Selection(tenants, matchers, None, params["from"], params["until"])
+    return CostQuery(selection, choice, params["order"], params["limit"])
 
 
 class CostResponse(serializers.Serializer):
@@ -84,7 +84,7 @@ class CostResponse(serializers.Serializer):
 
 
 class CallerResponse(serializers.Serializer):
-    """A function that calls into the chosen library or function. Callers add up to the total of that."""
+    """A caller of the selected library or function. The values of all callers add up to its total."""
 
     function = serializers.CharField(help_text="Empty for stacks whose root is the selected library or function.")
     total_cores = serializers.FloatField(help_text="Of these calls.")
@@ -95,7 +95,7 @@ class CallerResponse(serializers.Serializer):
 
 
 class CostsResponse(shapes.QueryResponse):
-    """The lists that were asked for."""
+    """The requested cost lists."""
 
     from_ms = serializers.IntegerField(
         help_text="Start of the averaged range; later than `from` if the profiles begin later."
@@ -123,7 +123,9 @@ class CostsView(ApiView):
         responses={200: CostsResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the CPU cores that libraries or functions take in all services, or the services and callers of one."""
+        """List the CPU cores that libraries or functions use across all services, or the services and
+        callers of one.
+        """
         query = cost_query(self.tenants(), self.read_query(CostsQuery))
         found = cost_report(processes.get_querier(), query)
         report = found.value

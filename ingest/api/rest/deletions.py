@@ -31,7 +31,7 @@ class DeleteQuery(SelectorQuery):
     dry_run = serializers.BooleanField(default=False, help_text="Only count them.")
 
     def get_fields(self) -> dict[str, serializers.Field]:
-        """Require what other queries have defaults for."""
+        """Make ``query`` and ``from`` required, unlike in other queries."""
         fields: dict[str, serializers.Field] = super().get_fields()
         fields["query"] = serializers.CharField(help_text='Selector such as `{service_name="web"}`.')
         fields["from"] = TimeField(help_text="Time of the first profile, as in queries.")
@@ -52,7 +52,7 @@ class DeletionResponse(serializers.Serializer):
     )
 
     def get_fields(self) -> dict[str, serializers.Field]:
-        """Add the field whose name is a keyword."""
+        """Add ``from``, which cannot be declared as an attribute because it is a Python keyword."""
         fields: dict[str, serializers.Field] = super().get_fields()
         fields["from"] = serializers.IntegerField()
         return fields
@@ -76,7 +76,7 @@ class DeletionsView(TenantAdminView):
 
     @extend_schema(operation_id="deletions", responses={200: DeletionsResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
-        """List what was deleted, and whether it has left the bucket."""
+        """List the tenant's deletions, and whether their data has been removed from the bucket."""
         return json_response({"deletions": [deletion_document(row) for row in list_deletions(self.tenant())]})
 
     @extend_schema(
@@ -86,7 +86,7 @@ class DeletionsView(TenantAdminView):
         responses={200: CountResponse, 201: DeletionResponse, **_ERRORS, 503: ErrorResponse},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Delete profiles for good: from queries at once, from the bucket within hours. This cannot be undone."""
+        """Permanently delete profiles. They disappear from queries immediately, and from the bucket within hours."""
         tenant = self.tenant()
         query: dict[str, Any] = self.read_query(DeleteQuery, reject_others=True)
         sel = Selection((tenant,), query["matchers"], query["profile_type"], query["from"], query["until"])

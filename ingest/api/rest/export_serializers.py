@@ -1,4 +1,4 @@
-"""Parameters and answers of the routes that export, list functions and compare two selections."""
+"""Serializers for the export, top functions and diff endpoints."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _SIDE_FIELDS = ("query", "from", "until")
 
 
 class ExportQuery(FlameGraphQuery):
-    """A query for a file."""
+    """Parameters of an export."""
 
     format = ChoiceField(choices=[one.value for one in ExportFormat], help_text="Export format; see docs/exports.md.")
 
@@ -36,7 +36,7 @@ class TopQuery(FramesQuery, SampleQuery):
 
 
 class DiffQuery(serializers.Serializer):
-    """Two queries of one profile type: each parameter of a side is that of a query with a prefix."""
+    """Two queries of the same profile type. Each side's parameters are prefixed with `left_` or `right_`."""
 
     partial = partial_field()
 
@@ -65,7 +65,7 @@ class DiffQuery(serializers.Serializer):
 
 
 class GraphDiffQuery(FramesQuery, DiffQuery):
-    """Two queries for one flame graph."""
+    """Parameters of a diff flame graph."""
 
     max_nodes = CountField(
         required=False,
@@ -77,7 +77,7 @@ class GraphDiffQuery(FramesQuery, DiffQuery):
 
 
 class TopDiffQuery(FramesQuery, DiffQuery):
-    """Two queries for one table of functions."""
+    """Parameters of a diff table of functions."""
 
     limit = CountField(
         required=False, default=100, min_value=1, max_value=10_000, help_text="Maximum number of functions to return."
@@ -101,7 +101,7 @@ class TopResponse(ValuesResponse):
 
 
 class DiffResponse(ValuesResponse):
-    """Two flame graphs on one."""
+    """A diff flame graph, with the values of both sides."""
 
     names = serializers.ListField(child=serializers.CharField())
     levels = serializers.ListField(
@@ -117,7 +117,7 @@ class DiffResponse(ValuesResponse):
 
 
 class FunctionDiffResponse(serializers.Serializer):
-    """One function on both sides."""
+    """The values of one function on both sides."""
 
     name = serializers.CharField()
     left_self = serializers.IntegerField()
@@ -127,7 +127,7 @@ class FunctionDiffResponse(serializers.Serializer):
 
 
 class TopDiffResponse(ValuesResponse):
-    """Functions of two selections, the largest change of their total's share of all first."""
+    """Functions of two selections, sorted by the change in their total share, largest first."""
 
     left_total = serializers.IntegerField()
     right_total = serializers.IntegerField()

@@ -1,4 +1,4 @@
-"""Taking a merged profile away as a file, and the tables of its functions."""
+"""REST endpoints for file exports, top functions and diffs."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ from ingest.wiring import processes
 _BYTES = "application/octet-stream"
 _ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 
-#: Largest merged pprof that is rewritten as OTLP, which goes sample by sample.
+#: Largest merged pprof that is converted to OTLP. The conversion loops over samples in Python.
 _OTLP_SOURCE_BYTES = 1 << 26
 
-#: Media types of files. Generated clients read all of them as the first, which has to be bytes.
+#: Media types of exports. The binary type comes first, because generated clients use the first for all formats.
 _CONTENT_TYPES = sorted(
     {one.content_type.partition(";")[0] for one in EXPORTERS.values()}, key=lambda kind: (kind != _BYTES, kind)
 )
@@ -68,18 +68,18 @@ class ExportView(ApiView):
         },
     )
     def get(self, request: Request) -> HttpResponse:
-        """Merge the matching profiles into one file to keep, to send or to open in another program."""
+        """Merge the matching profiles and return them as a file download."""
         query = self.read_query(shapes.ExportQuery)
         chosen = ExportFormat(query["format"])
         exporter = EXPORTERS[chosen]
         caption = Caption(query["query"], query["profile_type"], query["from"], query["until"])
-        answer = self.exported(chosen, exporter, caption, query)
-        response = HttpResponse(answer.value, content_type=exporter.content_type)
+        result = self.exported(chosen, exporter, caption, query)
+        response = HttpResponse(result.value, content_type=exporter.content_type)
         response["Content-Disposition"] = f'attachment; filename="{file_name(caption, exporter.extension)}"'
-        # Names of functions come from strangers: whatever a browser takes the file for, it may not run it here.
+        # Function names are untrusted, so a browser must never run the file as content of this site.
         response["X-Content-Type-Options"] = "nosniff"
         response["Content-Security-Policy"] = "sandbox"
-        self.told(answer, response)
+        self.told(result, response)
         return response if chosen in _PACKED else compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
     def exported(
@@ -104,37 +104,37 @@ class ExportView(ApiView):
 
 
 class TopView(ApiView):
-    """Functions by what they took."""
+    """Top functions by value."""
 
     @extend_schema(operation_id="top", parameters=[shapes.TopQuery], responses={200: shapes.TopResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the functions of the matching profiles with self and total values, the largest self value first."""
         query = self.read_query(shapes.TopQuery)
-        answer = processes.get_querier().merge_by_name(_selection(self.tenants(), query), None)
-        rows = top_functions(answer.value)
+        result = processes.get_querier().merge_by_name(_selection(self.tenants(), query), None)
+        rows = top_functions(result.value)
         return self.answer(
-            answer,
+            result,
             **about_values(query["profile_type"]),
-            total=int(answer.value.node_self.sum()),
+            total=int(result.value.node_self.sum()),
             count=len(rows),
             functions=[{"name": name, "self": own, "total": total} for name, own, total in rows[: query["limit"]]],
         )
 
 
 class DiffView(ApiView):
-    """Two flame graphs on one."""
+    """Diff flame graphs."""
 
     @extend_schema(
         operation_id="diff", parameters=[shapes.GraphDiffQuery], responses={200: shapes.DiffResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Merge two selections into one flame graph that has the numbers of both."""
+        """Merge two selections into one flame graph with the values of both."""
         query = self.read_query(shapes.GraphDiffQuery)
         left, right = _sides(self.tenants(), query)
-        answer = processes.get_querier().diff(left, right, query["max_nodes"])
-        graph = answer.value
+        result = processes.get_querier().diff(left, right, query["max_nodes"])
+        graph = result.value
         return self.answer(
-            answer,
+            result,
             **about_values(query["left"]["profile_type"]),
             names=graph.names,
             levels=graph.levels,
@@ -167,10 +167,10 @@ class TopDiffView(ApiView):
         )
 
 
-def _with(answer: QueryResult[Any], value: bytes) -> QueryResult[bytes]:
-    return QueryResult(value, answer.sources, answer.profiles)
+def _with(result: QueryResult[Any], value: bytes) -> QueryResult[bytes]:
+    return QueryResult(value, result.sources, result.profiles)
 
 
 def _service_name(selection: Selection) -> str:
-    """Return the one service that a selection is about, if it says so."""
+    """Return the value of the selection's ``service_name`` equality matcher, or an empty string."""
     return next((one.value for one in selection.matchers if (one.name, one.op) == ("service_name", "=")), "")

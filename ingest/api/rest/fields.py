@@ -1,4 +1,4 @@
-"""Fields of requests whose refusals say what to write instead."""
+"""Serializer fields whose validation errors describe the expected input."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ingest.text.units import (
 
 
 class ChoiceField(serializers.ChoiceField):
-    """One of some words; a refusal lists them."""
+    """A choice field whose error message lists the choices."""
 
     def to_internal_value(self, data: Any) -> Any:
         try:
@@ -33,7 +33,7 @@ class ChoiceField(serializers.ChoiceField):
 
 
 class WordsField(serializers.CharField):
-    """Several words in one parameter, separated by commas. A parameter that is repeated adds to them."""
+    """A comma-separated list. The values of a repeated parameter are combined."""
 
 
 class CountField(serializers.IntegerField):
@@ -57,18 +57,18 @@ class PercentageField(serializers.FloatField):
 
 
 class TimeField(serializers.CharField):
-    """A moment, as Unix milliseconds."""
+    """A timestamp, parsed into Unix milliseconds."""
 
     def to_internal_value(self, data: Any) -> Any:
         text = super().to_internal_value(data)
         timestamp_ns = parse_time_ns(text, time.time_ns())
         if timestamp_ns is None:
             raise serializers.ValidationError(no_time(text))
-        return max(1, timestamp_ns // 1_000_000)  # 0 means that there is none
+        return max(1, timestamp_ns // 1_000_000)  # 0 would mean "not set"
 
 
 class DurationField(serializers.CharField):
-    """A duration, as milliseconds."""
+    """A duration, parsed into milliseconds."""
 
     _seconds: Callable[[str], float | None] = staticmethod(parse_duration)
 

@@ -1,4 +1,4 @@
-"""Functions over REST: where they are in their source, and what each line of one took."""
+"""REST endpoints for the source locations of functions and their values per line."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.tenants import get_limits
 
-#: Points of time by which the newest revision in a range is told.
-_MOMENTS: Final = 200
+#: Number of time steps used to find the newest revision in a range.
+_REVISION_STEPS: Final = 200
 
 
 class FunctionQuery(shapes.SampleQuery):
@@ -58,7 +58,7 @@ class FunctionResponse(shapes.ValuesResponse):
 
 
 class FunctionView(ApiView):
-    """Function."""
+    """Values per source line of a function."""
 
     @extend_schema(
         operation_id="function",
@@ -85,7 +85,7 @@ class FunctionView(ApiView):
 
 
 class FunctionsResponse(shapes.QueryResponse):
-    """Functions and where they begin."""
+    """Functions with their source locations."""
 
     files = serializers.ListField(child=serializers.CharField(), help_text="Paths as the profiles have them.")
     functions = serializers.ListField(
@@ -95,7 +95,7 @@ class FunctionsResponse(shapes.QueryResponse):
 
 
 class FunctionsView(ApiView):
-    """Functions."""
+    """Source locations of functions."""
 
     @extend_schema(
         operation_id="functions",
@@ -123,8 +123,8 @@ def _repository(selection: Selection) -> Repository | None:
     for tenant in selection.tenants:
         of_tenant = parse_repositories(get_limits(tenant).source_repositories)
         rules.extend(() if isinstance(of_tenant, Rejection) else of_tenant)
-    step_ms = max(1, (selection.end_ms - selection.start_ms) // _MOMENTS)
-    every = replace(selection, adds_up=True)  # its times count, whatever it is of
+    step_ms = max(1, (selection.end_ms - selection.start_ms) // _REVISION_STEPS)
+    every = replace(selection, adds_up=True)  # only timestamps are needed, so gauges need no averaging
     series = processes.get_querier().select_series(every, step_ms, labels_to_query(rules), None, False)
     return repository_of_series(series.value, rules)
 

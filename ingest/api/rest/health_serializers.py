@@ -1,4 +1,4 @@
-"""Answers with the verdict of health."""
+"""Serializers for the health status."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from ingest.querier.history import HistoryLine, HistoryQuery
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 from ingest.wiring import processes
 
-#: Longest range that is shown by the hour when no step is given.
+#: Longest range for which the default step is one hour.
 _BY_HOUR_MS = 3 * MS_PER_DAY
 
 
@@ -25,7 +25,7 @@ class HistoryQueryShape(shapes.ProfileQuery):
     """A query for the history of a function."""
 
     default_seconds = 30 * 86_400
-    partial: Any = None  # what is missing is always told
+    partial: Any = None  # missing hours are always reported in the response
     function = serializers.CharField(max_length=4096, trim_whitespace=False, help_text="Name of the function.")
     step = PeriodField(
         required=False, help_text="Interval between points, rounded up to hours. Default: `1h` up to 3 days, else `1d`."
@@ -55,14 +55,14 @@ class HistoryPointResponse(serializers.Serializer):
 
 
 class HistoryLineResponse(serializers.Serializer):
-    """One line of a history."""
+    """One series of a history."""
 
     labels = serializers.DictField(child=serializers.CharField())
     points = HistoryPointResponse(many=True)
 
 
 class SpanResponse(serializers.Serializer):
-    """Whole hours."""
+    """A time range of whole hours."""
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField(help_text="Exclusive.")
@@ -94,7 +94,9 @@ class HistoryView(ApiView):
         responses={200: HistoryResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return the values of a function over months, by day or hour, also after its profiles were deleted."""
+        """Return the hourly or daily values of a function. They remain available for months after its profiles have
+        expired.
+        """
         query = self.read_query(HistoryQueryShape)
         found = processes.get_history().of(
             HistoryQuery(

@@ -1,4 +1,4 @@
-"""The push inbox over REST: what became of a tenant's pushes, for the page, for scripts and for following along."""
+"""REST endpoints of the push inbox, which records the outcomes of a tenant's recent pushes."""
 
 from __future__ import annotations
 
@@ -31,11 +31,10 @@ class InboxView(ApiView):
         responses={200: shapes.InboxResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List what became of the tenant's pushes, the last ones first.
+        """List the outcomes of the tenant's pushes, most recent first.
 
-        Profiles of one source that fared alike are one row, whose `count` grows. To follow along, send the `cursor` of
-        the last answer as `after`: only rows that changed since then come back. A row appears within a second of its
-        push.
+        Profiles with the same source and outcome share one row, with a `count`. To poll for changes, pass the `cursor`
+        of the previous response as `after`. A row appears within a second of its push.
         """
         query = self.read_query(shapes.InboxQuery)
         rows = get_inbox().rows(self.tenant())
@@ -55,24 +54,24 @@ class InboxHoursView(ApiView):
         operation_id="inboxHours", responses={200: shapes.HoursResponse, 400: ErrorResponse, 503: ErrorResponse}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count the tenant's profiles of the last 24 hours and the hour that has begun, by verdict and reason."""
+        """Count the tenant's profiles by verdict and reason, for the last 24 hours and the current hour."""
         now_ms = time.time_ns() // 1_000_000
         counts = [asdict(one) for one in get_inbox().hours(self.tenant(), now_ms)]
         return json_response({"now_ms": now_ms, "counts": counts, "enabled": settings.INGEST.inbox_rows > 0})
 
 
 class FindingsView(ApiView):
-    """What data of accepted pushes may lack."""
+    """Possible problems with accepted pushes."""
 
     @extend_schema(
         operation_id="inboxFindings",
         responses={200: shapes.InboxFindingsResponse, 400: ErrorResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List services whose pushes are accepted, but whose data may lack something, by what to do.
+        """List services whose pushes are accepted but whose data may be incomplete, grouped by the recommended fix.
 
-        That is: known faults of the agent's version, silence after regular pushes, profiles without work, and those
-        without a label for releases.
+        This covers known bugs in the agent's version, services that stopped pushing, idle profiles and missing release
+        labels.
         """
         findings = [
             {

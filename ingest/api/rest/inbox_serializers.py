@@ -1,4 +1,4 @@
-"""Parameters and answers of the push inbox."""
+"""Serializers for the push inbox."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ingest.api.rest.serializers import ShownResponse
 from ingest.inbox.senders import Topic
 from ingest.inbox.types import PushStatus
 
-#: Rows of an answer when the request names no number, and at most.
+#: Default and maximum number of rows in a response.
 DEFAULT_ROWS, MAX_ROWS = 100, 1000
 
 
@@ -34,7 +34,7 @@ class InboxQuery(serializers.Serializer):
     limit = CountField(required=False, default=DEFAULT_ROWS, min_value=1, max_value=MAX_ROWS)
 
     def validate_verdict(self, value: str) -> frozenset[str]:
-        """Return the words, each of which has to be one."""
+        """Parse the comma-separated statuses, and reject unknown ones."""
         words = frozenset(filter(None, value.split(",")))
         unknown = sorted(words - set(PushStatus))
         if unknown:
@@ -43,7 +43,7 @@ class InboxQuery(serializers.Serializer):
 
 
 class InboxRow(serializers.Serializer):
-    """Profiles of one source that fared alike; sizes and counts beside `count` are of the last one."""
+    """Profiles with the same source and outcome. Except for `count`, sizes and counts describe the latest profile."""
 
     sequence = serializers.IntegerField(help_text="Increases with every change to any row.")
     count = serializers.IntegerField(help_text="Profiles in this row; a push that was rejected unread counts as one.")
