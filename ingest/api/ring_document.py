@@ -1,4 +1,4 @@
-"""The ring as JSON: what the page shows, and the same in the shape that tools of the field read."""
+"""The ring as a JSON document, for the ring page and in dskit's format."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from ingest.wiring.health_status import get_health_watch
 
 
 def ring_document(with_tokens: bool) -> dict[str, Any]:
-    """Return the ring as of now; when the store is away, the last known ring with its age.
+    """Return the current ring, or the last known ring and its age if the store is unavailable.
 
-    Each instance comes with what its ingester last said of itself; ``with_tokens`` adds its tokens.
+    Each instance includes its ingester's latest status, and its tokens if ``with_tokens`` is set.
     """
     view, watch = processes.get_ring_view(), get_health_watch()
-    refusing = [name for name, word in watch.facts.words.items() if word.refusal or word.queue_problem]
-    document: dict[str, Any] = view.status(refusing).as_json()
+    rejecting = [name for name, word in watch.facts.words.items() if word.refusal or word.queue_problem]
+    document: dict[str, Any] = view.status(rejecting).as_json()
     document["stale_seconds"] = view.stale_seconds()
     document["shut_down"] = view.shut_down()
     document["verdict"] = watch.verdict.as_json()
     document["problems"] = watch.verdict.problems
-    told = tuple(f"{name} " for cause in watch.verdict.causes for name in cause.ingesters)
-    document["notices"] = [notice for notice in document["notices"] if not notice.startswith(told)]
+    reported = tuple(f"{name} " for cause in watch.verdict.causes for name in cause.ingesters)
+    document["notices"] = [notice for notice in document["notices"] if not notice.startswith(reported)]
     live = {card.member.id: card for card in view.instances()}
     tokens = view.tokens() if with_tokens else {}
     for member in document["instances"]:
@@ -38,9 +38,9 @@ def ring_document(with_tokens: bool) -> dict[str, Any]:
 
 
 def with_shards(document: dict[str, Any]) -> dict[str, Any]:
-    """Return the document with ``shards`` and ``now`` as dskit's ring page gives them (``ring/ring_http.go``).
+    """Add ``shards`` and ``now`` in the format of dskit's ring page (``ring/ring_http.go``).
 
-    The document has to have its tokens. Its own ``now``, a number, is ``now_seconds`` beside that.
+    The document must include tokens. Its numeric ``now`` is moved to ``now_seconds``.
     """
     shards = [_shard(member, document["now"]) for member in document["instances"]]
     for member in document["instances"]:

@@ -1,4 +1,4 @@
-"""Every method that is served, by Connect, gRPC-Web and gRPC alike."""
+"""All RPC methods. Each is served over Connect, gRPC-Web and gRPC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells clients which sources are missing from an answer."""
+"""Reports to clients which sources are missing from a query result."""
 
 from __future__ import annotations
 
@@ -6,38 +6,37 @@ from typing import Any
 
 from ingest.querier.types import SourceReport, UnavailableError
 
-#: Sources named in a header or in a message; the count that follows covers the rest.
+#: Maximum number of sources listed in a header or message. The rest are only counted.
 _MAX_NAMED = 20
-#: Characters of the reason of one source that an error repeats.
+#: Maximum length of one source's reason in an error message.
 _MAX_REASON_CHARS = 200
 
 
 def check_complete(sources: SourceReport, accepts_partial: bool = False) -> None:
-    """Raise UnavailableError for an answer from which something acknowledged can be missing: a total that lacks a part
-    looks like any other.
+    """Raise UnavailableError if acknowledged data may be missing, because a partial total looks like a complete one.
 
-    Who ``accepts_partial`` answers gets what there is, unless nobody answered at all.
+    With ``accepts_partial``, raise only if no source responded at all.
     """
     if sources.complete:
         return
-    silent = {one.name for one in sources.missing}
-    if accepts_partial and not silent.issuperset(sources.asked):
+    missing = {one.name for one in sources.missing}
+    if accepts_partial and not missing.issuperset(sources.asked):
         return
     raise UnavailableError(gap_sentence(sources))
 
 
 def gap_sentence(sources: SourceReport) -> str:
-    """Return which sources an incomplete answer lacks, and why."""
+    """Return a message that lists the missing sources and their reasons."""
     named = ", ".join(f"{one.name} ({one.reason[:_MAX_REASON_CHARS]})" for one in sources.missing[:_MAX_NAMED])
     more = f" and {len(sources.missing) - _MAX_NAMED} more" if len(sources.missing) > _MAX_NAMED else ""
     return f"Part of the result is missing: {named}{more}."
 
 
 def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
-    """Return the headers of a Connect answer, whose messages have no field for this.
+    """Return response headers that describe the sources, for formats that have no field for them.
 
-    ``Phlare-Complete`` is ``true`` when nothing acknowledged can be missing; a source may be missing and the answer
-    still complete, when a replica answered in its place. ``Phlare-Sources-Missing`` is ``name=reason, ...``.
+    ``Phlare-Complete`` is ``true`` if no acknowledged data can be missing. This can hold despite a missing source, if
+    another replica responded. ``Phlare-Sources-Missing`` is ``name=reason, ...``.
     """
     headers = [("Phlare-Complete", "true" if sources.complete else "false")]
     if sources.resolution_ms:
@@ -53,7 +52,7 @@ def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
 
 
 def source_document(sources: SourceReport) -> dict[str, Any]:
-    """Return the ``sources`` object of a REST answer."""
+    """Return the ``sources`` object of a REST response."""
     return {
         "asked": list(sources.asked),
         "missing": [{"name": one.name, "reason": one.reason} for one in sources.missing],
@@ -64,5 +63,5 @@ def source_document(sources: SourceReport) -> dict[str, Any]:
 
 
 def _token(text: str) -> str:
-    """Return ``text`` fit for a header: what separates, and what HTTP forbids, becomes an underscore."""
+    """Sanitize ``text`` for a header by replacing separators and forbidden characters with underscores."""
     return "".join(char if 32 < ord(char) < 127 and char not in ",=" else "_" for char in text)[:120]

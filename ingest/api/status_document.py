@@ -1,4 +1,4 @@
-"""Health of the installation and its parts as one document: for the page, for programs and for terminals."""
+"""The status of the installation and its components, as a JSON document and as plain text."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ingest.wiring.health import all_components
 from ingest.wiring.health_status import get_health_watch, uptime_seconds
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
-#: What the verdict is among parts, which know no word for one that does less than it should.
+#: Maps the overall state to a component health. Components have no "degraded" state.
 _HEALTH = {
     HealthState.OK: Health.OK,
     HealthState.STARTING: Health.CHANGING,
@@ -26,7 +26,7 @@ _HEALTH = {
 
 
 def status_document() -> dict[str, Any]:
-    """Return version, uptime of the process that answers, and how every part does; waits a few seconds at most."""
+    """Return the version, this process's uptime and the health of every component. Blocks for a few seconds at most."""
     web = Component("web", "process", Health.OK, None, f"this process, {settings.BIND}")
     components = [web, *all_components()]
     verdict = get_health_watch().verdict

@@ -1,4 +1,4 @@
-"""Addresses of the API."""
+"""URL routes of the API."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ _ACCESS = [
 ]
 
 urlpatterns = [
-    # Django tries one after the other: those that dashboards ask many times a second come first.
+    # Django tries patterns in order, so the routes that dashboards call most often come first.
     *_CONNECT,
     *_PROMETHEUS,
     *_UNIMPLEMENTED,

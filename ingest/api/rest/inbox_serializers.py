@@ -76,7 +76,7 @@ class InboxRow(serializers.Serializer):
 
 
 class InboxResponse(ShownResponse):
-    """Rows of the push inbox, the last changed first."""
+    """Rows of the push inbox, most recently changed first."""
 
     rows = InboxRow(many=True)
     cursor = serializers.IntegerField(help_text="Pass it as `after` to get only later changes.")
@@ -84,7 +84,7 @@ class InboxResponse(ShownResponse):
 
 
 class HourCountResponse(serializers.Serializer):
-    """Profiles of one hour that fared alike."""
+    """Profiles of one hour with the same outcome."""
 
     hour_ms = serializers.IntegerField(help_text="Start of the hour.")
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in PushStatus])
@@ -94,7 +94,7 @@ class HourCountResponse(serializers.Serializer):
 
 
 class HoursResponse(serializers.Serializer):
-    """Results of a tenant's profiles by hour, oldest first."""
+    """Outcomes of a tenant's profiles per hour, oldest first."""
 
     now_ms = serializers.IntegerField()
     counts = HourCountResponse(many=True)
@@ -102,7 +102,7 @@ class HoursResponse(serializers.Serializer):
 
 
 class InboxServiceResponse(serializers.Serializer):
-    """A service, as one agent version sends it."""
+    """A service, with the agent and version that push its profiles."""
 
     service_name = serializers.CharField()
     client = serializers.CharField(allow_blank=True)
@@ -112,7 +112,7 @@ class InboxServiceResponse(serializers.Serializer):
 
 
 class InboxFindingResponse(serializers.Serializer):
-    """What the data of some services may lack."""
+    """A possible problem with the data of some services."""
 
     topic = serializers.ChoiceField(choices=[topic.value for topic in Topic])
     title = serializers.CharField()
@@ -121,7 +121,7 @@ class InboxFindingResponse(serializers.Serializer):
 
 
 class InboxFindingsResponse(serializers.Serializer):
-    """Findings, the worst first."""
+    """Findings, the most severe first."""
 
     findings = InboxFindingResponse(many=True)
     enabled = serializers.BooleanField(help_text="Whether the inbox, and with it this list, is enabled.")

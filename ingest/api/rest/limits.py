@@ -25,9 +25,9 @@ class LimitsView(ApiView):
         responses={200: shapes.LimitsResponse, 400: shapes.ErrorResponse, 401: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return every limit of the tenant: the default, its own value, and what is in force.
+        """Return every limit of the tenant: its default, its override and its effective value.
 
-        `used` is there for limits that are counted over time: bytes of the burst that are used up, and active series.
+        `used` is set for limits whose usage is tracked: the ingestion burst and active series.
         """
         tenant = self.tenant()
         in_force, own = processes.get_limits(tenant), processes.get_tenant_settings().overrides().get(tenant, {})
@@ -36,14 +36,14 @@ class LimitsView(ApiView):
 
 
 class TenantLimitsView(ApiView):
-    """Limits in the shape of the field."""
+    """Limits in Pyroscope's format."""
 
     @extend_schema(
         operation_id="tenantLimits",
         responses={200: shapes.TenantLimitsResponse, 400: shapes.ErrorResponse, 401: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return the limits of the tenant that tools of Pyroscope ask for."""
+        """Return the tenant's limits in the format that Pyroscope's tools expect."""
         limits = processes.get_limits(self.tenant())
         return json_response(
             {
@@ -55,9 +55,7 @@ class TenantLimitsView(ApiView):
 
 
 def used_now(tenant: str, limits: Limits) -> dict[str, int]:
-    """Return the current usage of the limits that are counted, by the field of Limits; without those that are not
-    known.
-    """
+    """Return the current usage of the tracked limits, by ``Limits`` field name. Unknown values are omitted."""
     shared = processes.get_shared_limits()
     used: dict[str, int] = {}
     if limits.ingestion_rate_bytes_per_second:

@@ -20,7 +20,7 @@ class OccurrencesQueryShape(shapes.SelectorQuery):
     """A search for a function."""
 
     default_seconds = 365 * 86_400
-    partial: Any = None  # what is missing is always told
+    partial: Any = None  # missing hours are always reported in the response
     function = serializers.CharField(max_length=4096, trim_whitespace=False, help_text="Name of the function.")
     prefix = serializers.BooleanField(
         required=False, default=False, help_text="Find every function whose name begins with `function`."
@@ -28,7 +28,7 @@ class OccurrencesQueryShape(shapes.SelectorQuery):
 
 
 class OccurrenceResponse(SpanResponse):
-    """A function in one service and release: the whole hours from the first with it to the last."""
+    """A function in one service and release, with the range from the first to the last hour in which it ran."""
 
     function = serializers.CharField()
     labels = serializers.DictField(
@@ -46,7 +46,7 @@ class OccurrencesResponse(SpanResponse, shapes.ShownResponse):
 
 
 class OccurrencesView(ApiView):
-    """Services that have a function."""
+    """Services that run a function."""
 
     @extend_schema(
         operation_id="occurrences",
@@ -54,9 +54,9 @@ class OccurrencesView(ApiView):
         responses={200: OccurrencesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the services and releases in which a function ran, also of profiles that were deleted."""
+        """List the services and releases in which a function ran, including those whose profiles have expired."""
         query = self.read_query(OccurrencesQueryShape)
-        answer = occurrences(
+        result = occurrences(
             processes.get_history(),
             OccurrenceQuery(
                 self.tenants(),
@@ -69,9 +69,9 @@ class OccurrencesView(ApiView):
             ),
         )
         document = {
-            "from_ms": answer.span.from_ms,
-            "until_ms": answer.span.until_ms,
-            "missing": answer.missing,
+            "from_ms": result.span.from_ms,
+            "until_ms": result.span.until_ms,
+            "missing": result.missing,
             "occurrences": [
                 {
                     "function": one.function,
@@ -81,7 +81,7 @@ class OccurrencesView(ApiView):
                     "profile_types": one.profile_types,
                     "profiles": one.profiles,
                 }
-                for one in answer.found
+                for one in result.found
             ],
         }
         return self.shown(document)

@@ -16,7 +16,7 @@ from ingest.wiring import processes
 
 
 class AmountResponse(serializers.Serializer):
-    """An average over the range, and what it was before."""
+    """An average over the range, and the average over the preceding period."""
 
     now = serializers.FloatField(allow_null=True, help_text="Null where there are no profiles.")
     before = serializers.FloatField(
@@ -44,7 +44,7 @@ class ServiceResponse(serializers.Serializer):
 
 
 class OverviewResponse(shapes.QueryResponse):
-    """All services, those with the most cores first."""
+    """All services, sorted by cores used, highest first."""
 
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
@@ -62,7 +62,7 @@ class OverviewView(ApiView):
         responses={200: OverviewResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the services with the cores and the memory that they use, beside the time before."""
+        """List the services with their CPU and memory usage, compared with the preceding period."""
         query = self.read_query(shapes.RangeQuery)
         release_label = processes.get_limits(self.tenants()[0]).release_label
         found = overview(processes.get_querier(), self.tenants(), query["from"], query["until"], release_label)

@@ -1,4 +1,4 @@
-"""Parameters of an uploaded file: the names of ``/ingest`` are accepted too, which would otherwise become labels."""
+"""Accepts the parameter names of ``/ingest`` as aliases in uploads. They would otherwise become labels."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ _SPELLINGS = {
     _FROM: "time",
 }
 _PARAMETERS = frozenset({_SAMPLE_RATE, "time", "type", "format"})
-#: Agents say these to ``/ingest``, where they choose nothing either.
-_WITHOUT_MEANING = frozenset({"until", "units", "aggregationType"})
-#: Names under which other services take credentials in addresses, without their case and punctuation.
+#: Parameters that agents send to ``/ingest``. They are ignored here.
+_IGNORED = frozenset({"until", "units", "aggregationType"})
+#: Query parameters that other services use for credentials, in lower case and without punctuation.
 _CREDENTIALS = frozenset(
     {"accesstoken", "apikey", "apitoken", "authorization", "authtoken", "ddapikey", "password", "token"}
 )
 
 
-def understood(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
-    """Return parameters and labels by their own names, without blanks around them.
+def understood(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
+    """Return parameters and labels under their canonical names, with whitespace stripped.
 
-    The application of ``name=shop{region=eu}`` is the service, and what stands in its braces are labels; what is said
-    by itself comes first.
+    ``name=shop{region=eu}`` sets the service and labels, but separate parameters take precedence. Returns a rejection
+    for conflicting values, and for anything that looks like a credential.
     """
     found: dict[str, str] = {}
     app_text = ""
-    for written, value in said:
+    for written, value in pairs:
         name = written.strip()
         if _is_credential(name, value):
             message = (
@@ -47,7 +47,7 @@ def understood(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
             return Rejection(Reason.BAD_REQUEST, message)
         if name == _APP_NAME:
             app_text = value
-        if name in _WITHOUT_MEANING or name == _APP_NAME:
+        if name in _IGNORED or name == _APP_NAME:
             continue
         known = _SPELLINGS.get(name, name)
         if found.setdefault(known, value.strip()) != value.strip():
@@ -65,9 +65,11 @@ def _is_credential(name: str, value: str) -> bool:
     return TOKEN.search(value) is not None or "".join(filter(str.isalnum, name)).lower() in _CREDENTIALS
 
 
-def labels_beside_pprof(said: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
-    """Return the labels that are said beside a pprof profile, which has its own time and rate."""
-    found = understood((name, value) for name, value in said if name.strip() != _FROM)
+def labels_beside_pprof(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
+    """Return the labels given with a pprof profile. Time and sample rate are dropped, because the profile
+    has its own.
+    """
+    found = understood((name, value) for name, value in pairs if name.strip() != _FROM)
     if not isinstance(found, Rejection):
         found.pop(_SAMPLE_RATE, None)
     return found

@@ -1,4 +1,4 @@
-"""Parameters in the address of a request: which field of a serializer each one is, and which nobody read."""
+"""Maps query parameters to serializer fields, and tracks which parameters were never read."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from rest_framework.request import Request
 from ingest.api.rest.fields import WordsField
 from ingest.text.number_parser import trimmed
 
-#: What Prometheus and Grafana call the ends of a range.
+#: Aliases for the range parameters, as Prometheus and Grafana name them.
 _OTHER_NAMES = {"start": "from", "end": "until", "to": "until", "time": "until"}
-#: What stands before the parameters of one of two queries.
+#: Parameter prefixes for the two sides of a comparison.
 _SIDES = ("", "left_", "right_")
-#: Names that a header repeats, and their longest.
+#: Maximum number and length of the names listed in the response header.
 _MAX_NAMED, _MAX_NAME_CHARS = 20, 100
 
 
 class Parameters(Mapping[str, str]):
-    """The parameters of a request, which know what was asked for. Of several with one name the last counts."""
+    """Request parameters that record which of them were read. If a name is repeated, the last value wins."""
 
     def __init__(self, given: QueryDict) -> None:
         self._values = dict(given.lists())
@@ -31,7 +31,7 @@ class Parameters(Mapping[str, str]):
 
     @property
     def unread(self) -> tuple[str, ...]:
-        """The names of those that nobody asked for."""
+        """Names of the parameters that have not been read."""
         return tuple(self._unread)
 
     def __getitem__(self, name: str) -> str:
@@ -50,16 +50,16 @@ class Parameters(Mapping[str, str]):
         return self._values.get(name, [])
 
     def pairs(self) -> list[tuple[str, str]]:
-        """Return every parameter as often as it is there."""
+        """Return all (name, value) pairs, including repeated names."""
         return [(name, value) for name in self for value in self.getlist(name)]
 
 
 class ApiRequest(Request):
-    """A request whose parameters know what was asked for."""
+    """A request that tracks which of its parameters were read."""
 
     @cached_property
     def query_params(self) -> Parameters:
-        """Parameters in the address."""
+        """Parameters in the query string."""
         return Parameters(self._request.GET)
 
     @cached_property
@@ -69,25 +69,26 @@ class ApiRequest(Request):
 
     @property
     def unread(self) -> tuple[str, ...]:
-        """The names of parameters that nobody asked for."""
+        """Names of the query and form parameters that have not been read."""
         return self.query_params.unread + (self.form.unread if "form" in self.__dict__ else ())
 
 
 def values_of(parameters: Parameters, fields: Mapping[str, serializers.Field]) -> dict[str, Any]:
-    """Return the values of parameters by their fields. One that may be repeated is a list, words are joined.
+    """Return parameter values by field name. Repeated values form a list for a ListField, and are joined for a
+    WordsField.
 
-    Raises ValidationError for two that contradict each other, under one name or under several.
+    Raises ValidationError if any other field gets conflicting values, including through aliases.
     """
     given: dict[str, list[tuple[str, str]]] = {}
     for written in parameters:
         name = _field_name(written, fields)
         if name is not None:
             given.setdefault(name, []).extend((written, value) for value in parameters.getlist(written))
-    return {name: _value(name, fields[name], said) for name, said in given.items()}
+    return {name: _value(name, fields[name], pairs) for name, pairs in given.items()}
 
 
 def unread_header(names: tuple[str, ...]) -> str:
-    """Return names for a header, escaped as in an address."""
+    """Format parameter names as a header value, percent-encoded and truncated."""
     shown = [quote(name[:_MAX_NAME_CHARS], safe="[]") for name in names[:_MAX_NAMED]]
     return ", ".join([*shown, *(["..."] if len(names) > _MAX_NAMED else [])])
 
@@ -99,14 +100,14 @@ def _field_name(written: str, fields: Mapping[str, serializers.Field]) -> str | 
     return next((name for name in meant if name in fields), None)
 
 
-def _value(name: str, field: serializers.Field, said: list[tuple[str, str]]) -> Any:
-    values = [value for _, value in said]
+def _value(name: str, field: serializers.Field, pairs: list[tuple[str, str]]) -> Any:
+    values = [value for _, value in pairs]
     if isinstance(field, serializers.ListField):
         return values
     if isinstance(field, WordsField):
         return ",".join(values)
-    written, first = said[0]
-    other = next((one for one in said if trimmed(one[1]) != trimmed(first)), None)
+    written, first = pairs[0]
+    other = next((one for one in pairs if trimmed(one[1]) != trimmed(first)), None)
     if other is not None:
         both = f"{written}={first[:40]} and {other[0]}={other[1][:40]}"
         raise serializers.ValidationError({name: f"is given twice, by {both}."})

@@ -1,4 +1,4 @@
-"""Pushing over REST: one profile a request, its labels in the address. What curl is for."""
+"""The REST push endpoint, convenient with curl: one profile per request, with labels in the query string."""
 
 from __future__ import annotations
 
@@ -57,12 +57,12 @@ class PushView(ApiView):
         },
     )
     def post(self, request: Request) -> HttpResponse:
-        """Store one pprof profile, gzipped or not, whatever the content type.
+        """Store one pprof profile, gzipped or not. The content type is ignored.
 
-        Answers 200 once the profile is durable on a quorum of ingesters. A profile whose samples carry labels is split;
-        when some splits are refused and others stored the answer is 200 and `rejected` says what was left out. 4xx
-        means that nothing was stored and nothing will be by trying again; 503 means that trying again may help. A
-        profile that has a timestamp is never stored twice; send one without it to `/api/v1/upload`.
+        Returns 200 once the profile is durable on a quorum of ingesters. A profile whose samples have labels is split
+        into series; if only some of them are rejected, the status is 200 and `rejected` lists them. 4xx means that
+        nothing was stored, and only a 429 can succeed later. 503 may be retried. A profile with a timestamp is never
+        stored twice; send profiles without one to `/api/v1/upload`.
         """
         tenant = self.tenant()
         limits = processes.get_limits(tenant)
@@ -85,14 +85,14 @@ class PushView(ApiView):
         if isinstance(described, Rejection) and _NAME not in labels:
             reject_unread(origin, described)
             raise RequestRejectedError(described)
-        # A damaged profile that has a name goes on, so that its rejection is recorded under the labels of its series.
+        # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
         name, notes = ("", ()) if isinstance(described, Rejection) else described
         labels.setdefault(_NAME, name)
         return push_response(store(origin, [RawSeries(tuple(labels.items()), (raw,))]), {}, notes)
 
 
 def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:
-    """Return the answer that reports a push of one file, with what its converter reported if it is a success."""
+    """Return the response for a push of one file. On success it includes the converter's ``dropped`` and ``notes``."""
     if result.request_rejection is not None:
         later = {} if result.retry_after_seconds is None else {"retry_after_seconds": result.retry_after_seconds}
         return refusal(result.request_rejection, push_id=result.push_id, **later)

@@ -1,4 +1,4 @@
-"""Reading over REST: the same querier as the RPCs, for scripts and for the pages."""
+"""REST query endpoints for scripts and the UI. They use the same querier as the RPCs."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
 
 
 class QueryView(ApiView):
-    """A query that is being answered."""
+    """A running query."""
 
     @extend_schema(operation_id="giveUpQuery", responses={204: None, **_ERRORS})
     def delete(self, request: Request, query: uuid.UUID) -> HttpResponse:
-        """End the query that was sent with this id in the header `Phlare-Query-Id`."""
+        """Cancel the query that was sent with this id in the header `Phlare-Query-Id`."""
         get_given_up_queries().add(query)
         return HttpResponse(status=204)
 
@@ -56,7 +56,7 @@ class ProfileTypesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the profile types with data in the range, sorted by id."""
         query = self.read_query(shapes.RangeQuery)
-        answer = processes.get_querier().profile_types(self.tenants(), query["from"], query["until"])
+        result = processes.get_querier().profile_types(self.tenants(), query["from"], query["until"])
         types = [
             {
                 "id": one.id,
@@ -66,9 +66,9 @@ class ProfileTypesView(ApiView):
                 "period_type": one.period_type,
                 "period_unit": one.period_unit,
             }
-            for one in answer.value
+            for one in result.value
         ]
-        return self.answer(answer, profile_types=types)
+        return self.answer(result, profile_types=types)
 
 
 class LabelNamesView(ApiView):
@@ -80,8 +80,8 @@ class LabelNamesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the label names of the matching series, sorted, private ones included."""
         query = self.read_query(shapes.SelectorQuery)
-        answer = processes.get_querier().label_names(_selection(self.tenants(), query))
-        return self.answer(answer, names=list(answer.value))
+        result = processes.get_querier().label_names(_selection(self.tenants(), query))
+        return self.answer(result, names=list(result.value))
 
 
 class LabelValuesView(ApiView):
@@ -93,8 +93,8 @@ class LabelValuesView(ApiView):
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of one label over the matching series, sorted."""
         query = self.read_query(shapes.SelectorQuery)
-        answer = processes.get_querier().label_values(_selection(self.tenants(), query), name)
-        return self.answer(answer, names=list(answer.value))
+        result = processes.get_querier().label_values(_selection(self.tenants(), query), name)
+        return self.answer(result, names=list(result.value))
 
 
 class SeriesView(ApiView):
@@ -107,8 +107,8 @@ class SeriesView(ApiView):
         """List the distinct label sets of the matching series."""
         query = self.read_query(shapes.SeriesQuery)
         names = shapes.comma_separated(query["labels"])
-        answer = processes.get_querier().series(_selection(self.tenants(), query), names)
-        return self.answer(answer, series=[dict(labels) for labels in answer.value])
+        result = processes.get_querier().series(_selection(self.tenants(), query), names)
+        return self.answer(result, series=[dict(labels) for labels in result.value])
 
 
 class FlameGraphView(ApiView):
@@ -122,10 +122,10 @@ class FlameGraphView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """Merge the matching profiles into one flame graph."""
         query = self.read_query(shapes.FlameGraphQuery)
-        answer = processes.get_querier().merge_stacktraces(_selection(self.tenants(), query), query["max_nodes"])
-        graph = answer.value
+        result = processes.get_querier().merge_stacktraces(_selection(self.tenants(), query), query["max_nodes"])
+        graph = result.value
         return self.answer(
-            answer,
+            result,
             **about_values(query["profile_type"]),
             names=graph.names,
             levels=graph.levels,
@@ -145,14 +145,14 @@ class ProfileView(ApiView):
         responses={(200, "application/octet-stream"): OpenApiTypes.BINARY, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Merge the matching profiles into one pprof file, gzipped as `go tool pprof` wants it."""
+        """Merge the matching profiles into one gzipped pprof file, for `go tool pprof`."""
         query = self.read_query(shapes.FlameGraphQuery)
-        answer = processes.get_querier().merge_profile(_selection(self.tenants(), query), query["max_nodes"] or None)
+        result = processes.get_querier().merge_profile(_selection(self.tenants(), query), query["max_nodes"] or None)
         response = HttpResponse(
-            gzip.compress(answer.value, compresslevel=1, mtime=0), content_type="application/octet-stream"
+            gzip.compress(result.value, compresslevel=1, mtime=0), content_type="application/octet-stream"
         )
         response["Content-Disposition"] = 'attachment; filename="profile.pb.gz"'
-        return self.told(answer, response)
+        return self.told(result, response)
 
 
 class TimelineView(ApiView):
@@ -162,9 +162,9 @@ class TimelineView(ApiView):
         operation_id="timeline", parameters=[shapes.TimelineQuery], responses={200: shapes.TimelineResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return values over time: a point at t has those of the profiles with a time in (t - step, t]."""
+        """Return values over time. The point at t covers the profiles with a timestamp in (t - step, t]."""
         query = self.read_query(shapes.TimelineQuery)
-        answer = processes.get_querier().select_series(
+        result = processes.get_querier().select_series(
             _selection(self.tenants(), query),
             query["step"],
             shapes.comma_separated(query["group_by"]),
@@ -173,9 +173,9 @@ class TimelineView(ApiView):
         )
         lines = [
             {"labels": dict(one.labels), "timestamps_ms": one.timestamps_ms, "values": one.values}
-            for one in answer.value
+            for one in result.value
         ]
-        return self.answer(answer, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
+        return self.answer(result, **about_values(query["profile_type"]), step_ms=query["step"], series=lines)
 
 
 class HeatmapView(ApiView):
@@ -185,10 +185,10 @@ class HeatmapView(ApiView):
         operation_id="heatmap", parameters=[shapes.HeatmapQuery], responses={200: shapes.HeatmapResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Count profiles, or spans of them, by their values over time; the largest of each bucket is named."""
+        """Count profiles or spans by time and value. The largest in each bucket is returned as an exemplar."""
         query = self.read_query(shapes.HeatmapQuery)
         counted = ExemplarKind(query["counted"])
-        answer = processes.get_querier().heatmap(
+        result = processes.get_querier().heatmap(
             _selection(self.tenants(), query), query["step"], (), None, counted, exemplars=True
         )
         slots = [
@@ -197,14 +197,14 @@ class HeatmapView(ApiView):
                 "counts": slot.counts,
                 "exemplars": [_exemplar(one) for one in slot.exemplars],
             }
-            for line in answer.value.series
+            for line in result.value.series
             for slot in line.slots
         ]
         return self.answer(
-            answer,
+            result,
             unit=query["profile_type"].sample_unit,
             step_ms=query["step"],
-            floors=answer.value.floors,
+            floors=result.value.floors,
             slots=slots,
         )
 

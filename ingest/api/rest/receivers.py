@@ -1,4 +1,4 @@
-"""State of the receivers of alerts and releases, and test messages."""
+"""REST endpoints for the status of notification receivers, and for sending test messages."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
 
 
 class ReceiverResponse(serializers.Serializer):
-    """A receiver, and how it goes with it. Times are Unix milliseconds."""
+    """A receiver and its delivery status. Times are Unix milliseconds."""
 
     name = serializers.CharField()
     kind = serializers.ChoiceField(
@@ -71,7 +71,7 @@ class ReceiversView(ApiView):
 
     @extend_schema(operation_id="receivers", responses={200: ReceiversResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
-        """List who is told of alerts and releases, and whether messages arrive."""
+        """List the receivers of alert and release notifications, with their delivery status."""
         known, tenants = listed_for(self.tenants()), {shown_tenant(tenant) for tenant in self.tenants()}
         found = [_receiver_document(named, record, tenants) for named, record in known or ()]
         return json_response({"receivers": found, "is_known": known is not None, "may_test": self._may_test(request)})
@@ -84,7 +84,7 @@ class ReceiversView(ApiView):
 
 
 class ReceiverTestView(ApiView):
-    """A test of a receiver, for those who may change rules."""
+    """Tests a receiver. Requires the admin scope, as changing rules does."""
 
     scope = Scope.ADMIN
 
@@ -94,21 +94,21 @@ class ReceiverTestView(ApiView):
         responses={200: TestResponse, **_ERRORS, 404: ErrorResponse},
     )
     def post(self, request: Request, name: str) -> HttpResponse:
-        """Have a worker send the receiver a test, and return what became of it. It goes to the configured address."""
+        """Send a test message from a worker to the receiver's configured URL, and return the result."""
         tenant = self.tenant()
         receiver = next((named for named, _ in listed() or () if named.name == name), None)
         if receiver is None:
             raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no receiver {name!r}."))
         principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
         by = principal.name if isinstance(principal, Principal) else "somebody"
-        answer = send_test(receiver, shown_tenant(tenant), by)
+        result = send_test(receiver, shown_tenant(tenant), by)
         return json_response(
             {
-                "status": answer.status,
-                "answer": answer.said,
-                "problem": answer.problem,
-                "hint": answer.advice,
-                "message": answer.of_test(name),
+                "status": result.status,
+                "answer": result.said,
+                "problem": result.problem,
+                "hint": result.advice,
+                "message": result.of_test(name),
             }
         )
 

@@ -26,7 +26,7 @@ class ReleaseResponse(serializers.Serializer):
 
 
 class ReleasesResponse(shapes.QueryResponse):
-    """Releases in the order of time."""
+    """Releases in chronological order."""
 
     label = serializers.CharField(help_text="The label that identifies releases: the tenant's setting `release_label`.")
     releases = ReleaseResponse(many=True)
@@ -41,7 +41,7 @@ class ReleasesView(ApiView):
         responses={200: ReleasesResponse, 400: shapes.ErrorResponse, 503: shapes.ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List where new releases begin in the range; what runs from its start on is none."""
+        """List the releases that began in the range. Releases that were already running at its start are excluded."""
         query = self.read_query(shapes.ProfileQuery)
         tenants = self.tenants()
         label = processes.get_limits(tenants[0]).release_label

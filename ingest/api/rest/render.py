@@ -1,7 +1,7 @@
-"""Pyroscope's HTTP API for reading: ``/pyroscope/render``, ``/pyroscope/render-diff``, ``/pyroscope/label-values``.
+"""Pyroscope's HTTP query API: ``/pyroscope/render``, ``/pyroscope/render-diff`` and ``/pyroscope/label-values``.
 
-Older pages, scripts and Grafana's Profiles Drilldown ask here. Parameters and answers are those of pkg/querier/http.go,
-except that a value that cannot be read is rejected instead of replaced by its default.
+Used by older UIs, scripts and Grafana's Profiles Drilldown. Parameters and responses follow pkg/querier/http.go, except
+that an invalid value is rejected instead of replaced by its default.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from ingest.text.units import no_time, parse_time_ns
 from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 
-#: Lines of ``groups`` at most; those with the largest totals.
+#: Maximum number of series in ``groups``. Those with the largest totals are returned.
 _MAX_GROUPS = 500
-#: Nodes of the profile that a call graph is drawn from, unless more are to be drawn.
+#: Minimum node limit of the merged profile from which a call graph is drawn.
 _DOT_SOURCE_NODES = 512
-#: Longest number of nodes that is read; a longer one is no number of nodes.
+#: Maximum number of digits in a node limit.
 _MAX_DIGITS = 18
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
@@ -85,18 +85,18 @@ class RenderView(ApiView):
         },
     )
     def get(self, request: Request) -> HttpResponse:
-        """Answer the flame graph of a query and its timeline, in Pyroscope's "flamebearer" format."""
-        asked = self.asked(request)
+        """Return the flame graph and timeline of a query, in Pyroscope's "flamebearer" format."""
+        query = self.asked(request)
         nodes = _max_nodes(request)
         if _one_of(request, "format", ("json", "dot")) == "dot":
-            return self.dot(asked, nodes)
+            return self.dot(query, nodes)
         average = _one_of(request, "aggregation", ("sum", "avg")) == "avg"
         querier = processes.get_querier()
-        answer = querier.merge_stacktraces(asked.selection, nodes)
+        result = querier.merge_stacktraces(query.selection, nodes)
         group_by = tuple(request.query_params.getlist("groupBy")[:1])  # groups are keyed by the value of one label
-        start_ms, end_ms = asked.selection.start_ms, asked.selection.end_ms
+        start_ms, end_ms = query.selection.start_ms, query.selection.end_ms
         step = step_seconds(start_ms, end_ms)
-        lines = self.lines(asked, step, group_by, average)
+        lines = self.lines(query, step, group_by, average)
         only = lines[0] if len(lines) == 1 else TimeSeries((), [], [])
         groups = {
             _group(line, group_by[0]): timeline(line.timestamps_ms, line.values, start_ms, end_ms, step)
@@ -104,47 +104,49 @@ class RenderView(ApiView):
             if group_by
         }
         whole = timeline(only.timestamps_ms, only.values, start_ms, end_ms, step)
-        return self.document(answer, flamebearer(answer.value, asked.profile_type, whole, groups if group_by else None))
+        return self.document(result, flamebearer(result.value, query.profile_type, whole, groups if group_by else None))
 
-    def lines(self, asked: _RenderQuery, step: int, group_by: tuple[str, ...], average: bool) -> tuple[TimeSeries, ...]:
-        """Return the lines of the timeline, whose points lie on multiples of the step."""
-        start_ms = max(1, snapped(asked.selection.start_ms, step))
-        if start_ms > asked.selection.end_ms:
+    def lines(self, query: _RenderQuery, step: int, group_by: tuple[str, ...], average: bool) -> tuple[TimeSeries, ...]:
+        """Return the series of the timeline, with points aligned to multiples of ``step`` (seconds)."""
+        start_ms = max(1, snapped(query.selection.start_ms, step))
+        if start_ms > query.selection.end_ms:
             return ()
-        selection = replace(asked.selection, start_ms=start_ms)
-        answer = processes.get_querier().select_series(selection, 1000 * step, group_by, _MAX_GROUPS, average)
-        self.check(answer)
-        return answer.value
+        selection = replace(query.selection, start_ms=start_ms)
+        result = processes.get_querier().select_series(selection, 1000 * step, group_by, _MAX_GROUPS, average)
+        self.check(result)
+        return result.value
 
-    def dot(self, asked: _RenderQuery, nodes: int) -> HttpResponse:
-        """Answer the call graph as Graphviz text, nothing at all when there are no data."""
+    def dot(self, query: _RenderQuery, nodes: int) -> HttpResponse:
+        """Return the call graph as Graphviz text, which is empty if there is no data."""
         shown = nodes or DEFAULT_MAX_FUNCTIONS
-        answer = processes.get_querier().merge_by_name(asked.selection, max(shown, _DOT_SOURCE_NODES))
-        unit, title = asked.profile_type.sample_unit, asked.profile_type.sample_type
-        response = HttpResponse(dot_graph(answer.value, unit, shown, title), content_type="text/plain; charset=utf-8")
-        return self.told(answer, response)
+        result = processes.get_querier().merge_by_name(query.selection, max(shown, _DOT_SOURCE_NODES))
+        unit, title = query.profile_type.sample_unit, query.profile_type.sample_type
+        response = HttpResponse(dot_graph(result.value, unit, shown, title), content_type="text/plain; charset=utf-8")
+        return self.told(result, response)
 
     def asked(self, request: Request, side: str = "") -> _RenderQuery:
-        """Return the question of a request; ``side`` is the prefix of its parameters."""
+        """Parse the query and range of a request. ``side`` is the prefix of their parameter names."""
         query, start, end = (f"{side}{name}" if not side else f"{side}{name.title()}" for name in _PARAMETERS)
         profile_type, matchers = _query(request.query_params.get(query, ""), query)
         now_ns = time.time_ns()
-        start_ms, end_ms = (_moment_ms(request, name, now_ns, now_ns) for name in (start, end))
+        start_ms, end_ms = (_time_ms(request, name, now_ns, now_ns) for name in (start, end))
         adds_up = settings.INGEST.pyroscope_sums
         selection = Selection(self.tenants(), matchers, profile_type, start_ms, end_ms, adds_up=adds_up)
         return _RenderQuery(profile_type, selection)
 
-    def document(self, answer: QueryResult[Any], document: dict[str, Any]) -> HttpResponse:
-        """Return the document; who is missing from it is told by headers, since it has no place for that."""
-        return self.told(answer, json_response(document))
+    def document(self, result: QueryResult[Any], document: dict[str, Any]) -> HttpResponse:
+        """Return ``document`` as JSON. Missing sources are reported in headers, since the format has no
+        field for them.
+        """
+        return self.told(result, json_response(document))
 
-    def told(self, answer: QueryResult[Any], response: HttpResponse) -> HttpResponse:
-        """Return ``response`` with what ``answer`` says about itself."""
-        return compress(super().told(answer, response), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
+    def told(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
+        """Add the result's metadata headers to ``response``, and compress it."""
+        return compress(super().told(result, response), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
 class RenderDiffView(RenderView):
-    """Two flame graphs on one."""
+    """Diff flame graphs."""
 
     @extend_schema(
         operation_id="renderDiff",
@@ -159,14 +161,14 @@ class RenderDiffView(RenderView):
         responses={200: OpenApiTypes.OBJECT, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Answer two queries of one profile type as one flame graph, with the numbers of both sides."""
+        """Return the diff flame graph of two queries of the same profile type."""
         left, right = self.asked(request, "left"), self.asked(request, "right")
         if left.profile_type != right.profile_type:
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must be of one profile type.")
             )
-        answer = processes.get_querier().diff(left.selection, right.selection, _max_nodes(request))
-        return self.document(answer, flamebearer_diff(answer.value, left.profile_type))
+        result = processes.get_querier().diff(left.selection, right.selection, _max_nodes(request))
+        return self.document(result, flamebearer_diff(result.value, left.profile_type))
 
 
 class PyroscopeLabelValuesView(RenderView):
@@ -193,17 +195,17 @@ class PyroscopeLabelValuesView(RenderView):
         if isinstance(matchers, Rejection):
             raise RequestRejectedError(matchers)
         now_ns = time.time_ns()
-        start_ms, end_ms = (_moment_ms(request, name, now_ns, 0) for name in ("from", "until"))
+        start_ms, end_ms = (_time_ms(request, name, now_ns, 0) for name in ("from", "until"))
         name = "__profile_type__" if label == "__name__" else label
-        answer = processes.get_querier().label_values(Selection(self.tenants(), matchers, None, start_ms, end_ms), name)
-        return self.told(answer, json_response(list(answer.value)))
+        result = processes.get_querier().label_values(Selection(self.tenants(), matchers, None, start_ms, end_ms), name)
+        return self.told(result, json_response(list(result.value)))
 
 
 _PARAMETERS = ("query", "from", "until")
 
 
 def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
-    """Take a query apart into profile type and selector."""
+    """Split a query into its profile type and its other matchers."""
     if not text:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
     matchers = parse_selector(text)
@@ -220,8 +222,8 @@ def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
     return profile_type, tuple(one for one in matchers if one is not names[0])
 
 
-def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int:
-    """Return the milliseconds of a time."""
+def _time_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int:
+    """Return the time parameter ``name`` in Unix milliseconds."""
     text = values_of(request.query_params, {name: CharField()}).get(name, "")
     timestamp_ns = parse_time_ns(text, now_ns) if text.strip() else default_ns
     if timestamp_ns is None:
@@ -230,7 +232,7 @@ def _moment_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int
 
 
 def _max_nodes(request: Request) -> int:
-    """Return the number of nodes asked for, 0 for the default."""
+    """Return the requested node limit, or 0 for the default."""
     found = 0
     for name in ("max-nodes", "maxNodes"):
         text = request.query_params.get(name, "")

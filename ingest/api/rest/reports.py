@@ -1,4 +1,4 @@
-"""Reports and comparisons as files for people: HTML that needs neither server nor scripts, and Markdown."""
+"""Downloads of reports and comparisons, as self-contained HTML without scripts or as Markdown."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class ReportQuery(RangeQuery):
     """A service and a period."""
 
     default_seconds = MS_PER_WEEK // 1000
-    partial = None  # a report is whole, or none
+    partial = None  # reports are never partial
     service = serializers.CharField(
         required=False, default="", allow_blank=True, trim_whitespace=False, help_text="Default: all services."
     )
@@ -56,7 +56,7 @@ class ReportQuery(RangeQuery):
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         until_ms = min(attrs.get("until", _now_ms()), _now_ms())
         length_ms = until_ms - attrs.get("from", until_ms - MS_PER_WEEK)
-        # `now-7d` and `now` are read one after the other, which must not make a week longer.
+        # `now-7d` and `now` are parsed at slightly different times. Round, so that the range is exactly a week.
         length_ms = round(length_ms, -3)
         if not 0 < length_ms <= min(_MOST_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
             message = (
@@ -67,9 +67,9 @@ class ReportQuery(RangeQuery):
 
 
 class ComparisonFileQuery(DiffQuery):
-    """Two queries, of which the left one is the base."""
+    """Two queries to compare. The left one is the baseline."""
 
-    partial = None  # a report is whole, or none
+    partial = None  # reports are never partial
     format = ChoiceField(choices=FORMATS, default="html", help_text="Format of the file.")
 
 
@@ -93,7 +93,9 @@ class ReportView(ApiView):
         responses={**_FILES, (200, "application/json"): OpenApiTypes.OBJECT, **_ERRORS},
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return a week of one service or of all as a file: what changed, since which release, and what it costs."""
+        """Download a report on one service or all, by default for a week: what changed, in which release,
+        and its cost.
+        """
         query, tenant = self.read_query(ReportQuery), self.tenant()
         report = get_report(tenant, query["service"], query["period"])
         if query["format"] == "json":
@@ -126,14 +128,14 @@ def as_file(request: HttpRequest, format_name: str, tenant: str, write: Callable
         content = markdown.as_markdown(document)
     response = HttpResponse(content, content_type=f"text/{format_name}; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{document.file_name}.{"html" if is_html else "md"}"'
-    # Names of functions come from strangers: whatever a browser takes the file for, it may not run it here.
+    # Function names are untrusted, so a browser must never run the file as content of this site.
     response["X-Content-Type-Options"] = "nosniff"
     response["Content-Security-Policy"] = "sandbox"
     return compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
 def _site(request: HttpRequest) -> str:
-    """Return the address of the pages for whoever gets the file."""
+    """Return the site's base URL, for links in the file."""
     return settings.INGEST.site_url or f"{request.scheme}://{request.get_host()}{settings.BASE_PATH}"
 
 

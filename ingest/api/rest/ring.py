@@ -1,4 +1,6 @@
-"""The ring over REST: to look at, for staff while access control is on, and to act on, for administrators."""
+"""REST endpoints of the ring. Reads require staff while access control is on; actions always require an
+administrator.
+"""
 
 from __future__ import annotations
 
@@ -37,18 +39,18 @@ _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 404: ErrorResponse, 503: Erro
 _AUDIT_FIELDS = ("at", "actor", "action", "instance", "outcome", "detail", "source")
 
 
-def _action(name: str, answer: type = shapes.ActionResponse, query: type | None = None, **more: Any) -> Any:
+def _action(name: str, response: type = shapes.ActionResponse, query: type | None = None, **more: Any) -> Any:
     """Describe an action for the OpenAPI document."""
     return extend_schema(
         operation_id=name,
         request=None,
         parameters=[query] if query is not None else [],
-        responses={200: answer, **_ERRORS, **more},
+        responses={200: response, **_ERRORS, **more},
     )
 
 
 def rejection_of(result: ActionResult) -> Rejection | None:
-    """Return the refusal that reports a result; None for one that is no failure."""
+    """Return the rejection for a failed action, or None if it succeeded."""
     return None if result.is_good else Rejection(_REASONS[result.outcome], result.message)
 
 
@@ -60,7 +62,7 @@ class RingView(ApiView):
 
     @extend_schema(operation_id="ring", parameters=[shapes.RingQuery], responses={200: shapes.RingResponse})
     def get(self, request: Request) -> HttpResponse:
-        """Show every instance, what its ingester does, and what is wrong in sentences."""
+        """Return every instance with its ingester's status, and any problems of the ring."""
         return json_response(ring_document(self.read_query(shapes.RingQuery)["tokens"]))
 
 
@@ -76,7 +78,7 @@ class RingHistoryView(ApiView):
         responses={200: shapes.RingHistoryResponse, 503: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List the latest changes of the ring with their reasons, newest first; the last thousand are kept."""
+        """List the latest ring changes with their reasons, newest first. The last thousand are retained."""
         try:
             changes = ring_history(self.read_query(shapes.LinesQuery)["limit"])
         except redis.RedisError as error:
@@ -92,29 +94,27 @@ class ForecastView(ApiView):
 
     @extend_schema(operation_id="ringForecast", parameters=[shapes.ForecastQuery], responses={200: VerdictResponse})
     def get(self, request: Request, instance: str) -> HttpResponse:
-        """Predict the pushes and queries that would be refused if this ingester were read-only, or had left
-        the ring.
-        """
+        """Predict which pushes and queries would fail if this ingester became read-only or left the ring."""
         action = RingAction(self.read_query(shapes.ForecastQuery)["action"])
         return json_response(forecast(instance, leaves=action is RingAction.SHUTDOWN).as_json())
 
 
 @audience(Audience.STAFF)
 class AdministrationView(ApiView):
-    """The base of routes for administrators."""
+    """Base view for routes that require a site administrator."""
 
     always_authenticates = True
     actor: Actor
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
-        """Refuse everybody else before anything happens."""
+        """Reject the request unless it comes from an administrator."""
         actor = administrator_of(request._request)
         if isinstance(actor, Rejection):
             raise RequestRejectedError(actor)
         self.actor = actor
 
     def report(self, instance: str, result: ActionResult) -> HttpResponse:
-        """Return the answer that reports a result."""
+        """Return the response for an action's result. Raises RequestRejectedError if the action failed."""
         rejection = rejection_of(result)
         if rejection is not None:
             raise RequestRejectedError(rejection)
@@ -131,7 +131,7 @@ class AuditView(AdministrationView):
         responses={200: shapes.AuditResponse, 401: ErrorResponse, 403: ErrorResponse},
     )
     def get(self, request: Request) -> HttpResponse:
-        """List what operators did, newest first. For administrators, because it holds addresses."""
+        """List operators' actions, newest first. Restricted to administrators, because entries contain IP addresses."""
         limit = self.read_query(shapes.LinesQuery)["limit"]
         lines = [
             {**line, "at": line["at"].isoformat()}
@@ -150,27 +150,31 @@ class ReadOnlyView(AdministrationView):
 
     @_action("setReadOnly", shapes.ReadOnlyResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Stop pushes to an instance that still answers queries. A repetition changes nothing, not even its time."""
+        """Make an instance read-only: it serves queries but gets no pushes. Repeating this does not update the
+        timestamp.
+        """
         return self.report(instance, get_ring_actions().set_read_only(self.actor, instance, True))
 
     @_action("unsetReadOnly", shapes.ReadOnlyResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
-        """Let new series in again."""
+        """Make an instance writable again."""
         return self.report(instance, get_ring_actions().set_read_only(self.actor, instance, False))
 
 
 class FlushView(AdministrationView):
-    """Flushing."""
+    """Flushes an ingester."""
 
     @_action("flush", query=shapes.FlushQuery, **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Have an ingester write its heads as blocks and upload them: 202 at once, or 200 when it has with `wait`."""
+        """Make an ingester write its heads as blocks and upload them. Returns 202 immediately, or with `wait` 200 when
+        done.
+        """
         wait = self.read_query(shapes.FlushQuery)["wait"]
         return self.report(instance, get_ring_actions().flush(self.actor, instance, wait))
 
 
 class PrepareShutdownView(AdministrationView):
-    """Preparing the next stop."""
+    """Prepares an ingester for permanent shutdown."""
 
     @_action("getPreparedShutdown", shapes.PreparedResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
@@ -179,15 +183,15 @@ class PrepareShutdownView(AdministrationView):
 
     @_action("prepareShutdown", shapes.PreparedResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Have the next stop upload everything, unregister and forget the tokens, whatever the settings say.
+        """Make the next stop upload everything, unregister and delete the ring tokens, regardless of the settings.
 
-        Survives restarts until a stop went through.
+        This persists across restarts until a stop has completed.
         """
         return self.report(instance, get_ring_actions().prepare_shutdown(self.actor, instance))
 
     @_action("cancelPreparedShutdown", shapes.PreparedResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
-        """Have the next stop use the settings again."""
+        """Cancel a prepared shutdown, so that the next stop follows the settings."""
         return self.report(instance, get_ring_actions().cancel_shutdown(self.actor, instance))
 
 
@@ -207,42 +211,43 @@ class UnregisterView(AdministrationView):
 
     @_action("resetUnregisterOnShutdown", shapes.UnregisterResponse)
     def delete(self, request: Request, instance: str) -> HttpResponse:
-        """Go by the setting again."""
+        """Remove the override, so that the setting applies again."""
         return self.report(instance, get_ring_actions().set_unregister_on_shutdown(self.actor, instance, None))
 
 
 class ShutdownView(AdministrationView):
-    """Shutting down."""
+    """Shuts an ingester down."""
 
     @_action("shutdown")
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Have an ingester upload everything and leave the ring; answers when it has.
+        """Make an ingester upload everything and leave the ring. Returns when it has finished.
 
-        Its process stays, takes nothing and is not ready until it is stopped.
+        The process continues to run, but accepts no pushes and is not ready.
         """
         return self.report(instance, get_ring_actions().shutdown(self.actor, instance))
 
 
 class RestartView(AdministrationView):
-    """Taking a shutdown back."""
+    """Restarts an ingester that was shut down."""
 
     @_action("restart", **{"202": shapes.ActionResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """End the idle process of an ingester that was shut down: the one that its supervisor starts joins the ring.
+        """Stop the idle process of an ingester that was shut down, so that its supervisor starts one that rejoins the
+        ring.
 
-        Any other ingester stays as it is.
+        This has no effect on an ingester that was not shut down.
         """
         return self.report(instance, get_ring_actions().restart(self.actor, instance))
 
 
 class ForgetView(AdministrationView):
-    """Forgetting."""
+    """Removes an instance from the ring."""
 
     @_action("forget", query=shapes.ForgetQuery, **{"409": ErrorResponse})
     def post(self, request: Request, instance: str) -> HttpResponse:
-        """Delete the entry of an instance that will not come back, and settle what waits for it.
+        """Remove an instance that will not return, and handle its queued pushes as `queue` specifies.
 
-        409 while it sends heartbeats, unless forced.
+        Returns 409 if it still sends heartbeats, unless `force` is set.
         """
         query = self.read_query(shapes.ForgetQuery)
         queue_action = QueueAction(query["queue"])

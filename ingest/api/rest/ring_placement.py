@@ -37,7 +37,7 @@ class ShardView(ApiView):
         operation_id="ringShard", parameters=[shapes.ShardQuery], responses={200: shapes.ShardResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Show the ingesters that store a tenant's profiles, and why these."""
+        """Return the ingesters that store a tenant's profiles, and why they were chosen."""
         return json_response(_shard(_tenant(self.read_query(shapes.ShardQuery))))
 
 

@@ -1,4 +1,4 @@
-"""Parameters and answers of the routes of the ring."""
+"""Serializers for the ring endpoints."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class RingQuery(serializers.Serializer):
 
 
 class LinesQuery(serializers.Serializer):
-    """Length of a list."""
+    """Maximum length of a list."""
 
     limit = CountField(
         default=100, min_value=1, max_value=MAX_LINES, help_text="Maximum number of entries, newest first."
@@ -28,7 +28,7 @@ class LinesQuery(serializers.Serializer):
 
 
 class ShardQuery(serializers.Serializer):
-    """Tenant of a shard."""
+    """Selects the tenant whose shard is returned."""
 
     tenant = serializers.CharField(default=DEFAULT_TENANT, help_text="Id of the tenant.")
 
@@ -66,7 +66,7 @@ class ForecastQuery(serializers.Serializer):
 
 
 class UnregisterQuery(serializers.Serializer):
-    """Setting for the next stop: leave the ring or not."""
+    """Whether the ingester leaves the ring at its next stop."""
 
     value = serializers.BooleanField(help_text="Whether the ingester leaves the ring when it stops.")
 
@@ -215,6 +215,6 @@ class PreparedResponse(ActionResponse):
 
 
 class UnregisterResponse(ActionResponse):
-    """Setting for the next stop: leave the ring or not."""
+    """Whether the ingester leaves the ring at its next stop."""
 
     unregister = serializers.BooleanField()

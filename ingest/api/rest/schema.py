@@ -1,4 +1,4 @@
-"""Common parts of the description of every REST view: accepted credentials, and the form of errors."""
+"""OpenAPI schema parts shared by all REST views: security schemes and error responses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from drf_spectacular.openapi import AutoSchema
 
 from ingest.api.access.middleware import Audience, audience_of
 
-#: Ways to say who calls, as :mod:`ingest.api.access.credentials` reads them.
+#: The authentication methods that :mod:`ingest.api.access.credentials` accepts.
 SECURITY_SCHEMES: Final[dict[str, Any]] = {
     "token": {
         "type": "http",
@@ -42,12 +42,14 @@ class ApiSchema(AutoSchema):
     view: Any
 
     def get_auth(self) -> list[dict[str, list[str]]]:
-        """Return the schemes that the operation takes, each an alternative; an empty one stands for no credentials."""
-        whom = audience_of(type(self.view))
-        if whom is Audience.EVERYBODY:
+        """Return the operation's alternative security requirements. An empty one means that credentials are
+        optional.
+        """
+        allowed = audience_of(type(self.view))
+        if allowed is Audience.EVERYBODY:
             return [{}]
         schemes: list[dict[str, list[str]]] = [
-            {name: []} for name in SECURITY_SCHEMES if name != "token" or whom is not Audience.STAFF
+            {name: []} for name in SECURITY_SCHEMES if name != "token" or allowed is not Audience.STAFF
         ]
         return schemes if settings.ACCESS_ENABLED or self.view.always_authenticates else [*schemes, {}]
 
@@ -58,6 +60,6 @@ class ApiSchema(AutoSchema):
         return re.sub(r"Response$", "Answer", super().get_serializer_name(serializer, direction))
 
     def _get_response_bodies(self, direction: Any = "response") -> Any:
-        answers = super()._get_response_bodies(direction)
+        bodies = super()._get_response_bodies(direction)
         errors: Any = self._get_response_for_code(self.view.error_response, "4XX")  # type: ignore[no-untyped-call]
-        return {**answers, "4XX": errors, "5XX": errors}
+        return {**bodies, "4XX": errors, "5XX": errors}

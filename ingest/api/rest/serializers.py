@@ -1,4 +1,4 @@
-"""Parameters and answers of the REST routes. Serializers shape data and do nothing else."""
+"""Serializers for the parameters and responses of the REST API."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _RANGE_HELP = (
     "`now-1h30m`, `2h ago`, `2026-01-31T08:00` (UTC unless it has a zone), or Unix time in s, ms, µs or ns. Inclusive."
 )
 
-#: Points of a timeline at most when no step is given, and the steps to choose from: labels then fall on round times.
+#: Target number of points when no step is given, and the candidate steps, which put axis labels on round times.
 _DEFAULT_POINTS = 120
 _ROUND_STEPS_MS = [seconds * 1000 for seconds in (15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21_600, 86_400)]
 
 
-#: Profiles, spans or frames that one query may name in its address, and the longest name of a function it may have.
+#: Maximum number of values in a repeated filter parameter, and maximum length of a function name.
 _MAX_CHOSEN = 500
 _MAX_NAME_LENGTH = 4096
 _MAX_VALUE = 2**63 - 1
@@ -51,7 +51,7 @@ def _origins_field(help_text: str) -> serializers.ListField:
 
 
 def partial_field() -> serializers.BooleanField:
-    """Return the field that takes answers from which a part is missing."""
+    """Return the ``partial`` field, with which a client accepts partial results."""
     return serializers.BooleanField(
         required=False,
         default=False,
@@ -62,10 +62,10 @@ def partial_field() -> serializers.BooleanField:
 class RangeQuery(serializers.Serializer):
     """The range of a query."""
 
-    default_seconds = 3600  #: from its start until now, when no start is given
+    default_seconds = 3600  #: length of the range when no start is given
     partial = partial_field()
 
-    # ``from`` is a keyword, so the fields are made by name.
+    # ``from`` is a Python keyword, so these fields cannot be declared as attributes.
     def get_fields(self) -> dict[str, serializers.Field]:
         fields: dict[str, serializers.Field] = super().get_fields()
         default = f"Default `now-{format_duration(self.default_seconds)}`, or as long before an earlier end."
@@ -123,7 +123,7 @@ class ProfileQuery(SelectorQuery):
 
 
 class SampleQuery(ProfileQuery):
-    """A selector with a choice among the samples of what it matches. Each parameter of the choice may be repeated."""
+    """A selector with sample filters. The list filters may be repeated."""
 
     call_site = _many(
         serializers.CharField(max_length=_MAX_NAME_LENGTH),
@@ -166,7 +166,7 @@ def _band(attrs: dict[str, Any]) -> Band | None:
 
 
 class FramesQuery(serializers.Serializer):
-    """A choice among frames by the library or file that they come from."""
+    """Options to hide, focus on or group frames by library or file."""
 
     hide = _origins_field("their frames are merged into their callers.")
     focus = _origins_field("only stacks with a frame of one of them.")
@@ -212,7 +212,7 @@ class SeriesQuery(SelectorQuery):
 
 
 class StepQuery(ProfileQuery):
-    """A query for something over time, step by step."""
+    """A query over time, with a step."""
 
     step = DurationField(required=False, help_text="Interval between points, e.g. `15s`.")
 
@@ -236,7 +236,7 @@ class TimelineQuery(StepQuery):
 
 
 class ErrorResponse(serializers.Serializer):
-    """Every error of every route."""
+    """An error response."""
 
     code = serializers.CharField(help_text="Connect code, e.g. `invalid_argument`.")
     reason = serializers.CharField(help_text="Reason, e.g. `samples_limit`.")
@@ -253,7 +253,7 @@ class MissingSourceResponse(serializers.Serializer):
 
 
 class SourcesResponse(serializers.Serializer):
-    """Sources that were asked for an answer, and those that are missing from it."""
+    """The sources that were queried, and those that did not respond."""
 
     asked = serializers.ListField(child=serializers.CharField())
     missing = MissingSourceResponse(many=True)
@@ -269,7 +269,7 @@ class SourcesResponse(serializers.Serializer):
 
 
 class ShownResponse(serializers.Serializer):
-    """Part of an answer that describes the request."""
+    """Response fields that describe the request."""
 
     unread_parameters = serializers.ListField(
         child=serializers.CharField(), required=False, help_text="Parameters that were ignored."
@@ -277,7 +277,7 @@ class ShownResponse(serializers.Serializer):
 
 
 class QueryResponse(ShownResponse):
-    """Part of every answer to a query that describes its data."""
+    """Fields common to all query responses."""
 
     sources = SourcesResponse()
     profiles = serializers.IntegerField(help_text="Profiles merged, each counted once.")
@@ -302,7 +302,7 @@ class StoredResponse(serializers.Serializer):
 
 
 class RejectedResponse(serializers.Serializer):
-    """One refusal."""
+    """One rejection."""
 
     reason = serializers.CharField()
     message = serializers.CharField()
@@ -325,7 +325,7 @@ class PushResponse(serializers.Serializer):
 
 
 class ProfileTypeResponse(serializers.Serializer):
-    """One profile type, as a whole and in its parts."""
+    """A profile type: its id and the components of the id."""
 
     id = serializers.CharField(help_text="What queries take as `profile_type`.")
     name = serializers.CharField()
@@ -354,7 +354,7 @@ class SeriesResponse(QueryResponse):
 
 
 class ValuesResponse(QueryResponse):
-    """An answer with values of one profile type."""
+    """A response with values of one profile type."""
 
     unit = serializers.CharField()
     in_use = serializers.BooleanField(
@@ -377,7 +377,7 @@ class FlameGraphResponse(ValuesResponse):
 
 
 class LineResponse(serializers.Serializer):
-    """One line of a timeline."""
+    """One series of a timeline."""
 
     labels = serializers.DictField(child=serializers.CharField())
     timestamps_ms = serializers.ListField(child=serializers.IntegerField())
@@ -392,7 +392,7 @@ class TimelineResponse(ValuesResponse):
 
 
 class HeatmapQuery(StepQuery):
-    """A query for how many profiles, or spans of them, have which value over time."""
+    """Parameters of a heatmap, which counts profiles or spans by time and value."""
 
     counted = _counted_field("What is counted: profiles (`individual`), or spans of them.")
 
@@ -448,7 +448,7 @@ class LimitsResponse(serializers.Serializer):
 
 
 class TenantLimitsResponse(serializers.Serializer):
-    """The limits that tools of Pyroscope ask for; 0 is no limit."""
+    """The limits that Pyroscope's tools read. 0 means unlimited."""
 
     ingestion_rate = serializers.FloatField(help_text="MiB per second.")
     ingestion_burst_size = serializers.IntegerField(help_text="MiB.")
@@ -461,7 +461,7 @@ def comma_separated(text: str) -> tuple[str, ...]:
 
 
 def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matcher, ...]]:
-    """Take a profile type id out of the metric name, where ids are told from plain names by their colons."""
+    """Separate the profile type id from the matchers. A metric name is an id if it contains a colon."""
     for index, one in enumerate(matchers):
         if one.name == "__name__" and one.op == "=" and ":" in one.value:
             return one.value, (*matchers[:index], *matchers[index + 1 :])
@@ -469,12 +469,12 @@ def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matche
 
 
 def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...]) -> None:
-    """Refuse a word in front of the braces that no series of the type can have as its name: it is mostly a service."""
+    """Reject a metric name that conflicts with the profile type. It is usually meant as a service name."""
     for one in matchers:
         if profile_type is not None and (one.name, one.op) == ("__name__", "=") and one.value != profile_type.name:
             service = json.dumps(one.value, ensure_ascii=False)
-            said = f"{one.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
-            raise serializers.ValidationError({"query": said}, code=Reason.BAD_SELECTOR.value)
+            message = f"{one.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
+            raise serializers.ValidationError({"query": message}, code=Reason.BAD_SELECTOR.value)
 
 
 def _profile_type(text: str) -> ProfileType:

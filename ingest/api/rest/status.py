@@ -1,4 +1,4 @@
-"""Health of the installation and each of its parts, over REST."""
+"""REST endpoints for the health of the installation and its components."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ingest.wiring.health_status import get_health_watch
 
 
 class ComponentResponse(serializers.Serializer):
-    """One part."""
+    """One component."""
 
     name = serializers.CharField()
     kind = serializers.CharField(help_text="service, process or ingester.")
@@ -28,7 +28,7 @@ class ComponentResponse(serializers.Serializer):
 
 
 class SettingResponse(serializers.Serializer):
-    """One setting of the web process; of a secret only whether it is set."""
+    """One setting of the web process. For a secret, only whether it is set is shown."""
 
     name = serializers.CharField()
     value = serializers.CharField()
@@ -37,7 +37,7 @@ class SettingResponse(serializers.Serializer):
 
 
 class StatusResponse(serializers.Serializer):
-    """The installation."""
+    """Status of the installation."""
 
     version = serializers.CharField()
     python_version = serializers.CharField()
@@ -54,15 +54,15 @@ class StatusResponse(serializers.Serializer):
 
 @audience(Audience.EVERYBODY)
 class HealthView(ApiView):
-    """Health of the whole."""
+    """Overall health."""
 
     scope = None
 
     @extend_schema(operation_id="health", responses={200: VerdictResponse})
     def get(self, request: Request) -> HttpResponse:
-        """Answer whether pushes are accepted and queries answered, since when, why not, and what to do.
+        """Return whether pushes and queries are working, since when, and the cause of any problem with advice.
 
-        Always 200: `/ready` has a status for balancers.
+        The status is always 200. Load balancers should use `/ready`.
         """
         response = json_response(get_health_watch().verdict.as_json())
         response["Cache-Control"] = "no-store"
@@ -77,7 +77,7 @@ class StatusView(ApiView):
 
     @extend_schema(operation_id="status", responses={200: StatusResponse, 401: ErrorResponse, 403: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
-        """Answer how every part does and how fast it answers. Takes three seconds at most."""
+        """Return the health and latency of every component. Takes at most three seconds."""
         response = json_response(status_document())
         response["Cache-Control"] = "no-store"
         return response

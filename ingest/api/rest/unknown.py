@@ -1,4 +1,4 @@
-"""The answer to an address under the API that does not exist: JSON as well, since a program asked."""
+"""A JSON 404 for unknown paths under the API."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from ingest.api.rest.view import ApiView
 
 
 class UnknownView(ApiView):
-    """No such address."""
+    """Catch-all view for unknown API paths."""
 
     schema: Any = None
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> HttpResponse:
-        """Refuse whatever the method."""
+        """Raise NotFound for every method."""
         raise NotFound

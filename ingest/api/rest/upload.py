@@ -1,4 +1,4 @@
-"""Files that people bring, in any format that is known: kept by ``upload``, only looked at by ``inspect``."""
+"""Endpoints for profile files in any supported format: ``upload`` stores them, ``inspect`` only renders them."""
 
 from __future__ import annotations
 
@@ -77,14 +77,14 @@ class FileQuery(FormatQuery):
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
-        """Add empty values for missing parameters. They cannot be defaults of the fields, which accept only their
-        choices.
+        """Add empty values for missing parameters. These cannot be field defaults, because they are not
+        valid choices.
         """
         return {"format": "", "type": "", **attrs}
 
 
 class InspectQuery(FileQuery):
-    """Parameters of a file that is drawn and not stored."""
+    """Parameters of a file that is rendered but not stored."""
 
     max_nodes = CountField(
         required=False,
@@ -139,7 +139,7 @@ class ThreadResponse(serializers.Serializer):
 
 
 class TimeOrderResponse(serializers.Serializer):
-    """The calls of a file in the order of time."""
+    """A flame chart: the calls of a file in chronological order."""
 
     names = serializers.ListField(child=serializers.CharField())
     threads = ThreadResponse(many=True, help_text="The busiest first; none if the file has no times.")
@@ -151,14 +151,14 @@ class TimeOrderResponse(serializers.Serializer):
 
 @dataclass(frozen=True, slots=True)
 class _UploadedFile:
-    """A file, what was said beside it, and for whom it is."""
+    """An uploaded file with its tenant, parameters and labels."""
 
     tenant: str
     limits: Limits
     data: bytes
     hints: ImportHints
     query: dict[str, Any]
-    labels: dict[str, str]  #: what was said and is no parameter
+    labels: dict[str, str]  #: all parameters that the serializer does not define
     notes: tuple[str, ...]
 
 
@@ -167,14 +167,16 @@ class _FileView(ApiView):
 
     @contextmanager
     def brought(self, request: Request, serializer: type[serializers.Serializer]) -> Iterator[_UploadedFile]:
-        """Return the file once there is room for it; the room is taken until the end of the block."""
-        with room_for(content_length(request.META) or UNANNOUNCED_BYTES) as refusal:
-            if refusal is not None:
-                self.refuse(self.tenant(), refusal)
+        """Read the file within the in-flight upload limit. Its reservation is held until the block exits."""
+        with room_for(content_length(request.META) or UNANNOUNCED_BYTES) as rejection:
+            if rejection is not None:
+                self.refuse(self.tenant(), rejection)
             yield self.bring(request, serializer)
 
     def bring(self, request: Request, serializer: type[serializers.Serializer]) -> _UploadedFile:
-        """Return the file; of a form the part ``file``, else the one that is a file. Other fields are parameters."""
+        """Read the file and its parameters. In a form, the file is the part named ``file``, or else the
+        only file part.
+        """
         tenant = self.tenant()
         limits = processes.get_limits(tenant)
         most_bytes = TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes
@@ -182,37 +184,37 @@ class _FileView(ApiView):
         content_type = request.META.get("CONTENT_TYPE", "")
         fields: dict[str, str] = {}
         if not isinstance(data, Rejection) and is_form(content_type):
-            data, fields = _taken_apart(read_parts(data, content_type))
+            data, fields = _split_form(read_parts(data, content_type))
         if data == b"":
             data = Rejection(Reason.NO_PROFILES, "The body is empty; send a file.")
         in_form = [(name, value) for name, value in fields.items() if name not in request.query_params]
-        said = understood([*in_form, *request.query_params.pairs()])
+        parameters = understood([*in_form, *request.query_params.pairs()])
         if isinstance(data, Rejection):
             self.refuse(tenant, data)
-        if isinstance(said, Rejection):
-            self.refuse(tenant, said)
-        checked = serializer(data=said)
+        if isinstance(parameters, Rejection):
+            self.refuse(tenant, parameters)
+        checked = serializer(data=parameters)
         checked.is_valid(raise_exception=True)
         query = checked.validated_data
-        now_ns, notes = self.clock(tenant, data, said, limits)
+        now_ns, notes = self.clock(tenant, data, parameters, limits)
         timestamp_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
         if timestamp_ns is None:
             self.refuse(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
         hints = ImportHints(query["type"], query["sample_rate"], timestamp_ns, now_ns)
-        labels = {name: value for name, value in said.items() if name not in checked.fields}
+        labels = {name: value for name, value in parameters.items() if name not in checked.fields}
         return _UploadedFile(tenant, limits, data, hints, query, labels, notes)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
-        """Return the time that stands for "now" in this request."""
+        """Return the time to use as "now" for this request."""
         return UploadClock(time.time_ns())
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
-        """End the request."""
+        """Abort the request with ``rejection``."""
         raise RequestRejectedError(rejection)
 
 
 class UploadView(_FileView):
-    """Files."""
+    """File uploads."""
 
     scope = Scope.PUSH
 
@@ -239,32 +241,31 @@ class UploadView(_FileView):
         responses={200: UploadResponse, **_ERRORS, 503: shapes.ErrorResponse},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Store the profiles of a file in any known format, gzipped or not, as the body or as a form's part `file`.
+        """Store the profiles of a file, gzipped or not, sent as the body or as the form part `file`.
 
-        pprof, collapsed stacks (py-spy, austin, Python's own sampling profiler), the text of perf script, speedscope,
-        pstats, the binary and JSONL files of Python's profiler,
-        memray's CSV and gprof2dot JSON, sessions of pyinstrument, V8's CPU and heap profiles, Chrome's
-        Performance recordings, the Firefox Profiler, JFR, OTLP. Old profiles are refused as when pushed; `time` stores
-        them at another time.
+        Supported formats: pprof, collapsed stacks (py-spy, austin, Python's own sampling profiler), the text of perf
+        script, speedscope, pstats, the binary and JSONL files of Python's profiler, memray's CSV and gprof2dot JSON,
+        pyinstrument sessions, V8's CPU and heap profiles, Chrome's Performance recordings, the Firefox Profiler, JFR
+        and OTLP. Profiles that are too old are rejected, as in a push; use `time` to store them with another timestamp.
 
-        Repeating an upload within 30 minutes stores it once, also if the file has no timestamp. To store equal content
-        as a new measurement, pass `time=now` or a new `Idempotency-Key`. A relative `time` needs that header to be
-        safe to retry.
+        Repeating an upload within 30 minutes stores it once, even if the file has no timestamp. To store equal content
+        as a new measurement, pass `time=now` or a new `Idempotency-Key`. A relative `time` needs that header to be safe
+        to retry.
         """
-        with self.brought(request, FileQuery) as brought:
-            return self._keep(brought)
+        with self.brought(request, FileQuery) as upload:
+            return self._store(upload)
 
-    def _keep(self, brought: _UploadedFile) -> HttpResponse:
-        imported = read_file(import_file, brought.data, brought.hints, brought.limits, brought.query["format"])
+    def _store(self, upload: _UploadedFile) -> HttpResponse:
+        imported = read_file(import_file, upload.data, upload.hints, upload.limits, upload.query["format"])
         if isinstance(imported, Rejection):
-            self.refuse(brought.tenant, imported)
+            self.refuse(upload.tenant, imported)
         if not imported.profiles:
-            self.refuse(brought.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
+            self.refuse(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
         series = [
-            RawSeries(tuple({**dict(one.labels), **brought.labels}.items()), (one.pprof,)) for one in imported.profiles
+            RawSeries(tuple({**dict(one.labels), **upload.labels}.items()), (one.pprof,)) for one in imported.profiles
         ]
-        result = store(self._origin(brought.tenant), series)
-        return push_response(result, imported.dropped, [*brought.notes, *imported.notes], format=imported.format.value)
+        result = store(self._origin(upload.tenant), series)
+        return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
         """Return the time of the first attempt if this request repeats an upload."""
@@ -272,7 +273,7 @@ class UploadView(_FileView):
         return upload_clock(tenant, data, parameters, key, limits, time.time_ns())
 
     def refuse(self, tenant: str, rejection: Rejection) -> NoReturn:
-        """Record the refusal like that of a push, and end the request."""
+        """Record the rejection as for a push, and abort the request."""
         reject_unread(self._origin(tenant), rejection)
         raise RequestRejectedError(rejection)
 
@@ -282,7 +283,7 @@ class UploadView(_FileView):
 
 
 class InspectView(_FileView):
-    """Files that are only looked at."""
+    """Renders files without storing them."""
 
     @extend_schema(
         operation_id="inspect",
@@ -291,13 +292,13 @@ class InspectView(_FileView):
         responses={200: InspectResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Draw the profiles of a file in any known format as flame graphs, and keep nothing."""
-        with self.brought(request, InspectQuery) as brought:
-            return compress(_inspected(brought), request.META.get("HTTP_ACCEPT_ENCODING", ""))
+        """Return the profiles of a file in any supported format as flame graphs. Nothing is stored."""
+        with self.brought(request, InspectQuery) as upload:
+            return compress(_inspected(upload), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
 class TimeOrderView(_FileView):
-    """Files that are looked at in the order of time."""
+    """Renders files as flame charts."""
 
     @extend_schema(
         operation_id="inspectTimeOrder",
@@ -306,9 +307,9 @@ class TimeOrderView(_FileView):
         responses={200: TimeOrderResponse, **_ERRORS},
     )
     def post(self, request: Request) -> HttpResponse:
-        """Return the calls of each thread of a file in the order of time, and keep nothing."""
-        with self.brought(request, FileQuery) as brought:
-            found = read_file(time_order_of_file, brought.data, brought.limits, brought.query["format"], MAX_BARS)
+        """Return the calls of each thread of a file in chronological order. Nothing is stored."""
+        with self.brought(request, FileQuery) as upload:
+            found = read_file(time_order_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
             if isinstance(found, Rejection):
                 raise RequestRejectedError(found)
             document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
@@ -320,13 +321,13 @@ def _fields(value: ThreadChart | FlameChart) -> dict[str, Any]:
     return {name: getattr(value, name) for name in value.__slots__}
 
 
-def _inspected(brought: _UploadedFile) -> HttpResponse:
-    limits = brought.limits
-    max_nodes = brought.query["max_nodes"] or limits.max_flamegraph_nodes_default
+def _inspected(upload: _UploadedFile) -> HttpResponse:
+    limits = upload.limits
+    max_nodes = upload.query["max_nodes"] or limits.max_flamegraph_nodes_default
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
         message = f"max_nodes is {max_nodes}; max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
         raise RequestRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
-    inspected = read_file(inspect_file, brought.data, brought.hints, limits, max_nodes, brought.query["format"])
+    inspected = read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"])
     if isinstance(inspected, Rejection):
         raise RequestRejectedError(inspected)
     document = {
@@ -340,8 +341,8 @@ def _inspected(brought: _UploadedFile) -> HttpResponse:
     return json_response(document)
 
 
-def _taken_apart(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, dict[str, str]]:
-    """Return the file of a form, and what its other fields say."""
+def _split_form(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, dict[str, str]]:
+    """Split a form into the content of its file and its other fields."""
     if isinstance(parts, Rejection):
         return parts, {}
     files = [part for part in parts if part.is_file] or parts[:1]

@@ -17,7 +17,7 @@ _MAX_WINDOW_NS = 30 * NS_PER_MINUTE
 
 
 class UploadClock(NamedTuple):
-    """The time to use in place of the current time, and what the client should know about it."""
+    """The time to use in place of the current time, with notes for the client."""
 
     now_ns: int
     notes: tuple[str, ...] = ()

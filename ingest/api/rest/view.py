@@ -1,4 +1,4 @@
-"""The base of the REST views: open to programs, answers in JSON, refuses in JSON."""
+"""The base class of the REST views, which return both results and errors as JSON."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from ingest.wiring.named_queries import answering
 
 
 class ApiView(APIView):
-    """A REST view. Nothing of it depends on the site's settings for the framework."""
+    """A REST view that is independent of the project's DRF settings."""
 
     authentication_classes: list[type] = []
     permission_classes: list[type] = []
@@ -36,18 +36,18 @@ class ApiView(APIView):
     parser_classes: list[type] = []
     renderer_classes = [JSONRenderer]
     schema: Any = ApiSchema()
-    error_response: Any = ErrorResponse  #: the form of its errors
-    always_authenticates = False  #: whether it takes credentials while access control is off, too
-    takes_partial = True  #: whether its answers have a place for what is missing from them
-    scope: Scope | None = Scope.QUERY  #: what it wants to do with the data of tenants; None = it is about none
+    error_response: Any = ErrorResponse  #: serializer of its error responses
+    always_authenticates = False  #: whether credentials are required even with access control off
+    takes_partial = True  #: whether its responses can mark a result as partial
+    scope: Scope | None = Scope.QUERY  #: the permission required in the tenant; None if the view has no tenant
     _tenants: tuple[str, ...] | None = None
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-        """Serve a request and count it."""
+        """Serve a request and record its metrics."""
         started = time.perf_counter()
-        with _answering(request):
+        with _query_context(request):
             response = super().dispatch(request, *args, **kwargs)
-        # What was refused may not have been read to its end.
+        # A rejected request may have failed before all of its parameters were read.
         if self.request.unread and response.status_code < 400:
             response["Phlare-Unread-Parameters"] = unread_header(self.request.unread)
         route = request.resolver_match.route if request.resolver_match is not None else ""
@@ -55,7 +55,7 @@ class ApiView(APIView):
         return response
 
     def initialize_request(self, request: HttpRequest, *args: Any, **kwargs: Any) -> ApiRequest:
-        """Return the request as the views take it."""
+        """Wrap the request in an :class:`ApiRequest`."""
         return ApiRequest(request)
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
@@ -65,15 +65,15 @@ class ApiView(APIView):
             self.tenants()
 
     def perform_content_negotiation(self, request: Any, force: bool = False) -> Any:
-        """Answer JSON whatever the Accept header says: there is nothing else to choose from."""
+        """Always choose JSON, regardless of the Accept header."""
         return JSONRenderer(), "application/json"
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
-        """Return the error answer for whatever the view raised."""
+        """Convert an exception into an error response."""
         return handle(exc, self.request)
 
     def tenants(self) -> tuple[str, ...]:
-        """Return the tenants of the request; several only where the scope is to query."""
+        """Return the tenants of the request. Only the query scope allows more than one."""
         if self._tenants is None:
             found = tenants_of(self.request._request, self.scope or Scope.QUERY)
             if isinstance(found, Rejection):
@@ -82,14 +82,17 @@ class ApiView(APIView):
         return self._tenants
 
     def tenant(self) -> str:
-        """Return the tenant of a request that cannot be about several."""
+        """Return the request's single tenant. Raises RequestRejectedError if it names several."""
         tenant = only_one(self.tenants())
         if isinstance(tenant, Rejection):
             raise RequestRejectedError(tenant)
         return tenant
 
     def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
-        """Return the validated query parameters. Where a misspelt one would do lasting harm, others are refused."""
+        """Return the validated query parameters.
+
+        ``reject_others`` makes unknown parameters an error. Use it where a misspelt one could cause lasting damage.
+        """
         query = serializer(data=values_of(self.request.query_params, serializer().fields))
         if not query.is_valid() or (reject_others and self.request.unread):
             raise ValidationError(
@@ -98,36 +101,37 @@ class ApiView(APIView):
         checked: dict[str, Any] = query.validated_data
         return checked
 
-    def check(self, answer: QueryResult[Any]) -> None:
-        """Raise UnavailableError when a part of ``answer`` is missing, unless the caller takes ``partial`` answers and
-        there is something in this one: it could not be told from one that says that there are no data.
-        """
-        found = answer.value if isinstance(answer.value, tuple) else answer.profiles
-        wants_partial = self.takes_partial and self.request.query_params.get("partial") in BooleanField.TRUE_VALUES
-        check_complete(answer.sources, wants_partial and bool(found))
+    def check(self, result: QueryResult[Any]) -> None:
+        """Raise UnavailableError if ``result`` is partial, unless the request set ``partial`` and the result has data.
 
-    def told(self, answer: QueryResult[Any], response: HttpResponse) -> HttpResponse:
-        """Return ``response``, which has no place for it, with what ``answer`` says about itself in its headers."""
-        self.check(answer)
-        response["Phlare-Profiles"] = str(answer.profiles)
-        for name, value in source_headers(answer.sources):
+        An empty partial result would be indistinguishable from no data.
+        """
+        found = result.value if isinstance(result.value, tuple) else result.profiles
+        wants_partial = self.takes_partial and self.request.query_params.get("partial") in BooleanField.TRUE_VALUES
+        check_complete(result.sources, wants_partial and bool(found))
+
+    def told(self, result: QueryResult[Any], response: HttpResponse) -> HttpResponse:
+        """Check ``result`` for completeness, and add its profile count and sources to ``response`` as headers."""
+        self.check(result)
+        response["Phlare-Profiles"] = str(result.profiles)
+        for name, value in source_headers(result.sources):
             response[name] = value
         return response
 
-    def answer(self, answer: QueryResult[Any], **document: Any) -> HttpResponse:
-        """Return ``document`` with what ``answer`` says about itself."""
-        self.check(answer)
-        return self.shown({**document, "sources": source_document(answer.sources), "profiles": answer.profiles})
+    def answer(self, result: QueryResult[Any], **document: Any) -> HttpResponse:
+        """Check ``result`` for completeness, and return ``document`` as JSON with its profile count and sources."""
+        self.check(result)
+        return self.shown({**document, "sources": source_document(result.sources), "profiles": result.profiles})
 
     def shown(self, document: dict[str, Any]) -> HttpResponse:
-        """Return a document of any size, with the names of parameters that had no part in it."""
+        """Return ``document`` as compressed JSON, adding the names of any ignored parameters."""
         unread = self.request.unread
-        told = {**document, "unread_parameters": unread} if unread else document
-        return compress(json_response(told), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
+        body = {**document, "unread_parameters": unread} if unread else document
+        return compress(json_response(body), self.request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
-def _answering(request: HttpRequest) -> AbstractContextManager[None]:
-    """Return the context of a query with a name: its client can give it up, and ask how far it is."""
+def _query_context(request: HttpRequest) -> AbstractContextManager[None]:
+    """Return a context that enables cancellation and progress reports if the request has a ``Phlare-Query-Id``."""
     try:
         return answering(UUID(request.META["HTTP_PHLARE_QUERY_ID"]))
     except (KeyError, ValueError):

@@ -1,1 +1,1 @@
-"""What Connect, gRPC and gRPC-Web share: method dispatch, codecs and errors."""
+"""Code shared by Connect, gRPC and gRPC-Web: method dispatch, codecs and errors."""

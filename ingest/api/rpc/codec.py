@@ -17,7 +17,7 @@ from ingest.profiles.budget import MAX_ITEMS, check_json_values, too_many_items
 
 MessageT = TypeVar("MessageT", bound=Message)
 
-#: Nesting of JSON messages; the deepest request has four levels.
+#: Maximum nesting of JSON messages. The deepest request has four levels.
 _MAX_JSON_DEPTH = 32
 
 
@@ -28,7 +28,7 @@ class Codec(StrEnum):
     JSON = "application/json"
 
 
-#: What ``Accept-Post`` answers to a content type that is none of these.
+#: The ``Accept-Post`` header of a 415 response.
 ACCEPT_POST = "application/json, application/proto"
 
 
@@ -46,9 +46,9 @@ def codec_of(content_type: str) -> Codec | None:
 
 
 def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: int = MAX_ITEMS) -> MessageT:
-    """Decode a request; raises ``invalid_argument`` for anything that is not one, or has a list above ``max_items``.
+    """Decode a request. Raises ``invalid_argument`` if it is malformed or has a list longer than ``max_items``.
 
-    No bytes at all are the empty message in binary and an error in JSON, where it is written ``{}``.
+    An empty body is the empty message in binary, but an error in JSON, where the empty message is ``{}``.
     """
     message = message_type()
     if codec is Codec.PROTO:
@@ -74,7 +74,7 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: i
         raise invalid(f"The JSON does not fit {message.DESCRIPTOR.full_name}: {misfit}")
     try:
         json_format.ParseDict(document, message, ignore_unknown_fields=True, max_recursion_depth=_MAX_JSON_DEPTH)
-    # The JSON reader of the protobuf runtime lets errors of its conversions through, such as a number out of range.
+    # The protobuf JSON parser leaks conversion errors, such as for a number out of range.
     except (
         json_format.Error, ValueError, TypeError, AttributeError, OverflowError, KeyError, RecursionError
     ) as error:  # fmt: skip
@@ -83,7 +83,7 @@ def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: i
 
 
 class Body(Protocol):
-    """An answer that knows how to write itself in either codec."""
+    """A response body that can be serialized with either codec."""
 
     def proto(self) -> bytes: ...
 
@@ -92,12 +92,12 @@ class Body(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MessageBody:
-    """The answer that is an ordinary message."""
+    """A response body that wraps a protobuf message."""
 
     message: Message
 
     def proto(self) -> bytes:
-        """Return the binary form; zero bytes for an empty message."""
+        """Serialize as binary protobuf."""
         encoded: bytes = self.message.SerializeToString()
         return encoded
 
@@ -107,7 +107,7 @@ class MessageBody:
 
 
 def encode(codec: Codec, body: Body) -> bytes:
-    """Return the bytes of an answer."""
+    """Serialize a response body with ``codec``."""
     return body.proto() if codec is Codec.PROTO else body.json()
 
 
@@ -121,10 +121,11 @@ def _check_lists(message: Message, max_items: int) -> None:
 
 
 def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | None:
-    """Return the fault in the shape of a JSON object, if any; raises ``invalid_argument`` for too long a list.
+    """Return how a JSON value violates the message's structure, or None. Raises ``invalid_argument`` for an overlong
+    list.
 
-    The runtime takes any text or list for an object and reads nothing from it, so that a request would silently mean
-    another one. Descends only along fields that exist.
+    The protobuf runtime accepts a string or list in place of an object and ignores it, which would silently change the
+    request. Unknown fields are not checked.
     """
     if not isinstance(document, dict):
         return f"{descriptor.name} must be an object"

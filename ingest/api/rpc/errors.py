@@ -1,7 +1,7 @@
-"""Errors of the Connect protocol: always JSON, whatever the codec of the request.
+"""Errors of the Connect protocol, which are always JSON regardless of the request's codec.
 
-A Go client that gets anything but JSON here ignores the body and guesses the code from the HTTP status; it guesses
-``internal`` from a 400, and agents retry that up to ten times.
+Given any other body, the Go client infers the code from the HTTP status. It maps 400 to ``internal``, which agents
+retry up to ten times.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from django.http import HttpResponse
 
 from ingest.profiles.reasons import CONNECT_CODE, HTTP_STATUS, ConnectCode, Reason, Rejection
 
-#: Longest message sent; a request with thousands of bad series must not make a megabyte of complaints.
+#: Maximum length of an error message, so that thousands of bad series do not produce a huge response.
 MAX_MESSAGE_CHARS = 4096
 
 
 class ConnectError(Exception):
-    """Ends an RPC with an error answer."""
+    """Aborts an RPC with an error response."""
 
     def __init__(self, code: ConnectCode, message: str, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(message)
@@ -33,12 +33,12 @@ def refused(rejection: Rejection) -> ConnectError:
 
 
 def invalid(message: str) -> ConnectError:
-    """Return an ``invalid_argument`` error: sending the same again is useless."""
+    """Return an ``invalid_argument`` error, which clients do not retry."""
     return refused(Rejection(Reason.BAD_REQUEST, message))
 
 
 def error_response(error: ConnectError) -> HttpResponse:
-    """Return the HTTP answer for ``error``."""
+    """Return the HTTP response for ``error``."""
     message = error.message
     if len(message) > MAX_MESSAGE_CHARS:
         message = message[:MAX_MESSAGE_CHARS] + " …"

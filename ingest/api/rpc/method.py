@@ -1,4 +1,4 @@
-"""One method of a service, and carrying out a call to it whatever transport it came by."""
+"""RPC method definitions, and their transport-independent execution."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ RequestT = TypeVar("RequestT", bound=Message)
 
 
 class RpcCall(NamedTuple):
-    """The request without its message, for a handler."""
+    """The request metadata that a handler receives."""
 
-    tenants: tuple[str, ...]  #: sorted; several only where the scope is to query
+    tenants: tuple[str, ...]  #: sorted; only the query scope allows more than one
     accept: str = ""  #: the Accept header as sent
     user_agent: str = ""  #: as sent
-    body_bytes: int = 0  #: of the request as it came; 0 when it has no length
+    body_bytes: int = 0  #: request size on the wire; 0 if unknown
 
     @property
     def tenant(self) -> str:
-        """The tenant of a method that cannot be about several; raises the error that refuses them."""
+        """The call's single tenant. Raises ConnectError if it names several."""
         if len(self.tenants) == 1:
             return self.tenants[0]
         tenant = only_one(self.tenants)
@@ -48,12 +48,12 @@ class RpcCall(NamedTuple):
 
 
 class RpcResponse(NamedTuple):
-    """A successful answer."""
+    """A successful response."""
 
     body: Body
     sources: SourceReport | None = None
     headers: tuple[tuple[str, str], ...] = ()
-    shows_gaps: bool = False  #: it has data, and if sources are missing its names say so where people see them
+    shows_gaps: bool = False  #: whether the body has data and visibly labels a partial result as incomplete
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,32 +64,32 @@ class Rpc(Generic[RequestT]):
     request_type: type[RequestT]
     handler: Callable[[RpcCall, RequestT], RpcResponse]
     max_body_bytes: Callable[[Limits], int] = lambda _: QUERY_BODY_BYTES
-    #: Hears of a body that was refused before the handler saw it, and of whose it was.
+    #: Called when a body is rejected before it reaches the handler.
     on_unread: Callable[[RpcCall, Rejection], None] = lambda _call, _rejection: None
     scope: Scope = Scope.QUERY
     needs_tenant: bool = True
-    #: Reads a message in place of the protobuf runtime; raises ConnectError for anything that is not one.
+    #: Custom parser that replaces the protobuf runtime. Raises ConnectError for a malformed message.
     parse: Callable[[Codec, bytes], RequestT] | None = None
 
 
 class IncomingCall(NamedTuple):
-    """A call as its transport hands it over."""
+    """A call as received by a transport."""
 
     request: Request
-    body_bytes: int  #: as announced; 0 when it is not known
-    #: Returns the message without the transport's framing and compression. It gets the largest size of both forms, and
-    #: how many times larger the second may be.
+    body_bytes: int  #: declared size; 0 if unknown
+    #: Returns the unframed, decompressed message. Its arguments are the size limit, which applies before and after
+    #: decompression, and the maximum compression ratio.
     read: Callable[[int, int], bytes | Rejection]
     codec: Codec
-    deadline: float = float("inf")  #: moment (``perf_counter``) after which work on the request is wasted
-    is_connected: Callable[[], bool] = lambda: True  #: whether the client is still there, as far as one can know
+    deadline: float = float("inf")  #: on the ``perf_counter`` clock
+    is_connected: Callable[[], bool] = lambda: True  #: False once the client is known to have disconnected
 
 
 def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
-    """Carry out a call. Whatever it raises, :func:`as_connect_error` tells the client.
+    """Execute a call. Callers convert its exceptions with :func:`as_connect_error`.
 
-    A query ends when its client is gone or has stopped waiting. For a push this is checked once, before the work
-    begins: what it has stored by then stays stored.
+    A query is cancelled when its client disconnects or its deadline passes. For a push, the deadline is checked only
+    once, before the work begins.
     """
     request = incoming.request
     tenants = tenants_of(request, rpc.scope) if rpc.needs_tenant else no_tenant(request)
@@ -106,25 +106,27 @@ def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     if time.perf_counter() >= incoming.deadline:
         raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, "The request timed out before it was read.")
     if rpc.scope is Scope.PUSH:
-        return rpc.handler(call, message)  # what it has stored stays stored
+        return rpc.handler(call, message)  # pushes are never cancelled midway
     with processes.reading_while(lambda: time.perf_counter() < incoming.deadline and incoming.is_connected()):
         reply = rpc.handler(call, message)
     if reply.sources is not None:
-        # No message of the protocol has a field that says that it is a part, and clients do not read headers.
+        # The protocol has no field for partial results, and clients ignore headers, so callers must opt in.
         check_complete(reply.sources, reply.shows_gaps and headers.get("HTTP_PHLARE_PARTIAL", "").lower() == "true")
     return reply
 
 
 def as_connect_error(error: Exception, path: str) -> ConnectError:
-    """Return the error that a client is told. One that nobody foresaw is logged, and its text kept back."""
+    """Convert an exception into a ConnectError. Unexpected errors are logged, and their message is hidden from the
+    client.
+    """
     match error:
         case ConnectError():
             return error
         case QueryRejectedError():
             return refused(error.rejection)
         case UnavailableError():
-            told = refused(Rejection(Reason.INGESTER_UNAVAILABLE, str(error)))
-            told.headers["Retry-After"] = "2"
-            return told
+            failure = refused(Rejection(Reason.INGESTER_UNAVAILABLE, str(error)))
+            failure.headers["Retry-After"] = "2"
+            return failure
     logger.error("rpc failed path=%s", path, exc_info=error)
     return refused(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."))
