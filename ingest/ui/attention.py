@@ -1,4 +1,4 @@
-"""The first page: sentences with a small chart each, which are there before any script is."""
+"""The home page: a server-rendered list of findings that need attention, each with a sparkline."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
 from ingest.wiring.attention import dismiss, get_attention, take_back
 
-#: What a sentence is about, in a word.
+#: The label shown for each kind of finding.
 _NAMES: Final = {
     FindingKind.SERVER: "server",
     FindingKind.ALERT: "alert",
@@ -40,7 +40,7 @@ _UNITS: Final = ((48 * 60, 24 * 60, "day"), (120, 60, "hour"), (0, 1, "minute"))
 
 @require_safe
 def home(request: HttpRequest) -> HttpResponse:
-    """Show what needs attention. Queries for profiles, of bookmarks, lead to the page that has them."""
+    """Show the findings. URLs with query parameters, such as old bookmarks, redirect to the Explore page."""
     if not request.GET.keys() <= {"tenant"}:
         return redirect(f"{reverse('explore')}?{request.META['QUERY_STRING']}")
     context: dict[str, Any] = {"nav": "home", "origin": origin(request)}
@@ -65,7 +65,7 @@ def home(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 def aside(request: HttpRequest) -> HttpResponse:
-    """Put a finding aside, for oneself or for all, or take it back."""
+    """Dismiss a finding for the caller or for all users, or restore it."""
     is_for_all = request.POST.get("whom") == "all"
     tenant = _tenant(request, Scope.ADMIN if is_for_all else Scope.QUERY)
     if isinstance(tenant, Rejection):

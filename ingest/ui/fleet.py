@@ -1,4 +1,4 @@
-"""What the pages about all services share: the server fills them, so their numbers need no script."""
+"""Shared code of the fleet-wide pages, which are rendered on the server and work without JavaScript."""
 
 from __future__ import annotations
 
@@ -29,44 +29,47 @@ from ingest.wiring import processes
 
 T = TypeVar("T")
 
-#: Cores below this are not told apart.
+#: The smallest number of cores that is displayed.
 _LEAST_CORES: Final = 0.001
 
 
 @dataclass(slots=True)
 class FleetPage:
-    """One request for such a page."""
+    """The state of one request for a fleet page."""
 
     tenants: tuple[str, ...]
-    given: Mapping[str, str]  #: parameters of the address that are not empty, and the page's defaults
+    given: Mapping[str, str]  #: the non-empty query parameters, merged over the page's defaults
     notices: list[str]
 
     def read(self, shape: type[Serializer], **instead: Any) -> dict[str, Any]:
-        """Return the parameters as the API would read them. Raises RequestRejectedError."""
+        """Validate the parameters with an API serializer. Raises RequestRejectedError."""
         query = shape(data={**self.given, **instead})
         if not query.is_valid():
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, sentences(query.errors)))
         return dict(query.validated_data)
 
-    def value(self, answer: QueryResult[T]) -> T:
-        """Return the value of an answer and note what it lacks. Raises UnavailableError if nobody answered."""
-        check_complete(answer.sources, accepts_partial=bool(answer.profiles))
-        missing = [one.name for one in answer.sources.missing]
-        if not answer.sources.complete:
+    def value(self, result: QueryResult[T]) -> T:
+        """Return the value of a query result, and add a notice if it is incomplete or approximate.
+
+        Raises UnavailableError if an incomplete result has no data.
+        """
+        check_complete(result.sources, accepts_partial=bool(result.profiles))
+        missing = [one.name for one in result.sources.missing]
+        if not result.sources.complete:
             self.notices.append(f"The numbers may be too low. These did not respond: {', '.join(missing)}.")
         elif any(name.startswith(f"{ROLLUPS}/") for name in missing):
             self.notices.append("Some profiles of this range are deleted, and their sums cannot be used here.")
-        if answer.sources.approximate:
+        if result.sources.approximate:
             self.notices.append(APPROXIMATE_NOTICE)
-        return answer.value
+        return result.value
 
     def link(self, path: str, parameters: Mapping[str, object]) -> str:
-        """Return the address of a page for the same tenants; parameters that are None or empty are left out."""
+        """Return the URL of a page for the same tenants. Parameters that are None or empty are omitted."""
         query = urlencode({name: value for name, value in parameters.items() if value not in (None, "")})
         return with_tenant(f"{settings.BASE_PATH}{path}{'?' if query else ''}{query}", "|".join(self.tenants))
 
     def hides(self, text: str) -> bool:
-        """Return whether the filter in the address hides a row, by the rule of ``overview.js``."""
+        """Return whether the ``q`` filter hides a row. Must match the logic in ``overview.js``."""
         return not all(word in text.lower() for word in self.given.get("q", "").lower().split())
 
 
@@ -77,9 +80,9 @@ def fleet_page(
     defaults: Mapping[str, str],
     fill: Callable[[FleetPage], Mapping[str, Any]],
 ) -> HttpResponse:
-    """Render the template of this name with what ``fill`` returns, or with the reason why there is nothing to show.
+    """Render the template ``name`` with the context that ``fill`` returns, or with an error message.
 
-    ``ranges`` are the starts that the page offers, each with its title.
+    ``ranges`` maps the start times that the page offers to their titles.
     """
     given = {**defaults, **{key: value for key, value in request.GET.items() if value}}
     context: dict[str, Any] = {"nav": name, "given": given, "now": datetime.now(UTC)}
@@ -109,13 +112,13 @@ def _within_limits(ranges: Mapping[str, str], tenants: tuple[str, ...]) -> dict[
 
 
 def shown_cores(cores: float) -> str:
-    """Return cores with about three digits, in a form that lines up."""
+    """Format a number of cores with about three digits, so that columns line up."""
     if cores < _LEAST_CORES / 2:
         return f"< {_LEAST_CORES}" if cores else "0"
     return f"{cores:.{3 if cores < 0.9995 else 2 if cores < 9.995 else 1 if cores < 99.95 else 0}f}"
 
 
 def shown_share(part: float, whole: float) -> str:
-    """Return a share in percent."""
+    """Format a share as a percentage."""
     percent = 100 * part / (whole or 1)
     return "< 0.1 %" if 0 < percent < 0.05 else f"{percent:.1f} %"

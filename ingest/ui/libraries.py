@@ -1,4 +1,4 @@
-"""The Libraries page: what libraries and functions cost in all services, and who is behind one of them."""
+"""The Libraries page: the CPU cost of libraries and functions across all services, with a drill-down into each."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from ingest.ui.fleet import FleetPage, fleet_page, shown_cores, shown_share
 from ingest.wiring import processes
 
 _RANGES: Final = {"now-1h": "Last hour", "now-24h": "Last 24 hours", "now-7d": "Last 7 days", "now-30d": "Last 30 days"}
-#: Rows of the list of all, and of each list about one library or function, unless the address asks for more.
+#: Default row limits of the main list and of the drill-down lists, and the limit that the "more" link requests.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
-#: From which length on a range begins with a whole day or hour. Blocks do, and only whole ones have their sums ready.
+#: (minimum range length, alignment of its start). Blocks are aligned likewise, and only whole blocks have roll-ups.
 _WHOLE: Final = ((3 * MS_PER_DAY, MS_PER_DAY), (12 * MS_PER_HOUR, MS_PER_HOUR))
-#: Parameters that links between the lists keep.
-_KEPT: Final = ("from", "until", "service", "order")
+#: Query parameters that links between the lists preserve.
+_PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
 
 
 @require_safe
@@ -70,13 +70,13 @@ def _filled(page: FleetPage) -> dict[str, Any]:
 
 
 def _from_whole_blocks(sel: Selection) -> Selection:
-    """Return a selection that begins at the next whole day or hour, if it is long enough for that."""
+    """Round the start of a long selection up to a whole day or hour."""
     unit_ms = next((unit for least, unit in _WHOLE if sel.end_ms - sel.start_ms >= least), 1)
     return replace(sel, start_ms=-(-sel.start_ms // unit_ms) * unit_ms)
 
 
 def _money(cores: float) -> str:
-    """Return the price of cores for a month; nothing if none is set."""
+    """Format the monthly cost of ``cores``. Returns an empty string if no price is configured."""
     if not settings.INGEST.core_hour_price:
         return ""
     price = monthly(cores, settings.INGEST.core_hour_price)
@@ -86,15 +86,17 @@ def _money(cores: float) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _RowFormatter:
-    """Makes the rows of a report for the template."""
+    """Formats the rows of a cost report for the template."""
 
     page: FleetPage
     query: CostQuery
     report: CostReport
 
     def own(self, **parameters: str | None) -> str:
-        """Return the address of another list for the same range and service."""
-        return self.page.link("/libraries", {**{name: self.page.given.get(name) for name in _KEPT}, **parameters})
+        """Return the URL of another list with the same range, service and order."""
+        return self.page.link(
+            "/libraries", {**{name: self.page.given.get(name) for name in _PRESERVED_PARAMETERS}, **parameters}
+        )
 
     def row(self, kind: str, one: Cost) -> dict[str, Any]:
         """Return a row of one of the lists."""
@@ -128,7 +130,7 @@ class _RowFormatter:
         }
 
     def _explore(self, one: Cost) -> str:
-        """Return the address of a function with its source lines, in the service that has the most of it."""
+        """Return the Explore URL of a row's function, in the service that spends the most on it."""
         selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.service),))
         times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
         place = {"view": "sandwich", "fn": one.function} if one.function else {}

@@ -1,4 +1,4 @@
-"""The pages of a report and of a comparison to pass on. They are filled in here, and lead to the same as files."""
+"""The report and comparison pages. They are rendered on the server, and can be downloaded as files."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
 from ingest.wiring.reports import get_explanation, get_report, get_style
 
-#: Weeks that the page offers.
+#: Number of past weeks that the page offers.
 _WEEKS: Final = 8
 _FAILURES: Final = (RequestRejectedError, QueryRejectedError, UnavailableError, ValidationError)
 
 
 @require_safe
 def report(request: HttpRequest) -> HttpResponse:
-    """Show a week of one service or of all."""
+    """Show the report of one service or of all services."""
     context: dict[str, Any] = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
     try:
         tenant, query = only_one(_tenants(request)), _read(request, ReportQuery)
@@ -49,24 +49,24 @@ def report(request: HttpRequest) -> HttpResponse:
     except _FAILURES as error:
         return _failed(request, context, error)
     context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]
-    # The files are of what is shown, however much later they are asked for.
+    # Use absolute times in download links, so that a later download covers the same period.
     shown = {"service": query["service"], "from": period.from_ms, "until": period.until_ms}
-    return _answer(request, context, shown, tenant, lambda style: report_document(found, style))
+    return _respond(request, context, shown, tenant, lambda style: report_document(found, style))
 
 
 @require_safe
 def comparison(request: HttpRequest) -> HttpResponse:
-    """Show a comparison with causes, source lines and pictures."""
+    """Show a comparison with its causes, source lines and flame graphs."""
     context: dict[str, Any] = {"nav": "report", "title": "Comparison"}
     try:
         tenants = _tenants(request)
         found = get_explanation(*sides_of(tenants, _read(request, ComparisonFileQuery)))
     except _FAILURES as error:
         return _failed(request, context, error)
-    return _answer(request, context, {}, "|".join(tenants), lambda style: comparison_document(found, style))
+    return _respond(request, context, {}, "|".join(tenants), lambda style: comparison_document(found, style))
 
 
-def _answer(
+def _respond(
     request: HttpRequest,
     context: dict[str, Any],
     fixed: dict[str, Any],
@@ -84,10 +84,10 @@ def _answer(
 
 
 def _failed(request: HttpRequest, context: dict[str, Any], error: Exception) -> HttpResponse:
-    """Return the page with the status and the sentence that the API has for an error."""
-    answer = handle(error, request)
-    more = {"problem": json.loads(answer.content)["message"], "tenant": request.GET.get("tenant", "")}
-    return render(request, "ingest/report.html", context | more, status=answer.status_code)
+    """Render the page with the status and message that the API would return for ``error``."""
+    response = handle(error, request)
+    more = {"problem": json.loads(response.content)["message"], "tenant": request.GET.get("tenant", "")}
+    return render(request, "ingest/report.html", context | more, status=response.status_code)
 
 
 def _tenants(request: HttpRequest) -> tuple[str, ...]:
@@ -108,7 +108,7 @@ def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
 
 
 def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
-    """Return the ends of weeks to choose from, with their names."""
+    """Return the (end time, label) options of the week selector."""
     monday_ms = last_monday_ms(time.time_ns() // 1_000_000)
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
     weeks = {"": "Last 7 days"} | {str(end): f"Week from {moment(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}

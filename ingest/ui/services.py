@@ -21,7 +21,7 @@ _RANGES: Final = {
     "now-30m": "Last 30 minutes", "now-1h": "Last hour", "now-6h": "Last 6 hours", "now-24h": "Last 24 hours",
     "now-7d": "Last 7 days",
 }  # fmt: skip
-#: The title of each order, and what it sorts by. Growth is in cores and bytes: ten times nothing matters to nobody.
+#: The title and sort key of each order. Growth is absolute, so that tiny services do not rank first.
 _ORDERS: Final[dict[str, tuple[str, Callable[[ServiceUsage], Any]]]] = {
     "cores": ("Most cores", lambda one: -(one.cores.now or 0)),
     "cores-growth": ("Growth of cores", lambda one: -one.cores.rise),
@@ -29,7 +29,7 @@ _ORDERS: Final[dict[str, tuple[str, Callable[[ServiceUsage], Any]]]] = {
     "memory-growth": ("Growth of memory", lambda one: -one.memory.rise),
     "name": ("Name", lambda one: one.name.casefold()),
 }
-#: Services that are named above the table.
+#: Number of services highlighted above the table.
 _FIRST: Final = 3
 
 
@@ -40,9 +40,9 @@ def services(request: HttpRequest) -> HttpResponse:
 
 
 def _filled(page: FleetPage) -> dict[str, Any]:
-    asked = page.read(RangeQuery)
+    query = page.read(RangeQuery)
     label = processes.get_limits(page.tenants[0]).release_label
-    found = page.value(overview(processes.get_querier(), page.tenants, asked["from"], asked["until"], label))
+    found = page.value(overview(processes.get_querier(), page.tenants, query["from"], query["until"], label))
     cores = sum(one.cores.now or 0 for one in found)
     _, key = _ORDERS.get(page.given.get("sort", ""), _ORDERS["cores"])
     risen = sorted((one for one in found if one.reasons(cores)), key=lambda one: -one.cores.rise)
@@ -52,7 +52,7 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         "has_memory": any(one.memory.now is not None for one in found),
         "orders": {name: title for name, (title, _) in _ORDERS.items()},
         "first": [
-            (one.name, _comparison(page, one, asked["from"], asked["until"], label), "; it ".join(one.reasons(cores)))
+            (one.name, _comparison(page, one, query["from"], query["until"], label), "; it ".join(one.reasons(cores)))
             for one in risen[:_FIRST]
         ],
         "rows": [_row(page, one, cores) for one in sorted(found, key=key)],
@@ -99,7 +99,7 @@ def _selector(one: ServiceUsage, *more: Matcher) -> str:
 
 
 def _comparison(page: FleetPage, one: ServiceUsage, from_ms: int, until_ms: int, label: str) -> str:
-    """Return the address of the comparison with the release before, or with the time before."""
+    """Return the URL of a diff against the previous release, or else against the preceding period."""
     before_ms = 2 * from_ms - until_ms
     if one.previous_release:
         left, right = (_selector(one, Matcher(label, "=", name)) for name in (one.previous_release, one.release))

@@ -8,7 +8,7 @@ from typing import Any, Final
 from django.conf import settings
 from django.http import HttpRequest
 
-#: Name of each page in its context, its title in the navigation bar, the name of its URL pattern.
+#: For each page: its ``nav`` name, its title in the navigation bar, and its URL name.
 NAVIGATION = (
     ("home", "Today", "home"),
     ("explore", "Explore", "explore"),
@@ -26,7 +26,7 @@ NAVIGATION = (
     ("docs", "API", "api-docs"),
     ("admin", "Admin", "admin:index"),
 )
-#: The pages that the bar itself has; the others are in the menu behind it, in these groups.
+#: Pages shown directly in the navigation bar. The others are in the menu, in the groups below.
 MAIN_PAGES = ("home", "explore", "diff", "upload")
 MENU_GROUPS = (
     ("Fleet", ("overview", "libraries", "alerts", "report")),
@@ -62,7 +62,7 @@ def _is_non_staff(request: HttpRequest) -> bool:
     return settings.ACCESS_ENABLED and user is not None and user.is_authenticated and not user.is_staff
 
 
-#: What a page may load: files of this server. Nothing in it is inline.
+#: Pages may load only files from this server. Inline scripts and styles are not allowed.
 CONTENT_SECURITY_POLICY: Final = "; ".join(
     (
         "default-src 'self'",

@@ -197,7 +197,7 @@ curl --data-binary @app.pstats \\
     ),
 )
 
-#: Adds this server to Claude Code. An option of several values must not stand before the name.
+#: Adds this server to Claude Code. ``--header`` takes several values, so it must not directly precede the name.
 AGENT_COMMAND = """claude mcp add \\
   --header "Authorization: Bearer @TOKEN@" \\
   --header "X-Scope-OrgID: @TENANT@" \\
@@ -207,10 +207,10 @@ AGENT_COMMAND = """claude mcp add \\
 
 def filled(code: str, url: str, *, needs_token: bool, needs_tenant: bool) -> str:
     """Return a snippet with the URL and the lines that this server needs. The page fills in token and tenant."""
-    kept = []
+    lines = []
     for line in code.splitlines():
         is_for_token = "@USER@" in line or "@TOKEN@" in line
         if (is_for_token and not needs_token) or ("@TENANT@" in line and not needs_tenant):
             continue
-        kept.append(line)
-    return "\n".join(kept).replace("@URL@", url).replace("@USER@", "phlareweb")
+        lines.append(line)
+    return "\n".join(lines).replace("@URL@", url).replace("@USER@", "phlareweb")

@@ -1,4 +1,4 @@
-"""The tenant of pages that the server fills: their address names it, as scripts do with a header."""
+"""Tenant selection for server-rendered pages, which take it from the ``tenant`` query parameter instead of a header."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from ingest.profiles.reasons import Rejection
 
 
 def tenants_of_page(request: HttpRequest, scope: Scope) -> tuple[str, ...] | Rejection:
-    """Return the tenants that the address names, or that of the session."""
+    """Return the tenants in the query string, or else the session's tenant."""
     if settings.INGEST.multitenancy_enabled and request.GET.get("tenant"):
         request.META["HTTP_X_SCOPE_ORGID"] = request.GET["tenant"]
     return tenants_of(request, scope)
 
 
 def with_tenant(path: str, tenant: str) -> str:
-    """Return a path of this site for the tenant of the page."""
+    """Append the ``tenant`` parameter to a path if multi-tenancy is on."""
     if not settings.INGEST.multitenancy_enabled:
         return path
     return f"{path}{'&' if '?' in path else '?'}{urlencode({'tenant': tenant})}"

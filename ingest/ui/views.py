@@ -1,4 +1,4 @@
-"""The pages. They contain no data: their scripts load it from the API."""
+"""Views of the pages whose scripts load their data from the API."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def status(request: HttpRequest) -> HttpResponse:
 
 
 @audience(Audience.STAFF)
-@csrf_exempt  # an action is checked by administrator_of, which knows when a token has to come along
+@csrf_exempt  # administrator_of checks the CSRF token of requests that use a session
 @require_http_methods(["GET", "HEAD", "POST"])
 def ring(request: HttpRequest) -> HttpResponse:
     """Show the ring and its ingesters; JSON if the Accept header prefers it. POST forgets an ingester."""
@@ -114,7 +114,7 @@ def ring(request: HttpRequest) -> HttpResponse:
         )
     else:
         response = json_response(with_shards(ring_document(with_tokens=True)))
-    # One address, two forms: without this a browser's Back button may show the JSON.
+    # One URL serves both HTML and JSON. Without these headers, the browser's Back button may show the JSON.
     response["Vary"] = "Accept, Cookie"
     response["Cache-Control"] = "no-store"
     return response
@@ -134,9 +134,7 @@ def _forget(request: HttpRequest) -> HttpResponse:
 
 
 def preferred(accept: str, kind: str) -> bool:
-    """Return whether ``accept`` lists a content type before HTML, as programs do. Browsers list HTML first, curl
-    neither.
-    """
+    """Return whether ``accept`` lists the content type ``kind``, and lists it before HTML."""
     kinds = [part.partition(";")[0].strip().lower() for part in accept.split(",")]
     kind_at = kinds.index(kind) if kind in kinds else len(kinds)
     html_at = kinds.index("text/html") if "text/html" in kinds else len(kinds)
