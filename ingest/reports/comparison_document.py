@@ -1,4 +1,4 @@
-"""Writes a comparison: as a document of its own, and as a section of a report."""
+"""Builds a standalone document, or a report section, from a comparison."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _SIDES: Final = (
 
 
 def comparison_document(one: Explanation, style: Style) -> Document:
-    """Return a comparison by itself."""
+    """Return a comparison as a standalone document."""
     kind = one.right.profile_type
     assert kind is not None
     rows: list[list[Content]] = [
@@ -65,7 +65,7 @@ def comparison_document(one: Explanation, style: Style) -> Document:
 def comparison_section(
     title: str, one: Explanation, captions: tuple[str, str], style: Style, cores: float | None = None
 ) -> Section:
-    """Return sentence, functions and pictures of a comparison; ``cores`` are those of its right side."""
+    """Return a section with a comparison's summary, functions and flame graphs. ``cores`` is the right side's usage."""
     return Section(
         title,
         verdict=one.found.verdict.value,
@@ -78,7 +78,7 @@ def comparison_section(
 
 
 def said(one: Explanation, style: Style) -> str:
-    """Return a comparison in a sentence."""
+    """Summarize a comparison in one sentence."""
     kind = one.right.profile_type
     assert kind is not None
     shown = replace(kind, sample_type=style.escape(kind.sample_type))
@@ -86,7 +86,7 @@ def said(one: Explanation, style: Style) -> str:
 
 
 def place(line: Line, style: Style) -> str:
-    """Return file and line as editors take them."""
+    """Format a source location as ``file:line``."""
     return style.escape(f"{line.file}:{line.line}" if line.line else line.file)
 
 

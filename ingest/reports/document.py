@@ -1,4 +1,4 @@
-"""A report as it is read, whatever its format: sentences, figures, tables and pictures."""
+"""The format-independent model of a report: text, key figures, tables and charts."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from ingest.reports.pictures import Chart, FlameGraphPicture
 
 
 class Text(NamedTuple):
-    """Words, which may lead somewhere."""
+    """Text with an optional link."""
 
     text: str
     url: str = ""
 
 
 class Column(NamedTuple):
-    """The head of a column."""
+    """A column header."""
 
     title: str
     kind: str = "text"  #: or ``name``, ``number``, ``chart``
 
 
 class Cell(NamedTuple):
-    """Lines of text, or a chart."""
+    """A table cell: lines of text, or a chart."""
 
     column: Column
     lines: Sequence[Text] = ()
@@ -33,22 +33,22 @@ class Cell(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """Rows that have a cell for each column."""
+    """A table. Every row has one cell per column."""
 
     rows: Sequence[Sequence[Cell]]
 
     @property
     def columns(self) -> list[Column]:
-        """Its heads."""
+        """The column headers."""
         return [cell.column for cell in self.rows[0]]
 
 
-#: What a cell is made of.
+#: The values that :func:`table` accepts for a cell.
 Content = str | Text | list[Text] | Chart
 
 
 def table(columns: Sequence[Column], rows: Sequence[Sequence[Content]]) -> Table | None:
-    """Return a table without the columns that are empty; None without rows."""
+    """Build a table, omitting empty columns. Returns None if there are no rows."""
     cells = [[_cell(column, one) for column, one in zip(columns, row, strict=True)] for row in rows]
     is_used = [any(row[at].lines or row[at].chart for row in cells) for at in range(len(columns))]
     return Table([[one for one, used in zip(row, is_used, strict=True) if used] for row in cells]) if rows else None
@@ -71,10 +71,10 @@ class Figure(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A part with a title."""
+    """A titled section of a document."""
 
     title: str
-    verdict: str = ""  #: of a comparison
+    verdict: str = ""  #: set if the section is a comparison
     lead: str = ""
     sentences: Sequence[str] = ()
     table: Table | None = None
@@ -85,13 +85,13 @@ class Section:
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """Its texts are ready for one format: names that programs sent are escaped as far as that format needs it."""
+    """A complete document. Names from profiles are already escaped for one output format."""
 
     title: str
     subtitle: str
     file_name: str  #: without an extension
-    summary: Sequence[str] = ()  #: all that a hurried reader needs
-    warnings: Sequence[str] = ()  #: what is missing
+    summary: Sequence[str] = ()  #: the main conclusions
+    warnings: Sequence[str] = ()  #: notes on missing data
     figures: Sequence[Figure] = ()
     chart: Chart | None = None
     sections: Sequence[Section] = ()

@@ -1,4 +1,4 @@
-"""A comparison with all that explains it: causes, their lines of source, and both flame graphs."""
+"""Adds the details that explain a comparison: source lines of the causes, and both flame graphs."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
 
-#: Share of everything from which a change is of interest.
+#: Smallest change in share that is reported.
 SMALLEST_CHANGE: Final = 0.01
 _MOST_FUNCTIONS: Final = 5
 _MOST_LINES: Final = 3
-#: Part of a function below which a line is left out.
+#: Lines with a smaller fraction of their function's total are omitted.
 _LEAST_OF_A_LINE: Final = 0.01
-#: Points of time by which the newest revision in a range is told.
-_MOMENTS: Final = 200
-#: With less unchanged code than this share, nothing tells the load.
+#: Number of time steps used to find the newest revision in a range.
+_REVISION_STEPS: Final = 200
+#: Minimum share of unchanged code that is needed to estimate the change in load.
 _LEAST_UNCHANGED: Final = 0.05
 
 
@@ -32,8 +32,8 @@ class Line(NamedTuple):
 
     file: str
     line: int  #: 0 = unknown
-    part: float  #: of what the function takes
-    url: str  #: of the line in its repository; empty = unknown
+    part: float  #: fraction of the function's total
+    url: str  #: link to the line in its repository; empty if unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +48,14 @@ class Explanation:
 
     @property
     def functions(self) -> list[FunctionChange]:
-        """The largest causes; without any, the largest changes."""
+        """The largest causes, or the largest changes if there are no causes."""
         return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MOST_FUNCTIONS]
 
     def added_share(self, one: FunctionChange) -> float:
-        """Return the share of the right side that a function takes more than it would have taken at the same load.
+        """Return the share of the right side that a function added, compared with its cost at the same load.
 
-        Shares alone say too little: what grows from 10 to 55 % has added half, and not 45 %. The code that did not
-        change tells the load.
+        The difference in shares understates this: a function that grows from 10 to 55 % has added 50 % of the new
+        total, not 45 %. The load is estimated from the code that did not change.
         """
         causes = [cause for cause in self.found.findings if cause.is_cause]
         before = 1 - sum(cause.left_share for cause in causes)
@@ -67,17 +67,17 @@ class Explanation:
 
 @dataclass(frozen=True, slots=True)
 class Explainer:
-    """Asks the profiles. Methods raise QueryRejectedError and UnavailableError."""
+    """Runs the queries for an explanation. Methods raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
     repositories: Sequence[RepositoryRule]
 
     def compared(self, left: Selection, right: Selection) -> Explanation:
-        """Return what changed, without lines and graphs."""
+        """Compare two selections. The result has no source lines or flame graphs yet."""
         return Explanation(left, right, whole(self.querier.compare(left, right, SMALLEST_CHANGE)))
 
     def with_lines(self, one: Explanation) -> Explanation:
-        """Add the lines of its functions: of the left side for those that are gone."""
+        """Add the source lines of the changed functions. Those of removed functions come from the left side."""
         gone = [found.function for found in one.functions if found.change is ChangeKind.GONE]
         there = [found.function for found in one.functions if found.change is not ChangeKind.GONE]
         return replace(one, lines=self._lines(one.left, gone) | self._lines(one.right, there))
@@ -87,7 +87,7 @@ class Explainer:
         return replace(one, graphs=(self.graph(one.left), self.graph(one.right)))
 
     def graph(self, selection: Selection) -> FlameGraph:
-        """Return a flame graph with the tenant's usual number of nodes."""
+        """Return a flame graph with the tenant's default node limit."""
         return whole(self.querier.merge_stacktraces(selection, 0))
 
     def _lines(self, selection: Selection, functions: list[str]) -> dict[str, tuple[Line, ...]]:
@@ -110,7 +110,7 @@ class Explainer:
         return found
 
     def _repository(self, selection: Selection) -> Repository | None:
-        step_ms = max(1, (selection.end_ms - selection.start_ms) // _MOMENTS)
+        step_ms = max(1, (selection.end_ms - selection.start_ms) // _REVISION_STEPS)
         every, labels = replace(selection, adds_up=True), labels_to_query(self.repositories)
         series = whole(self.querier.select_series(every, step_ms, labels, None, average=False))
         return repository_of_series(series, self.repositories)

@@ -1,4 +1,6 @@
-"""A document as Markdown, for wikis and pull requests. These show no embedded pictures: charts are characters."""
+"""Renders a document as Markdown, for wikis and pull requests. Charts become text, since inline images are
+not shown.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +11,12 @@ from urllib.parse import quote
 from ingest.reports.document import Cell, Document, Section, Table, Text
 from ingest.text.chat_text import escape_for
 
-#: Makes a name text in Markdown: code, unless it is plain words.
+#: Escapes a name for Markdown: anything but plain words becomes inline code.
 escape: Final = escape_for("")
 
 
 def as_markdown(document: Document) -> str:
-    """Return a document whose names went through :data:`escape`."""
+    """Render a document whose names have been escaped with :data:`escape`."""
     return "\n\n".join(filter(None, _blocks(document))) + "\n"
 
 

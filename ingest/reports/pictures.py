@@ -1,4 +1,4 @@
-"""Pictures that need no script and fit any width: places are in per cent of it, heights in pixels."""
+"""Layout of static, responsive charts and flame graphs. Horizontal positions are percentages; heights are pixels."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from ingest.reports.usage import Steps
 from ingest.text.units import share
 
 ROW_PIXELS: Final = 18
-#: Frames narrower than this part of the whole are left out, and those narrower than the next have no name.
+#: Minimum fraction of the total width for a frame to be drawn, and to be labelled.
 _LEAST_DRAWN, _LEAST_NAMED = 0.004, 0.04
 _MOST_ROWS: Final = 24
-#: Rows that stay below a marked function where the graph is cut.
+#: Rows shown below a marked function when the graph is cropped.
 _ROWS_BELOW: Final = 6
 _BARS: Final = "▁▂▃▄▅▆▇█"
 _MOST_BARS: Final = 14
 
 
 class Box(NamedTuple):
-    """A frame."""
+    """One frame of a flame graph picture."""
 
     name: str
     share: str
@@ -33,7 +33,7 @@ class Box(NamedTuple):
     width: str
     is_named: bool
     mark: str  #: ``grew``, ``shrank``, or empty
-    fill: str  #: empty where functions are marked: all others are grey
+    fill: str  #: colour; empty in graphs with marks, where unmarked frames are grey
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,21 +42,21 @@ class FlameGraphPicture:
 
     caption: str
     boxes: Sequence[Box]
-    rows_above: int  #: left out
+    rows_above: int  #: number of rows cropped at the top
     rows_below: int
 
     @property
     def height(self) -> int:
-        """Its height in pixels."""
+        """The height in pixels."""
         return max((box.y for box in self.boxes), default=0) + ROW_PIXELS
 
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
-    """Return the picture of a graph. Of a deep one it has the rows around the widest frame that is marked."""
+    """Lay out a flame graph. A deep graph is cropped to the rows around its widest marked frame."""
     drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _LEAST_DRAWN * graph.total]
     rows = max((one.depth + 1 for one in drawn), default=0)
     widest = max((one for one in drawn if one.depth and one.name in marks), key=lambda one: one.total, default=None)
-    # Without one: the rows below those that all stacks have in common.
+    # Without a marked frame, start where the stacks begin to diverge.
     trunk = max((one.depth for one in drawn if one.total >= (1 - _LEAST_NAMED) * graph.total), default=0)
     wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MOST_ROWS
     first = max(0, min(wanted, rows - _MOST_ROWS))
@@ -78,27 +78,27 @@ def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Cal
 
 
 class Tick(NamedTuple):
-    """A named place on the axis of time."""
+    """A labelled position on the time axis."""
 
     x: str
     text: str
-    is_late: bool  #: there is more room for its text on the left
+    is_late: bool  #: in the right half, so the label goes on its left
 
 
 def tick(part: float, text: str) -> Tick:
-    """Return the place at a part of the width."""
+    """Return a tick at the fraction ``part`` of the width."""
     return Tick(_percent(part), text, part > 0.5)
 
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """Steps from 0 up to the highest, with the period before."""
+    """A step chart scaled from 0 to its maximum, optionally with the previous period."""
 
     line: Steps
     before: Steps | None = None
     caption: str = ""
     ticks: Sequence[Tick] = ()
-    marks: Sequence[Tick] = ()  #: of releases
+    marks: Sequence[Tick] = ()  #: release markers
 
     @property
     def top(self) -> float:
@@ -107,22 +107,22 @@ class Chart:
 
     @property
     def steps(self) -> int:
-        """Its width, in its own units; it is 100 of them high."""
+        """The width in SVG user units, one per step. The height is 100."""
         return len(self.line)
 
     @property
     def area(self) -> str:
-        """The line as a closed path of SVG."""
+        """The line as a closed SVG path."""
         return f"M0 100{_stairs(self.line, self.top)}V100Z"
 
     @property
     def outline_before(self) -> str:
-        """The line of the period before as a path of SVG; empty without one."""
+        """The previous period as an SVG path, or an empty string if there is none."""
         return "" if self.before is None else "M0 " + _stairs(self.before, self.top).removeprefix("V")
 
     @property
     def bars(self) -> str:
-        """The line in characters, for where there are no pictures."""
+        """The line as Unicode block characters, for formats without images."""
         parts = np.array(
             [part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MOST_BARS))]
         )

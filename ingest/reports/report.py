@@ -1,4 +1,4 @@
-"""The facts of a report: what services used in a period, what changed, and since which release."""
+"""Computes the data of a report: each service's usage in a period, what changed, and in which release."""
 
 from __future__ import annotations
 
@@ -22,92 +22,93 @@ from ingest.reports.explanation import Explainer, Explanation
 from ingest.reports.usage import Period, Steps, Usage, UsageReader, average
 from ingest.time_units import MS_PER_HOUR
 
-#: Comparisons in a report, and those of them with flame graphs.
+#: Maximum number of comparisons in a report, and of comparisons with flame graphs.
 MOST_COMPARED: Final = 30
 MOST_DRAWN: Final = 5
-#: In a small installation a rise by this part of all cores is enough.
+#: A rise by this fraction of all cores is reported even if it is below the absolute threshold.
 _PART_OF_ALL: Final = 0.02
-#: Length of a side at most. A whole day has all kinds of load.
+#: Maximum length of each side of a comparison. One day covers the daily load cycle.
 _SIDE_MS: Final = 24 * MS_PER_HOUR
 
 
 class Candidate(NamedTuple):
-    """Something that may have changed: a release, or a service that uses more than before."""
+    """A possible change to examine: a new release, or a service whose usage has risen."""
 
     usage: Usage
     release: Release | None
     left: Selection
     right: Selection
-    cores: float  #: of the right side, while it ran
-    rise: float  #: in cores, whatever the load was
+    cores: float  #: average of the right side while it ran
+    rise: float  #: in cores, not adjusted for load
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A candidate that was compared."""
+    """A candidate with the result of its comparison."""
 
     of: Candidate
     explanation: Explanation
 
     @property
     def added_cores(self) -> float | None:
-        """The cores that its largest cause takes more than before, at equal load; None without a cause."""
+        """The cores that the largest cause added at equal load, or None if there is no cause."""
         causes = [one for one in self.explanation.functions if one.is_cause]
         return self.of.cores * self.explanation.added_share(causes[0]) if causes else None
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A period of one service or of all."""
+    """The data of a report on one service or on all services."""
 
     tenant: str
     service: str  #: empty = all
     asked: Period
-    period: Period  #: what the figures are of
+    period: Period  #: the part of the requested period that the figures cover
     services: Sequence[Usage]
-    before: Steps | None  #: cores of the period before; None if too little of it has profiles
+    before: Steps | None  #: cores in the previous period; None if it has too few profiles
     memory: dict[str, float]  #: bytes in use, by service
-    without_cpu: Sequence[str]  #: services that have other profiles only
+    without_cpu: Sequence[str]  #: services without CPU profiles
     events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
-    not_compared: int = 0  #: candidates beyond the most, or beyond the time
-    failures: tuple[str, ...] = ()  #: why something is missing
-    graph: FlameGraph | None = None  #: of the one service
+    not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
+    failures: tuple[str, ...] = ()  #: errors that left parts of the report out
+    graph: FlameGraph | None = None  #: only in a report on one service
 
     @property
     def cores(self) -> float:
-        """The average of all its services together."""
+        """The average cores of all services together."""
         return sum(one.cores for one in self.services)
 
     @property
     def cores_before(self) -> float | None:
-        """The same of the period before; None if too little of it has profiles."""
+        """The average cores in the previous period, or None if it has too few profiles."""
         return None if self.before is None else average(self.before)
 
     @property
     def path(self) -> str:
-        """Its page."""
+        """The URL path of the report's page."""
         parameters = {"service": self.service, "from": self.asked.from_ms, "until": self.asked.until_ms}
         return f"/report?{urlencode({name: value for name, value in parameters.items() if value})}"
 
 
 @dataclass(frozen=True, slots=True)
 class Reporter:
-    """Makes the reports of a tenant."""
+    """Builds the reports of a tenant."""
 
     querier: Querier
     tenant: str
     release_label: str
     repositories: Sequence[RepositoryRule]
-    has_time: Callable[[], bool]  #: whether another comparison may begin
+    has_time: Callable[[], bool]  #: whether there is time for another comparison
 
-    def report(self, service: str, asked: Period) -> Report:
-        """Return a report. Raises QueryRejectedError and UnavailableError if there are no figures; other failures are
-        in it.
+    def report(self, service: str, requested: Period) -> Report:
+        """Build a report. Raises QueryRejectedError or UnavailableError if the usage cannot be read.
+
+        Later errors are recorded in the report's ``failures``.
         """
         reader = UsageReader(self.querier, self.tenant, _of_service(service) if service else (), self.release_label)
-        period, services, before = reader.read(asked)
-        without_cpu = sorted(set(reader.names(asked)) - {one.name for one in services})
-        report = Report(self.tenant, service, asked, period, services, before, reader.memory(period), without_cpu)
+        period, services, before = reader.read(requested)
+        without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
+        report = Report(self.tenant, service, requested, period, services, before, reader.memory(period), without_cpu)
         explainer, failures = Explainer(self.querier, self.repositories), list[str]()
         least = min(LEAST_CORES, _PART_OF_ALL * report.cores)
         candidates = [one for usage in services for one in self._candidates(usage, period, least)]
@@ -118,7 +119,7 @@ class Reporter:
                 with _noting(failures):
                     events.append(Event(one, explainer.compared(one.left, one.right)))
         left_out = len(candidates) - len(events)
-        # A rise that a slower release explains is no news of its own.
+        # Do not report a rise separately if a slower release explains it.
         slower = {one.of.usage.name for one in events if one.of.release and (one.added_cores or 0.0) > 0}
         events = [one for one in events if one.of.release or one.of.usage.name not in slower]
         events.sort(key=lambda one: (one.added_cores is None, -(one.added_cores or 0.0), -one.of.rise))
@@ -141,7 +142,7 @@ class Reporter:
             return
         rise = usage.cores - average(before)
         if rise >= max(least_cores, MORE_THAN_USUAL * average(before)):
-            # The day that rose most, and the same day of the period before.
+            # Compare the day with the largest rise with the same day of the previous period.
             steps = min(period.steps, max(1, _SIDE_MS // period.step_ms))
             more = np.convolve(np.nan_to_num(usage.line - before), np.ones(steps), "valid")
             first = int(np.argmax(more))
@@ -151,7 +152,11 @@ class Reporter:
             yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
 
     def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
-        """Return the first day of a release, or as long as it ran, and as much time before; an hour at least."""
+        """Return a candidate that compares a release's first day, or its whole run if shorter, with the previous
+        release.
+
+        The baseline starts equally long before the release, but at least one hour before.
+        """
         first = period.step_of(release.first_seen_ms)
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]
         steps = int(np.flatnonzero(np.isfinite(line))[-1]) + 1
@@ -176,7 +181,7 @@ def _of_service(name: str) -> tuple[Matcher, ...]:
 
 @contextmanager
 def _noting(failures: list[str]) -> Iterator[None]:
-    """Go on without a part of the report that cannot be had, and note why."""
+    """Suppress a query error, and append its message to ``failures``."""
     try:
         yield
     except (QueryRejectedError, UnavailableError) as error:

@@ -1,4 +1,4 @@
-"""Writes a report: first what a hurried reader needs, then each change, then what everything costs."""
+"""Builds the document of a report: a summary, a section per change, then the cost breakdown."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
 _MOST_SERVICES: Final = 50
 _MOST_FUNCTIONS: Final = 10
-#: Changes that the summary names.
-_MOST_TOLD: Final = 5
-#: Part of the time asked for that figures have to be of, or it is said of which they are.
+#: Maximum number of changes or names in a summary.
+_MAX_LISTED: Final = 5
+#: The report warns if its figures cover less than this fraction of the requested period.
 _NEARLY_ALL: Final = 0.98
-#: Distances of ticks, of which the shortest is taken that makes no more than so many.
+#: Candidate tick intervals. The shortest that gives at most ``_MOST_TICKS`` ticks is used.
 _TICK_MS: Final = (
     *(60_000 * one for one in (1, 5, 10, 30, 60, 180, 360, 720)),
     MS_PER_DAY,
@@ -45,13 +45,13 @@ _COST: Final = (Column("Cores", "number"), Column("Share", "number"), Column("Co
 def report_document(report: Report, style: Style) -> Document:
     """Return the document of a report."""
     name = style.service(report.service) if report.service else "All services"
-    asked, period = report.asked, report.period
+    requested, period = report.asked, report.period
     subject = re.sub(r"[^A-Za-z0-9_-]+", "-", report.service)[:60].strip("-")
     document = Document(
-        title=f"{name}: {'a week' if asked.length_ms == MS_PER_WEEK else length(asked.length_ms)}",
-        subtitle=span(asked.from_ms, asked.until_ms)
+        title=f"{name}: {'a week' if requested.length_ms == MS_PER_WEEK else length(requested.length_ms)}",
+        subtitle=span(requested.from_ms, requested.until_ms)
         + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name="-".join(filter(None, ("report", subject, moment(asked.until_ms, "%Y-%m-%d")))),
+        file_name="-".join(filter(None, ("report", subject, moment(requested.until_ms, "%Y-%m-%d")))),
     )
     if not report.services:
         return replace(document, summary=["There are no profiles of CPU time in this period."])
@@ -79,17 +79,17 @@ def report_document(report: Report, style: Style) -> Document:
 
 
 def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[str]:
-    for one in caused[:_MOST_TOLD]:
+    for one in caused[:_MAX_LISTED]:
         cause = one.explanation.functions[0]
         lines = one.explanation.lines.get(cause.function)
         where = (
             f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {place(lines[0], style)}." if lines else ""
         )
         yield f"{_title(one, style)}: {said(one.explanation, style)} {_cost(one, style)}{where}"
-    if len(caused) > _MOST_TOLD:
-        yield f"{counted(len(caused) - _MOST_TOLD, 'more change')} with a cause."
+    if len(caused) > _MAX_LISTED:
+        yield f"{counted(len(caused) - _MAX_LISTED, 'more change')} with a cause."
     rose = [one for one in report.events if one.added_cores is None and one.of.release is None]
-    for one in rose[: max(0, _MOST_TOLD - len(caused))]:
+    for one in rose[: max(0, _MAX_LISTED - len(caused))]:
         yield f"{_title(one, style)}. {said(one.explanation, style)}"
     releases = [one for one in report.events if one.added_cores is None and one.of.release is not None]
     if unsure := sum(one.explanation.found.verdict is ComparisonVerdict.UNSURE for one in releases):
@@ -145,7 +145,7 @@ def _since(event: Event, period: Period, style: Style) -> str:
     release = event.of.release
     if release is None:
         when = span(event.of.right.start_ms, event.of.right.end_ms)
-        # A release late in the period before is in all of this one, which is then higher.
+        # A release late in the previous period can explain a rise, because it runs throughout this one.
         earlier = event.of.usage.releases(period, period.before.from_ms)
         last = max(earlier, key=lambda one: one.first_seen_ms, default=None)
         began = "No new release was seen"
@@ -209,7 +209,7 @@ def _services(report: Report, style: Style) -> Section:
         rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
     names = [style.service(one) for one in report.without_cpu]
-    listed = ", ".join(names[:_MOST_TOLD]) + (f" and {len(names) - _MOST_TOLD} more" if names[_MOST_TOLD:] else "")
+    listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
     return Section(
         "What services take",
         sentences=[f"Not counted, since they send no profiles of CPU time: {listed}."] if names else [],
@@ -223,7 +223,7 @@ def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
     for frame in frames(graph):
         own[frame.name] += frame.own
     if graph.hidden:
-        own["other"] -= graph.hidden  # it stands for what was cut off, and is no function
+        own["other"] -= graph.hidden  # "other" holds truncated frames and is not a function
     rows: list[list[Content]] = [
         [
             Text(style.escape(name), style.url(explore(selection, function=name))),
@@ -263,6 +263,6 @@ def _marks(events: Sequence[Event], period: Period, style: Style, with_service: 
             (release.first_seen_ms - period.from_ms) / period.length_ms,
             _title(one, style) if with_service else style.escape(release.value),
         )
-        for one in events[:_MOST_TOLD]
+        for one in events[:_MAX_LISTED]
         if (release := one.of.release) is not None
     ]

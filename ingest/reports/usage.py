@@ -1,4 +1,4 @@
-"""Cores and memory of services over a period, and over as much time before it."""
+"""Reads the CPU and memory usage of services over a period and over the previous one."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, whole
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
-#: Steps of a period at most: the hours of a week.
+#: Maximum number of steps in a period: the hours of a week.
 _STEPS: Final = 168
-#: Steps by which a value that was never seen has to follow another to be a release, and for which one has to be away to
-#: be a release again.
+#: A new label value counts as a release if it appears at least ``_NEW_STEPS`` after another. A known value counts again
+#: after being absent for ``_QUIET_STEPS``.
 _NEW_STEPS, _QUIET_STEPS = 2, 6
-#: Steps with profiles before a period, as a part of those in it, from which the two are compared.
+#: The previous period is compared only if it has data in at least this fraction as many steps as the current one.
 _ENOUGH: Final = 0.9
 
-#: A value for each step; NaN without profiles.
+#: One value per step; NaN for steps without profiles.
 Steps = NDArray[np.float64]
 #: Cores by service and profile type, then by release.
 _Cores = dict[tuple[str, ProfileType], dict[str, Steps]]
@@ -35,7 +35,9 @@ _Cores = dict[tuple[str, ProfileType], dict[str, Steps]]
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """Equal steps of whole minutes. Times are Unix milliseconds; a step has its end, not its start."""
+    """A time range in equal steps of whole minutes. Times are Unix milliseconds; a step includes its end, not its
+    start.
+    """
 
     from_ms: int
     step_ms: int
@@ -43,19 +45,17 @@ class Period:
 
     @classmethod
     def of(cls, from_ms: int, until_ms: int) -> Period:
-        """Return the period of a range, which begins less than a step earlier where it has to."""
+        """Return the period that covers a range. To fit whole steps, it may start up to one step earlier."""
         step_ms = MS_PER_MINUTE * -(-(until_ms - from_ms) // (_STEPS * MS_PER_MINUTE))
         steps = -(-(until_ms - from_ms) // step_ms)
         return cls(until_ms - steps * step_ms, step_ms, steps)
 
     @property
     def length_ms(self) -> int:
-        """Its length."""
         return self.steps * self.step_ms
 
     @property
     def until_ms(self) -> int:
-        """Its end."""
         return self.from_ms + self.length_ms
 
     @property
@@ -68,13 +68,13 @@ class Period:
         return self.from_ms + step * self.step_ms
 
     def step_of(self, time_ms: int) -> int:
-        """Return the step that begins at a time, or last began before it."""
+        """Return the index of the last step that starts at or before ``time_ms``."""
         return (time_ms - self.from_ms) // self.step_ms
 
 
 @dataclass(frozen=True)
 class Usage:
-    """One service."""
+    """The CPU usage of one service."""
 
     name: str
     cpu_type: ProfileType
@@ -84,33 +84,36 @@ class Usage:
 
     @cached_property
     def line(self) -> Steps:
-        """Cores of all its releases."""
+        """Cores per step, summed over all releases."""
         return added(list(self.by_release.values()))
 
     @cached_property
     def line_before(self) -> Steps | None:
-        """Cores in the period before; None if too little of it has profiles to compare with."""
+        """Cores per step in the previous period, or None if it has too few profiles to compare."""
         return _to_compare(list(self.by_release_before.values()), self.line)
 
     @property
     def cores(self) -> float:
-        """Its average over the whole period."""
+        """The average cores over the period."""
         return average(self.line)
 
     @property
     def cores_before(self) -> float | None:
-        """Its average over the period before; None as for the line."""
+        """The average cores over the previous period, or None if it has too few profiles."""
         before = self.line_before
         return None if before is None else average(before)
 
     @property
     def release(self) -> str:
-        """The release that was seen last; of several, the one that began last."""
+        """The most recently seen release. On a tie, the one that started last."""
         seen = {value: np.flatnonzero(np.isfinite(line)) for value, line in self.by_release.items() if value}
         return max(seen, key=lambda value: (seen[value][-1], seen[value][0], value), default="")
 
     def releases(self, period: Period, since_ms: int) -> list[Release]:
-        """Return the releases that began since a time of the period or the one before, each when it first did."""
+        """Return the releases that started at or after ``since_ms``, which may be in the previous period.
+
+        Each transition between two releases is listed only once.
+        """
         seen: dict[tuple[str, str], list[int]] = defaultdict(list)
         for of, lines in ((period.before, self.by_release_before), (period, self.by_release)):
             for value in lines.keys() - {""}:
@@ -125,49 +128,50 @@ class Usage:
 
 
 def added(lines: list[Steps]) -> Steps:
-    """Return the sum of lines, which has no value where none of them has."""
+    """Sum lines step by step. A step is NaN only if it is NaN in all of them."""
     found: Steps = np.where(np.isfinite(lines).any(axis=0), np.nansum(lines, axis=0), np.nan)
     return found
 
 
 def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
-    """Return the sum of lines if it has values in nearly as many steps as there are now."""
+    """Return the sum of ``lines_before``, or None if it has data in too few steps compared with ``now``."""
     before = added(lines_before) if lines_before else None
     return before if before is not None and np.isfinite(before).sum() >= _ENOUGH * np.isfinite(now).sum() else None
 
 
 def average(line: Steps) -> float:
-    """Return the average over all steps: without profiles nothing is used."""
+    """Return the average over all steps. Steps without profiles count as zero."""
     return float(np.nansum(line)) / len(line)
 
 
 class CoreUsage(NamedTuple):
     """The cores of all services."""
 
-    period: Period  #: what the figures are of
-    services: list[Usage]  #: those with the most cores first
-    before: Steps | None  #: also of services that have ended; None if too little of that time has profiles
+    period: Period  #: the period that the figures cover
+    services: list[Usage]  #: sorted by cores, highest first
+    #: total in the previous period, including services that have stopped; None if it has too few profiles
+    before: Steps | None
 
 
 @dataclass(frozen=True, slots=True)
 class UsageReader:
-    """Reads what the matching profiles of a tenant add up to. Methods raise QueryRejectedError and UnavailableError."""
+    """Reads the usage of a tenant's matching services. Methods raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
     tenant: str
     matchers: tuple[Matcher, ...]
     release_label: str
 
-    def read(self, asked: Period) -> CoreUsage:
-        """Return the cores of the services.
+    def read(self, requested: Period) -> CoreUsage:
+        """Return the CPU usage of the services.
 
-        Without profiles before the period, they are of the part of it with profiles: an average over days in which
-        nobody profiled would be taken for an idle service.
+        If the previous period has no profiles, the period is trimmed to the part that has some. Otherwise the days
+        before profiling began would make services look idle.
         """
-        now, before = self._cores(asked), self._cores_before(asked)
-        period = asked
+        now, before = self._cores(requested), self._cores_before(requested)
+        period = requested
         if now and not before:
-            period, now = self._with_profiles(asked, now)
+            period, now = self._with_profiles(requested, now)
             if (finer := Period.of(period.from_ms, period.until_ms)).step_ms < period.step_ms:
                 period, now = self._with_profiles(finer, self._cores(finer))
         earlier, services = _by_service(before, {}), _by_service(now, before)
@@ -180,7 +184,7 @@ class UsageReader:
         return whole(self.querier.label_values(every, LABEL_SERVICE_NAME))
 
     def memory(self, period: Period) -> dict[str, float]:
-        """Return the bytes in use by service, on average while it has profiles."""
+        """Return each service's bytes in use, averaged over the steps in which it has profiles."""
         found: dict[str, float] = {}
         for one in self._types(period):
             if one.is_gauge and one.sample_unit == "bytes":
@@ -189,7 +193,7 @@ class UsageReader:
         return found
 
     def _with_profiles(self, period: Period, cores: _Cores) -> tuple[Period, _Cores]:
-        if not cores:  # deleted meanwhile
+        if not cores:  # the profiles were deleted since the previous query
             return period, cores
         seen = np.flatnonzero(np.isfinite(added([line for lines in cores.values() for line in lines.values()])))
         first, end = int(seen[0]), int(seen[-1]) + 1
@@ -199,7 +203,7 @@ class UsageReader:
     def _cores_before(self, period: Period) -> _Cores:
         try:
             return self._cores(period.before) if period.before.from_ms > 0 else {}
-        except QueryRejectedError:  # before what the tenant's limits let queries read
+        except QueryRejectedError:  # the previous period is beyond the tenant's query limits
             return {}
 
     def _cores(self, period: Period) -> _Cores:
@@ -214,7 +218,7 @@ class UsageReader:
         return whole(self.querier.profile_types((self.tenant,), period.from_ms + 1, period.until_ms))
 
     def _lines(self, period: Period, one: ProfileType, label: str) -> Iterator[tuple[tuple[str, str], Steps]]:
-        # A point has what is before it, so the first one lies a step behind the start.
+        # A point covers the step before it, so the first point is one step after the start.
         selection = Selection((self.tenant,), self.matchers, one, period.time_of(1), period.until_ms)
         group_by = (LABEL_SERVICE_NAME, label) if label else (LABEL_SERVICE_NAME,)
         for line in whole(self.querier.select_series(selection, period.step_ms, group_by, None, average=False)):
@@ -227,6 +231,6 @@ class UsageReader:
 
 def _by_service(cores: _Cores, before: _Cores) -> list[Usage]:
     found = [Usage(name, one, lines, before.get((name, one), {})) for (name, one), lines in cores.items()]
-    # Of two profilers that saw the same service, the one that saw more.
+    # If a service has several CPU profile types, use the one with the highest usage.
     by_name = {one.name: one for one in sorted(found, key=lambda one: one.cores)}
     return sorted(by_name.values(), key=lambda one: (-one.cores, one.name))

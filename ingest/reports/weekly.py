@@ -1,4 +1,4 @@
-"""The message of every Monday: the week before, of all services of a tenant."""
+"""Sends each tenant a report on all its services every Monday, covering the previous week."""
 
 from __future__ import annotations
 
@@ -15,37 +15,41 @@ from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 
 #: 1970-01-05 00:00 UTC.
 _A_MONDAY_MS: Final = 4 * 24 * MS_PER_HOUR
-#: From the end of a week until it is told: late profiles have come, and it is morning in Europe.
+#: Delay after the end of a week, so that late profiles have arrived and it is morning in Europe.
 DELAY_MS: Final = 6 * MS_PER_HOUR
-#: For so long a report is one worker's. Then one that did not arrive is made again, by whichever worker comes first.
+#: Duration of a worker's lease on a report. After it expires, any worker retries a report that was not delivered.
 CLAIM_MS: Final = MS_PER_HOUR
 
 
 def last_monday_ms(now_ms: int) -> int:
-    """Return the start of the week, in UTC, that a time is in."""
+    """Return the start of the UTC week that contains ``now_ms``."""
     return now_ms - (now_ms - _A_MONDAY_MS) % MS_PER_WEEK
 
 
 class Ledger(Protocol):
-    """Storage of the last week that was told, which all workers share. Its methods raise UnavailableError."""
+    """Records the last reported week of each tenant, shared by all workers. Methods raise UnavailableError."""
 
     def claim(self, tenant: str, week_end_ms: int, now_ms: int, until_ms: int) -> bool:
-        """Reserve a week until a time; returns False if it was told, or is another worker's now."""
+        """Lease a week's report until ``until_ms``. Return False if it was already sent or another worker holds the
+        lease.
+        """
 
     def settle(self, tenant: str, week_end_ms: int) -> None:
-        """Store that a week was told."""
+        """Record that a week's report is done."""
 
 
 @dataclass(frozen=True, slots=True)
 class WeeklyReports:
-    """Tells each week once."""
+    """Sends each weekly report once."""
 
     ledger: Ledger
-    make: Callable[[str, Period], Report]  #: raises QueryRefused and Unavailable
-    send: Callable[[Report], bool]  #: returns whether sending it again would be of no use
+    make: Callable[[str, Period], Report]  #: raises QueryRejectedError and UnavailableError
+    send: Callable[[Report], bool]  #: returns False if the delivery should be retried
 
     def look(self, tenant: str, now_ms: int) -> None:
-        """Send the last week of a tenant, unless that was done or it has no profiles. Raises as ``make`` does."""
+        """Send a tenant's report for last week, unless it was already sent or is empty. Errors of ``make``
+        propagate.
+        """
         end_ms = last_monday_ms(now_ms - DELAY_MS)
         if self.ledger.claim(tenant, end_ms, now_ms, now_ms + CLAIM_MS):
             report = self.make(tenant, Period.of(end_ms - MS_PER_WEEK, end_ms))
@@ -54,10 +58,10 @@ class WeeklyReports:
 
 
 def message_of(report: Report, style: Style) -> Mapping[str, Any]:
-    """Return a report for programs. Chats show its ``text``; all other fields have names unchanged."""
+    """Return the webhook payload of a report. Chat tools show ``text``; names in the data fields are not escaped."""
     document = report_document(report, style)
-    told = [one for one in document.figures if one.title in ("Cores", "Cost")]
-    figures = [f"{one.title}: {one.value}" + (f" ({one.note})" if one.note else "") for one in told]
+    key_figures = [one for one in document.figures if one.title in ("Cores", "Cost")]
+    figures = [f"{one.title}: {one.value}" + (f" ({one.note})" if one.note else "") for one in key_figures]
     link = style.url(report.path)
     lines = [f"{document.title}, {document.subtitle}", " · ".join(figures), *document.warnings]
     lines += [*(f"• {one}" for one in document.summary), link]

@@ -1,4 +1,4 @@
-"""Numbers, times, names and links as a report writes them."""
+"""Formats numbers, times, names and links for reports."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from ingest.text.chat_text import Escape
 from ingest.text.units import counted
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 
-#: From which length on a time is told in a unit.
+#: (minimum duration, unit length, unit name) for formatting durations.
 _UNITS: Final = ((2 * MS_PER_DAY, MS_PER_DAY, "day"), (2 * MS_PER_HOUR, MS_PER_HOUR, "hour"), (0, 60_000, "minute"))
 
 
 @dataclass(frozen=True, slots=True)
 class Style:
-    """What differs from reader to reader."""
+    """Rendering options that depend on the output format and the recipient."""
 
-    escape: Escape  #: makes text of a name that a program sent
-    site: str = ""  #: what links begin with
+    escape: Escape  #: escapes an untrusted name for the output format
+    site: str = ""  #: base URL of links
     has_links: bool = True
-    tenant: str = ""  #: empty = there is only one
-    price: float = 0.0  #: of a core for an hour; 0 = unknown
+    tenant: str = ""  #: empty without multi-tenancy
+    price: float = 0.0  #: per core-hour; 0 if not configured
 
     def url(self, path: str) -> str:
-        """Return the address of a page of the site, which has parameters; empty without links."""
+        """Return the URL for ``path``, which must already have a query string. Empty if links are disabled."""
         tenant = f"&{urlencode({'tenant': self.tenant})}" if self.tenant else ""
         return f"{self.site}{path}{tenant}" if self.has_links else ""
 
     def service(self, name: str) -> str:
-        """Return the name of a service."""
+        """Return the escaped service name, or a placeholder if it is empty."""
         return self.escape(name) or "(no service name)"
 
     def money(self, cores: float, length_ms: int) -> str:
-        """Return the cost of cores for some time; empty without a price."""
+        """Format the cost of ``cores`` over ``length_ms``. Empty if no price is configured."""
         cost = abs(cores) * length_ms / MS_PER_HOUR * self.price
         if not self.price:
             return ""
@@ -44,12 +44,12 @@ class Style:
 
 
 def visible(name: str) -> str:
-    """Return a name for a page, which escapes markup itself: without what hides text or turns it around."""
+    """Replace unprintable characters, such as bidi controls, in a name. HTML escaping is left to the template."""
     return "".join(one if one.isprintable() else "\ufffd" for one in name)
 
 
 def number(value: float) -> str:
-    """Return a size with two or three digits, never with an exponent."""
+    """Format an absolute value with two or three significant digits, without an exponent."""
     size = abs(value)
     if size < 0.0001:
         return "under 0.0001" if size else "0"
@@ -62,7 +62,7 @@ def _grouped(value: float, decimals: int) -> str:
 
 
 def change(now: float, before: float) -> str:
-    """Return a change in per cent."""
+    """Format a relative change as a percentage."""
     if not before:
         return "from 0" if now else "0 %"
     percent = round(100 * (now / before - 1))
@@ -70,13 +70,13 @@ def change(now: float, before: float) -> str:
 
 
 def length(length_ms: int) -> str:
-    """Return a time in days, hours or minutes."""
+    """Format a duration in days, hours or minutes."""
     size, noun = next((size, noun) for least, size, noun in _UNITS if length_ms >= least)
     return counted(round(length_ms / size), noun)
 
 
 def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
-    """Return a time in UTC; a number for one that no calendar has."""
+    """Format a timestamp in UTC. A timestamp outside the calendar's range is returned as a number."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).strftime(form)
     except (OverflowError, ValueError, OSError):
@@ -84,6 +84,6 @@ def moment(time_ms: int, form: str = "%a %Y-%m-%d %H:%M") -> str:
 
 
 def span(from_ms: int, until_ms: int) -> str:
-    """Return a range of time."""
+    """Format a time range."""
     is_one_day = from_ms // MS_PER_DAY == until_ms // MS_PER_DAY
     return f"{moment(from_ms)} to {moment(until_ms, '%H:%M') if is_one_day else moment(until_ms)} UTC"
