@@ -1,4 +1,4 @@
-"""The composition root of access: who is who, for the endpoints, the pages, the admin and the commands."""
+"""Wires up authentication and authorization for the API, the pages, the admin and the commands."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from ingest.models import ApiToken
 from ingest.wiring.once import once
 from ingest.wiring.tenants import get_redis_of_copies
 
-# What is used as it is, for the API and the pages, which know no adapters.
+# Re-exported for the API and the pages, which may not import adapters.
 count_denied = login_backend.count_denied
 principal_of_user = membership_records.principal_of_user
 source_address = login_backend.source_address
@@ -32,7 +32,7 @@ sync_rights = sso_backend.sync_rights
 
 
 def get_token_table() -> TokenTable:
-    """Return the API tokens, kept current by a thread of their own."""
+    """Return the cache of API tokens, which a background thread refreshes."""
 
     def build() -> TokenTable:
         made = _new_token_table()
@@ -48,21 +48,24 @@ def _new_token_table() -> TokenTable:
 
 
 def _renew_copy() -> None:
-    """Have a change of a token reach their copy now. If it waited for the next look of a web process, and the database
-    went away before that, a revoked token would work until it is back.
+    """Update the tokens' Redis copy as soon as the transaction commits.
+
+    Otherwise, if the database failed before the next poll, a revoked token would work for the rest of the outage.
     """
     transaction.on_commit(lambda: _new_token_table().refresh())
 
 
 def access_problems() -> list[str]:
-    """Return why this process cannot tell who asks yet, in sentences; empty when it can, or does not have to."""
+    """Return the reasons why this process cannot authenticate requests yet. Empty if it can, or access
+    control is off.
+    """
     if not settings.ACCESS_ENABLED or get_token_table().is_known:
         return []
     return ["API tokens have not been loaded yet: the database is unavailable."]
 
 
 def new_tenant(tenant: str) -> NewTenant | None:
-    """Return a tenant of which nothing is stored yet, with the one that may be meant; None for one that exists.
+    """Return None if `tenant` exists, otherwise a NewTenant that may suggest a similar existing name.
 
     Raises django.db.DatabaseError.
     """
@@ -70,7 +73,7 @@ def new_tenant(tenant: str) -> NewTenant | None:
 
 
 def create_token(token: ApiToken, actor: Actor) -> str:
-    """Make a token with the tenant, name, scopes and end of ``token``; returns its text, which is kept nowhere.
+    """Generate a secret for ``token``, save it, and return the plain-text token, which is not stored anywhere.
 
     Raises ValidationError and django.db.DatabaseError.
     """
@@ -81,40 +84,40 @@ def create_token(token: ApiToken, actor: Actor) -> str:
 
 
 def change_token(token: ApiToken, actor: Actor) -> None:
-    """Write another name, other scopes or another end of a token. Raises django.db.DatabaseError."""
+    """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     token_records.save_changed_token(token, actor)
     _renew_copy()
 
 
 def revoke_token(token: ApiToken, actor: Actor) -> bool:
-    """Make a token useless for good; False if it was so already. Raises django.db.DatabaseError."""
+    """Revoke a token permanently. Return False if it was already revoked. Raises django.db.DatabaseError."""
     was_live = token_records.revoke_token(token, actor)
     _renew_copy()
     return was_live
 
 
 def unsaved_token(tenant: str, name: str, scopes: Collection[Scope], expires_at: datetime | None) -> ApiToken:
-    """Return a token that :func:`create_token` can make."""
+    """Return an unsaved token to pass to :func:`create_token`."""
     token = ApiToken(tenant=tenant, name=name, expires_at=expires_at)
     token_records.set_scopes(token, scopes)
     return token
 
 
 def list_tokens(tenant: str | None = None) -> list[ApiToken]:
-    """Return the tokens of a tenant, or all, those that work no more too. Raises django.db.DatabaseError."""
+    """Return a tenant's tokens (all if None), including revoked and expired ones. Raises django.db.DatabaseError."""
     return list(ApiToken.objects.all() if tenant is None else ApiToken.objects.filter(tenant=tenant))
 
 
 def find_token_by_prefix(prefix: str) -> ApiToken | None:
     """Return the token with this prefix, revoked or not. Raises django.db.DatabaseError."""
     if not is_prefix(prefix):
-        return None  # PostgreSQL would not take every text
+        return None  # PostgreSQL rejects some strings, such as those with NUL
     found: ApiToken | None = ApiToken.objects.filter(prefix=prefix).first()
     return found
 
 
 def token_document(token: ApiToken) -> dict[str, Any]:
-    """Return the public part of a token."""
+    """Serialize the non-secret fields of a token."""
     return {
         "prefix": token.prefix,
         "name": token.name,
@@ -129,10 +132,10 @@ def token_document(token: ApiToken) -> dict[str, Any]:
 
 
 def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:
-    """Count such a request, and tell the audit log of it, sparingly."""
+    """Count a denied request and record it in the audit log, subject to throttling."""
     login_backend.count_denied(reason)
     login_backend.login_limiter.refused(actor, AccessAction.DENIED, tenant, message)
 
 
-def _shown(moment: datetime | None) -> str | None:
-    return None if moment is None else moment.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
+def _shown(when: datetime | None) -> str | None:
+    return None if when is None else when.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")

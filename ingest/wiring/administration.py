@@ -1,4 +1,4 @@
-"""The composition root of what operators do: their actions, and the ingester's process that follows their orders."""
+"""Wires up operator actions, and the ingester process that executes them."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ from ring.core.desc import MAIN_REDIS
 from ring.lifecycler import Lifecycler
 from ring.redis_store import HistoryEntry, RedisRingStore
 
-#: How long an ingester may take to answer an operator, uploads apart.
+#: Timeout for an ingester's response to a command that uploads nothing.
 ORDER_SECONDS = 10.0
-#: Longest wait for an ingester that uploads everything. One that ends meanwhile is noticed within a minute.
+#: Timeout for a full flush. If the ingester dies in the meantime, that is detected within a minute.
 FLUSH_SECONDS = 86_400.0
 
 
 def get_ring_actions() -> RingActions:
-    """Return the actions of operators on the ring."""
+    """Return the operator actions on the ring."""
     return once("ring_actions", lambda: _ring_actions(settings.INGEST.leave_timeout_seconds + ORDER_SECONDS))
 
 
@@ -63,20 +63,20 @@ def _ring_actions(slow_seconds: float) -> RingActions:
 
 @dataclass(frozen=True, slots=True)
 class FlushResult:
-    """What came of a flush of all ingesters."""
+    """The result of flushing all ingesters."""
 
     results: tuple[ActionResult, ...]
-    is_complete: bool  #: whether everything that was acknowledged before is uploaded, by one ingester or another
+    is_complete: bool  #: whether all previously acknowledged data was uploaded by at least one replica
 
 
 def flush_all(actor: Actor, wait: bool) -> FlushResult:
-    """Have every ingester of the ring upload what it has, side by side, however long that takes.
+    """Flush all ingesters in parallel. With `wait`, block until their uploads have finished.
 
-    Raises NotReadyError when the ring cannot be read.
+    Raises NotReadyError if the ring cannot be read.
     """
     ring = get_ring()
     ring.wait_until_ready(ORDER_SECONDS)
-    snapshot, now_ms = ring.snapshot, ring.now_ms()  # its heartbeats are old by the end of a long flush
+    snapshot, now_ms = ring.snapshot, ring.now_ms()  # read now: after a long flush its heartbeats are stale
     actions = _ring_actions(FLUSH_SECONDS)
     instances = [one.id for one in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
@@ -91,7 +91,7 @@ def ring_history(limit: int) -> list[HistoryEntry]:
 
 
 def ingester_process() -> IngesterProcess:
-    """Return the life of this process as an ingester."""
+    """Return the object that manages this ingester process's lifecycle."""
 
     def build() -> IngesterProcess:
         config, ring = settings.INGEST, settings.RING
@@ -117,9 +117,9 @@ def ingester_process() -> IngesterProcess:
 
 
 def push_queues() -> list[PushQueue]:
-    """Return the readers of this ingester's queue of pushes: on the main Redis, and on its own if that is another.
+    """Return the consumers of this ingester's push queues: one on the main Redis, and one on its own if it has one.
 
-    It is not ready while it cannot read its own, so that a wrong password stops a rolling restart at the first one.
+    The ingester is not ready while its own queue is unreadable, so a wrong password stops a rolling restart early.
     """
     ingester, queue, name = get_ingester(), write_queue(settings.INGEST.instance_id), settings.QUEUE_REDIS
     main = PushQueue(PinnedConnection(get_redis()), queue, ingester.write)
@@ -132,12 +132,12 @@ def push_queues() -> list[PushQueue]:
 
 
 def task_queue(tasks: Mapping[str, Callable[..., object]]) -> TaskQueue:
-    """Return the reader of this ingester's other messages, by the names of their tasks."""
+    """Return the consumer of this ingester's read queue. `tasks` maps task names to handlers."""
     return TaskQueue(PinnedConnection(get_redis()), read_queue(settings.INGEST.instance_id), tasks)
 
 
 def follow_order(name: str, reply_to: str) -> None:
-    """Have this process's ingester follow an order, unless its asker has given up."""
-    order = take_order(get_redis(), name)
-    if order is not None:
-        ingester_process().follow(order, lambda result: send_result(get_redis(), reply_to, result))
+    """Execute an operator command on this ingester, unless its caller has timed out."""
+    command = take_order(get_redis(), name)
+    if command is not None:
+        ingester_process().follow(command, lambda result: send_result(get_redis(), reply_to, result))

@@ -1,4 +1,4 @@
-"""The composition root of tenants' Alertmanagers, for those who configure and ask them."""
+"""Configures and queries the tenants' Alertmanagers on behalf of the API."""
 
 from __future__ import annotations
 
@@ -13,19 +13,20 @@ from ingest.administration.types import Actor
 from ingest.alertmanager.config import AlertmanagerConfig
 from ingest.querier.types import UnavailableError
 
-#: How long a change of a configuration waits until Alertmanager has it, and the time between two looks.
+#: How long to wait for Alertmanager to load a new configuration, and the polling interval.
 _TAKEN_SECONDS: Final = 20.0
 _LOOK_SECONDS: Final = 0.1
 _IS_IT_RUN: Final = "Check that `manage.py alertmanagers` runs, and read its log."
 
-# What is used as it is, for the API, which knows no adapters.
+# Re-exported for the API, which may not import adapters.
 config_of = alertmanager_records.config_of
 delete_config = alertmanager_records.delete_config
 
 
 def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
-    """Check and store a configuration, and wait until it is in force. Raises InvalidConfigError and
-    UnavailableError.
+    """Validate and store a configuration, and wait until Alertmanager has loaded it.
+
+    Raises InvalidConfigError and UnavailableError.
     """
     alertmanager_client.check(settings.INGEST.alertmanager_program, config)
     alertmanager_records.save_config(tenant, config, actor)
@@ -37,7 +38,7 @@ def load_config(tenant: str, config: AlertmanagerConfig, actor: Actor) -> None:
 
 
 def address_of(tenant: str) -> str | None:
-    """Return where a tenant's Alertmanager listens; None without a configuration. Raises UnavailableError."""
+    """Return the URL of a tenant's Alertmanager, or None if it has no configuration. Raises UnavailableError."""
     state = alertmanager_records.state_of(tenant)
     if state is not None and not state.address:
         raise UnavailableError(f"The tenant's Alertmanager does not run. {_IS_IT_RUN}")
@@ -45,6 +46,6 @@ def address_of(tenant: str) -> str | None:
 
 
 def ask(tenant: str, method: str, path: str, body: bytes) -> AlertmanagerResponse | None:
-    """Return the answer of a tenant's Alertmanager; None without a configuration. Raises UnavailableError."""
+    """Send a request to a tenant's Alertmanager. Return None if it has no configuration. Raises UnavailableError."""
     address = address_of(tenant)
     return None if address is None else alertmanager_client.request(address, method, path, body or None)

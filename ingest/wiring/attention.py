@@ -1,4 +1,4 @@
-"""The composition root of the first page: workers look at the profiles, web processes add what is known now."""
+"""Wires up the findings on the home page. Workers analyse the profiles, and web processes add the live state."""
 
 from __future__ import annotations
 
@@ -31,15 +31,15 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-#: Range and step of what is drawn of an expression: functions are read from profiles for two hours at most.
+#: Range and step of sparklines. Function metrics are read from profiles for at most two hours.
 _CHART_MS, _STEP_MS, _CHART_TEXT = 80 * 60_000, 4 * 60_000, "80 minutes"
-#: Rules whose alerts have a chart.
+#: Maximum number of rules whose alerts get a sparkline.
 _MOST_DRAWN: Final = 20
-#: Ticks between two looks at a tenant.
+#: Ticks between two analyses of a tenant.
 _TICKS_A_LOOK: Final = 4
-#: Who has pushed nothing for so long is not looked at any more.
+#: Tenants that have not pushed for this long are not analysed.
 _ACTIVE_MS: Final = 3 * 86_400_000
-#: The first profiles of a tenant are this old at most when they are in a block.
+#: A tenant's first profiles are in a block after at most this long.
 _FIRST_MS: Final = 3 * 3_600_000
 
 take_back = attention_records.take_back
@@ -49,11 +49,11 @@ take_back = attention_records.take_back
 
 
 def judge() -> None:
-    """Look at the profiles of all tenants whose turn it is. What is in the way is logged, and tried again."""
+    """Analyse the profiles of all tenants that are due. Errors are logged, and a later run retries."""
     pause_ms = round(_TICKS_A_LOOK * settings.INGEST.tick_seconds * 1000)
     since_ms = _now_ms() - _ACTIVE_MS
     try:
-        # Inboxes know at once who pushes, but there may be none, or fewer than tenants.
+        # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
         tenants = attention_records.stored_since(since_ms) | get_inbox().tenants(since_ms)
     except UnavailableError as error:
         log.warning("attention_not_judged", problem=str(error))
@@ -68,7 +68,7 @@ def judge() -> None:
 
 
 def _tried(tenant: str, state: AttentionState) -> AttentionState:
-    """Return what is known after a look, or what was known before and why there is nothing new."""
+    """Return the state after an analysis. If that fails, return the previous state with the error."""
     now_ms = _now_ms()
     try:
         found = _judged(tenant, state, now_ms)
@@ -91,7 +91,7 @@ def _judged(tenant: str, state: AttentionState, now_ms: int) -> AttentionState:
 
 
 def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
-    """Yield what the rule of an alert that fires asks for, by the subject of its finding."""
+    """Yield the finding subject and a sparkline of the rule's expression for each firing alert."""
     for expr, alerts in list(_firing(tenant))[:_MOST_DRAWN]:
         vector = _series(tenant, expr)
         rows = {} if vector is None else {frozenset(labels): row for row, labels in enumerate(vector.labels)}
@@ -109,7 +109,9 @@ def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:
 
 
 def _series(tenant: str, expr: str) -> Vector | None:
-    """Return an expression over time; None where it has no series or nobody can tell now: a chart is no news."""
+    """Evaluate an expression for a sparkline. Return None on errors or a non-vector result, since charts
+    are optional.
+    """
     until_ms = _now_ms() // _STEP_MS * _STEP_MS
     try:
         found = evaluated(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
@@ -128,22 +130,22 @@ def _values(vector: Vector, row: int) -> Values:
 
 @dataclass(frozen=True, slots=True)
 class Attention:
-    """What there is to say to a person."""
+    """The findings to show to one user."""
 
     findings: list[Finding]
-    aside: list[Finding]  #: what was put aside and has not changed
-    judged_ms: int  #: when the profiles were looked at last; 0 = never
-    has_profiles: bool  #: whether any came, as far as is known
-    unknown: tuple[str, ...]  #: why something could not be found out
+    aside: list[Finding]  #: dismissed, and unchanged since
+    judged_ms: int  #: time of the last analysis; 0 if there was none
+    has_profiles: bool  #: whether the tenant is known to have profiles
+    unknown: tuple[str, ...]  #: errors that made the result incomplete
 
 
 def get_attention(tenant: str, person: str) -> Attention:
-    """Return what there is to say to a person now. What does not answer is said, and hides nothing else."""
+    """Return the current findings for a user. A failing source is reported in `unknown` and does not hide others."""
     now_ms, unknown = _now_ms(), []
 
-    def known(ask: Callable[[], T], otherwise: T) -> T:
+    def known(read: Callable[[], T], otherwise: T) -> T:
         try:
-            return ask()
+            return read()
         except (QueryRejectedError, UnavailableError) as error:
             unknown.append(str(error))
             return otherwise
@@ -163,13 +165,13 @@ def get_attention(tenant: str, person: str) -> Attention:
             *state.findings,
         ]
     )
-    aside = {one.id for one in found if any(other.hides(one) for other in seen)}
+    dismissed = {one.id for one in found if any(other.hides(one) for other in seen)}
     has_profiles = bool(rows or state.judged_ms)
     if not has_profiles and not settings.INGEST.inbox_rows:
         has_profiles = known(lambda: _has_profiles(tenant), True)
     return Attention(
-        [one for one in found if one.id not in aside],
-        [one for one in found if one.id in aside],
+        [one for one in found if one.id not in dismissed],
+        [one for one in found if one.id in dismissed],
         state.judged_ms,
         has_profiles,
         tuple(dict.fromkeys(unknown)),
@@ -177,8 +179,9 @@ def get_attention(tenant: str, person: str) -> Attention:
 
 
 def dismiss(tenant: str, person: str, finding: str) -> None:
-    """Hide a finding from a person, or from everybody with an empty name; one that is over needs none. Raises
-    UnavailableError.
+    """Hide a finding from `person`, or from all users if `person` is empty.
+
+    Does nothing if the finding no longer exists. Raises UnavailableError.
     """
     for one in get_attention(tenant, person).findings:
         if one.id == finding:
@@ -186,18 +189,19 @@ def dismiss(tenant: str, person: str, finding: str) -> None:
 
 
 def _has_profiles(tenant: str) -> bool:
-    """Ask where no inbox tells: the first ones are looked at once they are in a block. Raises QueryRejectedError and
-    UnavailableError.
+    """Query for recent profiles. Needed without an inbox, because profiles are analysed only once they are in a block.
+
+    Raises QueryRejectedError and UnavailableError.
     """
     now_ms = _now_ms()
     return bool(whole(processes.get_querier().profile_types((tenant,), now_ms - _FIRST_MS, now_ms)))
 
 
 def _firing(tenant: str) -> Iterator[tuple[str, list[Alert]]]:
-    """Yield the expressions of rules whose alerts fire, with these. Raises UnavailableError."""
-    for kept in groups_of((tenant,)):
-        states = kept.states()
-        for key, rule in zip(kept.group.rule_keys(), kept.group.rules, strict=True):
+    """Yield the expression and the firing alerts of each rule that has any. Raises UnavailableError."""
+    for stored in groups_of((tenant,)):
+        states = stored.states()
+        for key, rule in zip(stored.group.rule_keys(), stored.group.rules, strict=True):
             alerts = states[key].alerts if key in states else ()
             if firing := [alert for alert in alerts if alert.state is AlertState.FIRING]:
                 yield rule.expr, firing

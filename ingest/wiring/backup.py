@@ -1,4 +1,4 @@
-"""The composition root of backups and restores."""
+"""Wires up backup and restore."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def backup_source(actor: Actor, folder: Path) -> BackupSource:
 
 
 def mark_copy_as_older() -> None:
-    """Advance the sequence, so that the database's copy is recovered from the bucket however it is put back.
+    """Advance the sequence number, so that the backed-up database is recovered from the bucket however it is restored.
 
     Raises BucketError and django.db.DatabaseError.
     """
@@ -82,7 +82,7 @@ def flush(actor: Actor) -> None:
 
 
 def flush_running(actor: Actor) -> None:
-    """Have the ingesters upload everything. Raises BackupError unless enough of them did."""
+    """Flush the running ingesters. Raises BackupError unless enough of them succeed."""
     try:
         flushed = flush_all(actor, wait=True)
     except NotReadyError as error:
@@ -139,7 +139,10 @@ def _checked_identity() -> DatabaseIdentity:
 
 
 def _server_settings(folder: Path) -> bytes:
-    """Return the variables that ``up`` recorded, or else this shell's if it has all that the server is known to use."""
+    """Return the server's environment as recorded by ``up``.
+
+    Falls back to this shell's environment, provided that it sets every variable that the server is known to use.
+    """
     try:
         return Path(settings.DATA_DIR, "run", SETTINGS_FILE).read_bytes()
     except FileNotFoundError:
@@ -161,7 +164,7 @@ def _up_lock() -> Path:
 
 
 def _load_ring() -> tuple[Snapshot, int] | None:
-    """Return the ring and the time of its clock; None if Redis is unavailable."""
+    """Return the ring and its current time, or None if Redis is unavailable."""
     config, seconds = settings.RING, processes.REDIS_TIMEOUT_SECONDS
     client = redis_client(settings.REDIS_URL, seconds, seconds)
     try:

@@ -39,9 +39,9 @@ class StorageMaintenance:
         self.is_consistent = False
 
     def check(self) -> bool:
-        """Synchronize the database and the bucket, and check damaged blocks again. For one thread.
+        """Synchronize the database and the bucket, and recheck damaged blocks. Not thread-safe.
 
-        Returns whether the bucket or a block is waiting for a repair.
+        Returns whether the bucket or a block needs repair.
         """
         try:
             renew()
@@ -61,7 +61,7 @@ class StorageMaintenance:
         return False
 
     def prepare_retention(self) -> bool:
-        """Return whether retention may run now. If so, existing copies of the database become older ones first."""
+        """Return whether retention may run now. If so, first mark existing copies of the database as outdated."""
         problem = "The database and the bucket are not known to belong together: see `manage.py installation status`."
         if self.is_consistent:  # otherwise the bucket may hang, and this thread is needed for other tasks
             bucket = blocks_bucket()
@@ -99,5 +99,4 @@ class StorageMaintenance:
 
 
 def get_storage_maintenance() -> StorageMaintenance:
-    """Return this worker's checks."""
     return once("storage_maintenance", StorageMaintenance)

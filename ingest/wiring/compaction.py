@@ -1,4 +1,4 @@
-"""The composition root of compaction: what plans merges of blocks, and what carries them out on a general worker."""
+"""Wires up compaction: the planners, and the compactors that run jobs on general workers."""
 
 from __future__ import annotations
 
@@ -34,25 +34,24 @@ from ingest.wiring.once import once
 log = structlog.get_logger(__name__)
 
 JOB_TASK = "ingest.compact_job"
-#: Most new jobs of a tenant in one round.
+#: Maximum number of new jobs per tenant and planning run.
 _JOBS_A_ROUND = 50
 
 
 def get_merger() -> Merger:
-    """Return the merger of blocks."""
     bounds = bounds_within(settings.INGEST.compaction_memory_bytes)
     return once("merger", lambda: BlockMerger(_new_ulid, OrmRetention().limits, partial(compact, bounds=bounds)))
 
 
 def get_plannings() -> Sequence[Planner]:
-    """Return the planners of merges, for blocks of profiles and of metrics."""
+    """Return the compaction planners for profile blocks and for metric blocks."""
     config = settings.INGEST
     bounds = PlanLimits(round(config.upload_seconds * 1e9), config.compaction_job_bytes, _JOBS_A_ROUND)
     return [Planner(jobs, bounds, config.compaction_jobs) for jobs in (OrmCompaction(), OrmMetricCompaction())]
 
 
 def get_compactors() -> Sequence[Compactor]:
-    """Return the workers of merges, one for each kind of block."""
+    """Return the compactors for profile blocks and for metric blocks."""
     config = settings.INGEST
     scratch = Scratch(config.data_dir / "compaction", config.min_free_disk_bytes)
     rollups = RollupBuilder(OrmRollups(), blocks_bucket(), config.rollup_labels)
@@ -70,17 +69,17 @@ def _new_ulid() -> str:
 
 
 def _run(job: int) -> JobResult | None:
-    """Carry out a job; None if it is not to be had."""
+    """Run a job. Return None if it cannot be claimed."""
     return next((done for compactor in get_compactors() if (done := compactor.run(job)) is not None), None)
 
 
 def _due() -> Sequence[int]:
-    """Plan for all tenants and return the jobs whose turn it is."""
+    """Plan jobs for all tenants and return the ids of those to run next."""
     return [job for planning in get_plannings() for job in planning.round()]
 
 
 def plan() -> None:
-    """Plan for all tenants and send jobs to workers. What is in the way is logged."""
+    """Plan jobs for all tenants and send them to workers. Database errors are logged."""
     if not settings.INGEST.compaction_enabled:
         return
     try:
@@ -91,7 +90,7 @@ def plan() -> None:
 
 
 def resume() -> None:
-    """Send jobs again whose worker ended. What is in the way is logged."""
+    """Resend jobs whose worker died. Database errors are logged."""
     if not settings.INGEST.compaction_enabled:
         return
     try:
@@ -101,17 +100,17 @@ def resume() -> None:
 
 
 def carry_out(job: int) -> None:
-    """Carry out a job and send the next one. What is in the way is logged."""
+    """Run a job, then dispatch the next one. Database errors are logged."""
     try:
         _note(_run(job))
         if settings.INGEST.compaction_enabled:
             _send(get_plannings()[0].next())
-    except CompactionDatabaseError as error:  # its lease will be over
+    except CompactionDatabaseError as error:  # the lease expires, and the job is retried
         log.warning("compaction_job_left", job=job, problem=str(error))
 
 
 def carry_out_all() -> Iterator[JobResult]:
-    """Plan and carry out in this process until nothing is due that no other one has. Raises CompactionDatabaseError."""
+    """Plan and run jobs in this process until no unclaimed job is due. Raises CompactionDatabaseError."""
     while jobs := _due():
         for job in jobs:
             done = _run(job)
@@ -141,7 +140,7 @@ def _note(done: JobResult | None) -> None:
 
 
 def _send(jobs: Sequence[int]) -> None:
-    """Send jobs to the workers. A message that is lost is sent again later."""
+    """Send jobs to the workers. Lost messages are resent later."""
     try:
         for job in jobs:
             processes.get_redis().lpush(GENERAL_QUEUE, task_message(JOB_TASK, [job], GENERAL_QUEUE))

@@ -1,4 +1,4 @@
-"""The composition root of names for native code: uploads of debug information, and the worker that reads them."""
+"""Wires up debug information for symbolization: uploads, debuginfod downloads, and the worker that parses them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 READ_TASK = "ingest.read_debuginfo"
 FETCH_TASK = "ingest.fetch_debuginfo"
-#: Binaries that a debuginfod server is asked for in one round.
+#: Maximum number of binaries requested from debuginfod per run.
 _FETCHES_A_ROUND = 5
 
 
@@ -39,12 +39,12 @@ def can_read() -> bool:
 
 
 def get_uploads() -> DebugUploads:
-    """Return the uploads of debug information."""
+    """Return the service that receives debug information uploads."""
     return once("debug_uploads", lambda: DebugUploads(OrmDebugFiles(), blocks_bucket(), _now_ms, _send))
 
 
 def read(tenant: str, build_id: str) -> None:
-    """Make symbols of an uploaded file. What is in the way is logged; the file is offered again then."""
+    """Extract the symbols from an uploaded file. On error, log it; the client may then upload the file again."""
     try:
         with tempfile.TemporaryDirectory(prefix="debuginfo-") as folder:
             get_uploads().read(
@@ -55,18 +55,18 @@ def read(tenant: str, build_id: str) -> None:
 
 
 def fetch_wanted() -> None:
-    """Have workers ask the debuginfod server for binaries without names. What is in the way is logged."""
+    """Queue debuginfod downloads for binaries that lack symbols. Errors are logged."""
     if not settings.INGEST.debuginfod_url or not can_read():
         return
     try:
         for tenant, build_id in OrmDebugFiles().claim(_now_ms(), _FETCHES_A_ROUND):
-            _tell(FETCH_TASK, tenant, build_id)
+            _enqueue(FETCH_TASK, tenant, build_id)
     except UnavailableError as error:
         log.warning("debuginfo_not_fetched", problem=str(error))
 
 
 def fetch(tenant: str, build_id: str) -> None:
-    """Ask the debuginfod server for the debug information of a binary. What is in the way is logged."""
+    """Download a binary's debug information from debuginfod. Errors are logged."""
     config, uploads = settings.INGEST, get_uploads()
     try:
         with tempfile.NamedTemporaryFile(prefix="debuginfo-") as file:
@@ -89,10 +89,10 @@ def _now_ms() -> int:
 
 
 def _send(tenant: str, build_id: str) -> None:
-    _tell(READ_TASK, tenant, build_id)
+    _enqueue(READ_TASK, tenant, build_id)
 
 
-def _tell(task: str, tenant: str, build_id: str) -> None:
+def _enqueue(task: str, tenant: str, build_id: str) -> None:
     try:
         processes.get_redis().lpush(GENERAL_QUEUE, task_message(task, [tenant, build_id], GENERAL_QUEUE))
     except redis.RedisError as error:

@@ -1,10 +1,10 @@
-"""Deleting profiles, for the API, the admin and the command."""
+"""Profile deletion for the API, the admin and the CLI."""
 
 from __future__ import annotations
 
 from ingest.adapters.catalogue import deletion_records
 
-# What is used as it is, for the API, which knows no adapters.
+# Re-exported for the API, which may not import adapters.
 new_deletion = deletion_records.new_deletion
 save_deletion = deletion_records.save_deletion
 deletion_document = deletion_records.deletion_document

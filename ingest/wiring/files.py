@@ -1,4 +1,4 @@
-"""Chooses where to read a file: small ones at once, large ones where they hold up nobody."""
+"""Parses uploaded files: small ones inline, large ones in a subprocess so that they do not block other requests."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from ingest.wiring.processes import get_redis
 
 T = TypeVar("T")
 
-#: Text that is read in some 20 ms, about as long as it takes to hand it to another process.
+#: Text of this size parses in about 20 ms, roughly the cost of passing it to a subprocess.
 LARGE_BYTES = 512 << 10
-#: Text is about so many times as long as its gzip.
+#: Typical gzip compression ratio of text.
 _GZIP_RATIO = 12
 #: gzip, and the binary format of Python's profiler, which compresses its samples.
 _COMPRESSED_MAGIC = (b"\x1f\x8b", *BYTE_ORDERS)
-#: Bodies below this never wait: agents send some that are larger than most.
+#: Smaller bodies bypass the limiter, so that unusually large pushes from agents never wait.
 _WITHOUT_ROOM_BYTES = 4 << 20
-#: Of large bodies in a web process at once; each is there twice while it is received.
+#: Budget for large request bodies per web process. A body takes twice its size while it is received.
 _ROOM_BYTES = 64 << 20
-#: What a file takes whose length is not announced.
+#: The size assumed for a body without a Content-Length.
 UNANNOUNCED_BYTES = _ROOM_BYTES
 
 
 def get_readers() -> ReaderProcesses:
-    """Return the processes that read large files."""
+    """Return the pool of subprocesses that parse large files."""
     return once("readers", lambda: ReaderProcesses(Path(settings.BASE_DIR), ReaderLimits()))
 
 
@@ -44,7 +44,7 @@ def get_upload_times() -> RedisUploadTimes:
 
 
 def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
-    """Return ``function(data, *arguments)``, for those that :mod:`ingest.adapters.files.file_reader` answers."""
+    """Return ``function(data, *arguments)``. `function` must be served by :mod:`ingest.adapters.files.file_reader`."""
     if len(data) * (_GZIP_RATIO if data.startswith(_COMPRESSED_MAGIC) else 1) < LARGE_BYTES:
         return function(data, *arguments)
     return get_readers().call(function, data, *arguments)
@@ -52,15 +52,15 @@ def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: A
 
 @contextmanager
 def room_for(body_bytes: int) -> Iterator[Rejection | None]:
-    """Wait until a body of this size may be received; the room is taken until the end of the block."""
+    """Reserve memory for a request body until the block ends. Yields a Rejection if none is available in time."""
     if body_bytes < _WITHOUT_ROOM_BYTES:
         yield None
         return
-    with _get_room().take(body_bytes) as has_room:
-        yield None if has_room else Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
+    with _get_limiter().take(body_bytes) as is_admitted:
+        yield None if is_admitted else Rejection(Reason.DEADLINE, "Other large files are being read. Try again later.")
 
 
-def _get_room() -> InflightUploadLimiter:
-    # Others' pushes keep at least half of the threads.
+def _get_limiter() -> InflightUploadLimiter:
+    # Leave at least half of the threads for other pushes.
     most = max(1, settings.WEB_SERVER.threads // 2)
     return once("body_room", lambda: InflightUploadLimiter(_ROOM_BYTES, most, ReaderLimits().wait_seconds))

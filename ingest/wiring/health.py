@@ -1,4 +1,4 @@
-"""The composition root of the status page."""
+"""Wires up the checks of the status page."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def get_health_checks() -> HealthChecks:
 
     def build() -> HealthChecks:
         client = processes.get_redis()
-        questions = (
+        checks = (
             ComponentCheck("redis", "service", partial(service_checks.look_at_redis, client)),
             *(
                 ComponentCheck(f"redis {name}", "service", partial(service_checks.look_at_redis, other))
@@ -47,7 +47,7 @@ def get_health_checks() -> HealthChecks:
             ComponentCheck("worker", "process", lambda: get_source_probe()(BUCKET) or "serves reads of blocks"),
             ComponentCheck("compaction", "process", service_checks.look_at_compaction, is_timed=False),
         )
-        return HealthChecks(questions, time.monotonic, is_young=lambda: uptime_seconds() < START_SECONDS)
+        return HealthChecks(checks, time.monotonic, is_young=lambda: uptime_seconds() < START_SECONDS)
 
     return once("health_checks", build)
 
@@ -65,21 +65,21 @@ def _look_at_bucket() -> str:
     incident = facts.storage.incident
     if incident is not None and incident.is_about_bucket:
         raise LookupError(incident.message)
-    for name, word in facts.words.items():
-        if word.upload_problem:
-            raise LookupError(f"Uploads of {name} fail: {word.upload_problem}")
+    for name, report in facts.words.items():
+        if report.upload_problem:
+            raise LookupError(f"Uploads of {name} fail: {report.upload_problem}")
     return detail
 
 
 def _look_at_blocks(client: redis.Redis) -> str:
     incident = get_health_watch().facts.storage.incident
-    if incident is not None and incident.is_about_bucket:  # then no block can be read, and none should be set aside
+    if incident is not None and incident.is_about_bucket:  # no block is readable, so do not suggest quarantining
         return "unknown without the bucket"
     return service_checks.look_for_unreadable_blocks(client)
 
 
 def get_source_probe() -> Callable[[str], str]:
-    """Return what asks a source for a read."""
+    """Return a function that sends a probe query to a source."""
     return once(
         "source_probe", lambda: partial(service_checks.read_from, processes.get_redis(), processes.read_address)
     )
@@ -87,16 +87,18 @@ def get_source_probe() -> Callable[[str], str]:
 
 def all_components() -> list[Component]:
     """Return the health of the services, the periodic work and each ingester of the ring."""
-    give_back()  # the database is asked on a thread of its own, which needs a connection
+    give_back()  # the database check needs a connection in another thread
     view = processes.get_ring_view()
     stale_seconds = view.stale_seconds()
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
-    ask = get_source_probe()
-    asked = [ComponentCheck(one.member.id, KIND, partial(ask, one.member.id)) for one in ingesters if one.is_queryable]
-    found = get_health_checks().components(asked)
-    answers = {one.name: one for one in found if one.kind == KIND}
+    probe = get_source_probe()
+    probes = [
+        ComponentCheck(one.member.id, KIND, partial(probe, one.member.id)) for one in ingesters if one.is_queryable
+    ]
+    found = get_health_checks().components(probes)
+    results = {one.name: one for one in found if one.kind == KIND}
     others = [one for one in found if one.kind != KIND]
-    return others + [judge_ingester(one, answers.get(one.member.id)) for one in ingesters]
+    return others + [judge_ingester(one, results.get(one.member.id)) for one in ingesters]
 
 
 def _seen(card: InstanceCard, stale_seconds: float) -> IngesterObservation:

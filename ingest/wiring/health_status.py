@@ -1,4 +1,4 @@
-"""The composition root of the verdict of health: who finds the facts, a web process all the time and a command once."""
+"""Wires up the health status, which web processes monitor continuously and commands check once."""
 
 from __future__ import annotations
 
@@ -38,22 +38,22 @@ from ring.core.desc import RingDesc
 from ring.core.hashring import Snapshot
 from ring.redis_store import RedisRingStore
 
-#: For so long after the start of a process others may be starting too: what is missing is on its way.
+#: For this long after a process starts, missing components are assumed to be starting too.
 START_SECONDS = 60.0
-#: Rounds that may be missed before scheduler or worker count as away, and what a round may take.
+#: Periodic runs that may be missed before the scheduler or worker counts as down, and the time that one run may take.
 _ROUNDS, _ROUND_SECONDS = 3, 15.0
 _LOADING = "The numeric kernels are being loaded."
 _COMPILING = "The numeric kernels are being compiled, which takes a minute or two, once for each version."
 
 
 def uptime_seconds() -> float:
-    """Return the time for which this process has served."""
+    """Return the seconds since this process began serving."""
     started_seconds = once("started_seconds", time.monotonic)
     return time.monotonic() - started_seconds
 
 
 def patience_seconds() -> float:
-    """Return the age of the last periodic round from which on its scheduler or worker counts as away."""
+    """Return how old the last periodic run may be before the scheduler or worker counts as down."""
     return float(_ROUNDS * settings.INGEST.tick_seconds + _ROUND_SECONDS)
 
 
@@ -61,7 +61,7 @@ def patience_seconds() -> float:
 
 
 def get_health_watch() -> HealthWatch:
-    """Return the judge of the installation's health, as this web process finds it."""
+    """Return this web process's health monitor."""
 
     def build() -> HealthWatch:
         first = HealthFacts(
@@ -71,8 +71,8 @@ def get_health_watch() -> HealthWatch:
             unprepared=(_LOADING if compilation.progress() is None else _COMPILING,),
             is_young=True,
         )
-        voice = HealthLogLeader(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
-        made = HealthWatch(_look, first, voice, processes.warm_up)
+        leader = HealthLogLeader(os.environ.get("PROMETHEUS_MULTIPROC_DIR", ""))
+        made = HealthWatch(_look, first, leader, processes.warm_up)
         made.start()
         return made
 
@@ -80,20 +80,20 @@ def get_health_watch() -> HealthWatch:
 
 
 def has_started() -> bool:
-    """Return whether this process takes pushes, or has stopped waiting for what they need."""
+    """Return whether this process accepts pushes, or is at least no longer in the STARTING state."""
     verdict = get_health_watch().verdict
     return verdict.is_ready or verdict.state is not HealthState.STARTING
 
 
 def forecast(ingester: str, leaves: bool) -> HealthStatus:
-    """Return the verdict as it would be with an ingester out of the ring, or else read-only."""
-    ring = processes.get_ring()  # knows at once of an action just before
+    """Predict the health status if an ingester left the ring (`leaves`) or became read-only."""
+    ring = processes.get_ring()  # newer than the facts, so it reflects recent actions
     facts = replace(get_health_watch().facts, ring=ring.snapshot, now_ms=ring.now_ms())
     return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
 
 
 def _look() -> HealthFacts:
-    """Find the facts, on the thread of the watch."""
+    """Collect the health facts. Runs on the monitor's thread."""
 
     def build() -> HealthProbe:
         return HealthProbe(
@@ -131,23 +131,23 @@ def _storage_period_seconds(last: StorageFacts) -> float:
 
 
 def check_once() -> HealthStatus:
-    """Return the verdict as a command finds it, which starts no thread that stays and asks everybody once."""
+    """Run every check once and return the health status. For commands: it starts no long-lived threads."""
     storage = StorageMonitor(partial(look_at_storage, processes.get_redis()), lambda _: None)
     down = [one.name for one in _service_checks().components() if one.health is Health.DOWN]
-    away: dict[Service, int | None] = dict.fromkeys(map(Service, down))
+    outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))
     tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)
-    if Service.DATABASE not in away:
+    if Service.DATABASE not in outages:
         tenants.refresh()
     client, config = processes.get_redis(), settings.RING
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), _now_ms(), False
-    words: Mapping[str, IngesterReport] = {}
+    reports: Mapping[str, IngesterReport] = {}
     several = None
     try:
         loaded = RedisRingStore(client, config.name).load().view
         ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
-        heard = listen(client, ring.instances, settings.INGEST.max_queue_messages)
-        words = heard.words
-        away |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(heard, _now_ms())
+        statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
+        reports = statuses.words
+        outages |= PeriodicWork(TICK_TTL_SECONDS, patience_seconds(), listens_anew=False).away(statuses, _now_ms())
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
             several.look()
@@ -156,9 +156,9 @@ def check_once() -> HealthStatus:
             memory.look()
             is_full = memory.refusal() is not None
     except redis.RedisError:
-        away[Service.REDIS] = None
+        outages[Service.REDIS] = None
     facts = HealthFacts(
-        ring, ring_ms, config.silence_ms, words, away, is_full, _shards(tenants), storage=storage.facts()
+        ring, ring_ms, config.silence_ms, reports, outages, is_full, _shards(tenants), storage=storage.facts()
     )
     return judge(with_queue_redises(facts, several, settings.INGEST.max_queue_messages))
 
@@ -167,12 +167,12 @@ def check_once() -> HealthStatus:
 
 
 def _service_checks() -> HealthChecks:
-    questions = [(Service.DATABASE, look_at_database), (Service.BUCKET, look_at_blocks)]
-    return HealthChecks([ComponentCheck(name.value, "service", ask) for name, ask in questions], time.monotonic)
+    checks = [(Service.DATABASE, look_at_database), (Service.BUCKET, look_at_blocks)]
+    return HealthChecks([ComponentCheck(name.value, "service", check) for name, check in checks], time.monotonic)
 
 
 def _shards(known: TenantSettings) -> Shards:
-    """Return whose pushes are judged: of several tenants nobody's, but the whole ring, of which each has a part."""
+    """Return the shard whose write availability is checked. With multi-tenancy, that is the whole ring."""
     if not settings.INGEST.multitenancy_enabled:
         return Shards(DEFAULT_TENANT, known.write_size(DEFAULT_TENANT) or 0)
     sizes = [known.write_size(""), *(own.get(SHARD_SIZE) for own in known.overrides().values())]

@@ -1,4 +1,4 @@
-"""The composition root of imports of metrics."""
+"""Wires up the import of metrics."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ingest.promql.series import Labels
 
 @contextmanager
 def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
-    """Yield the importer of a tenant. Several may run at once; one that is alone removes what killed ones left."""
+    """Yield an importer for a tenant. If no other import is running, first remove the files left by killed ones."""
     limits = limits_in_force(tenant)
     policy = ImportPolicy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())
     scratch = settings.INGEST.data_dir / "import"

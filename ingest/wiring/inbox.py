@@ -1,4 +1,4 @@
-"""The composition root of the push inbox: where endpoints note pushes, and what shows them."""
+"""Wires up the push inbox: the buffer that endpoints write to, and the store that pages read."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _build_inbox_buffer() -> InboxBuffer:
     return made
 
 
-#: Returns where pushes are noted; a thread writes it to Redis.
+#: Returns the buffer in which pushes are recorded. A background thread flushes it to Redis.
 get_inbox_buffer = partial(once, "inbox_buffer", _build_inbox_buffer)
 
 

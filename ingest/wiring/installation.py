@@ -1,6 +1,6 @@
-"""Keeps the database and the bucket consistent: pairs them, recovers the database, and resolves incidents.
+"""Reconciles the database and the bucket: pairs them, recovers the database, and resolves incidents.
 
-Unless they say otherwise, the functions raise BucketError and django.db.DatabaseError.
+Unless documented otherwise, the functions raise BucketError and django.db.DatabaseError.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from ingest.storage.files.bucket import Bucket
 
 log = structlog.get_logger(__name__)
 
-#: Variables that differ between the processes of one installation, by the start of their names.
+#: Name prefixes of the variables that may differ between the processes of one installation.
 _PER_PROCESS = tuple(
     f"PHLARE_{name}"
     for name in (
@@ -66,10 +66,10 @@ def require_consistency() -> Pairing:
 
 
 def synchronize() -> Pairing:
-    """Do whatever needs no operator, and return the pairing afterwards.
+    """Make all repairs that need no operator, and return the resulting pairing.
 
-    That is: recover a database that is behind, end an incident whose cause is gone, pair for the first time, and write
-    new deletions and retention settings to the bucket.
+    This recovers an outdated database, ends an incident whose cause is gone, pairs a new installation, and writes new
+    deletions and retention settings to the bucket.
     """
     bucket = blocks_bucket()
     pairing = recover_if_behind()
@@ -100,7 +100,7 @@ def recover_if_behind() -> Pairing:
 
 
 def recover_database() -> RebuildResult:
-    """Rebuild a database whose compaction jobs are not running, because it is new or a copy."""
+    """Rebuild the catalogue of a new or restored database, in which no compaction job can be running."""
     discard_interrupted_compactions(blocks_bucket())
     return rebuild_from_bucket(blocks_bucket())
 
@@ -113,12 +113,12 @@ def rebuild_from_bucket(bucket: Bucket, progress: Callable[[Sequence[str]], Iter
 
 
 def accept(actor: Actor) -> RebuildResult:
-    """End an incident: pair this database with the configured bucket as both are now."""
+    """End an incident by pairing this database with the configured bucket in their current state."""
     before = read_pairing(blocks_bucket())
     rebuilt = recover_database()
     if before.bucket is not None and before.bucket.database_id != before.database.database_id:
         update_database_identity(is_replacement=True)
-    # A bucket that has lost its identity and blocks is a new one: backups of the old one must not be replaced by it.
+    # A bucket that lost its identity and blocks gets a new id, so that its backups cannot overwrite the old bucket's.
     _pair(new_id() if before.bucket is None and rebuilt.removed else "")
     record_access(actor, AccessAction.CHANGE_SETTING, "", f"accepted the incident {before.incident}")
     return rebuilt

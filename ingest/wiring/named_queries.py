@@ -1,4 +1,4 @@
-"""Queries that their clients named: they end once these give them up, and it is known how far they are."""
+"""Cancellation and progress reporting for queries that have a client-assigned id."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from ingest.wiring.once import once
 
 
 def get_given_up_queries() -> CancelledQueries:
-    """Return the register of queries that pages gave up."""
+    """Return the registry of cancelled queries."""
     return once("given_up_queries", lambda: CancelledQueries(processes.get_redis()))
 
 
 def get_query_progress() -> QueryProgress:
-    """Return the progress of queries that are being answered."""
+    """Return the store for the progress of running queries."""
     return once("query_progress", lambda: QueryProgress(processes.get_redis()))
 
 
 @contextmanager
 def answering(query: UUID) -> Iterator[None]:
-    """Carry out what is asked inside as this query."""
+    """Run the reads in the block under this query id, so that they can be cancelled and report progress."""
     is_wanted = get_given_up_queries().watch(query)
     with processes.reading_while(is_wanted), telling(get_query_progress().count(query)):
         yield

@@ -1,4 +1,4 @@
-"""The parts of this process, each built once, when it is first asked for. The composition roots keep them here."""
+"""A registry of this process's singletons, each built on first use."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _built: dict[str, object] = {}
 
 
 def once(name: str, build: Callable[[], T]) -> T:
-    """Build a part of this process when it is first asked for."""
+    """Return the singleton `name`, calling `build` to create it on first use. Thread-safe."""
     found = _built.get(name)
     if found is None:
         with _lock:
@@ -26,7 +26,7 @@ def once(name: str, build: Callable[[], T]) -> T:
 
 @contextmanager
 def override(**parts: object) -> Iterator[None]:
-    """Put other parts in place of this process's own, e.g. ``override(querier=...)``; for tests."""
+    """Temporarily replace singletons in tests, e.g. ``override(querier=...)``."""
     with _lock:
         before = dict(_built)
         _built.update(parts)

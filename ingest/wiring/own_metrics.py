@@ -1,4 +1,4 @@
-"""The server's own metrics as samples of a tenant, so that their history needs no Prometheus."""
+"""Stores the server's own metrics in a tenant, so that their history is available without Prometheus."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 
 def collected() -> list[Metric]:
-    """Return the metrics of all processes when they share a folder, else those of this one."""
+    """Return the metrics of all processes that share the multiprocess folder, or of this process if there is none."""
     if not os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
         return list(SetGaugesCollector(REGISTRY).collect())
     registry = CollectorRegistry()
@@ -32,11 +32,11 @@ def collected() -> list[Metric]:
 
 
 def store_own_metrics() -> None:
-    """Push the metrics of this host's processes, if a tenant is to have them. What is in the way is logged."""
+    """Push the metrics of this host's processes to the configured tenant, if any. Errors are logged."""
     config = settings.INGEST
     if not config.own_metrics_tenant:
         return
-    tenant = config.own_metrics_tenant if config.multitenancy_enabled else DEFAULT_TENANT  # else nobody could read them
+    tenant = config.own_metrics_tenant if config.multitenancy_enabled else DEFAULT_TENANT  # the only readable tenant
     host = socket.gethostname()
     found = [
         (sample.value, {**sample.labels, METRIC_NAME_LABEL: sample.name, "instance": host})

@@ -1,4 +1,4 @@
-"""The composition root of what pages and people keep beside the profiles: settings of pages, uploads to look at."""
+"""Wires up the storage of UI settings and ad-hoc profile uploads."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from ingest.wiring.once import once
 
 
 def get_page_settings() -> OrmPageSettings:
-    """Return the settings that pages keep for tenants."""
+    """Return the store of per-tenant UI settings."""
     return once("page_settings", OrmPageSettings)
 
 
 def get_adhoc_profiles() -> OrmAdHocProfiles:
-    """Return the profiles that somebody uploaded to look at."""
+    """Return the store of ad-hoc profile uploads."""
     return once("adhoc_profiles", lambda: OrmAdHocProfiles(lambda: time.time_ns() // 1_000_000, lambda: str(ULID())))

@@ -1,4 +1,4 @@
-"""The composition root of periodic rounds."""
+"""Entry points of the periodic tasks."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ from ingest.wiring import (
 )
 from ingest.wiring.once import once
 
-#: Time between two looks of a worker at everything in the bucket.
+#: Interval between a worker's full scans of the bucket.
 REPAIR_SECONDS = 3600.0
-#: Time between two checks while the bucket is missing or blocks are damaged, so that health follows a repair quickly.
+#: Check interval while the bucket is missing or blocks are damaged, so that the health status reflects a repair
+#: quickly.
 RECHECK_SECONDS = 2.0
 
 
@@ -35,12 +36,12 @@ def watch_clock() -> None:
 
 
 def tick() -> None:
-    """Have every ingester of the ring do its periodic work, and see to the queues of those that left it."""
+    """Trigger maintenance on every ingester, reroute orphaned queues, and run the other per-tick tasks."""
     once("ticks", lambda: PeriodicRunner(settings.INGEST.tick_seconds, time.monotonic)).run(_tick)
 
 
 def check_storage() -> None:
-    """Check the database against the bucket, on a thread of its own because the bucket may hang."""
+    """Check the database against the bucket. Runs in a separate thread, because the bucket may hang."""
     once("storage_rounds", lambda: BackgroundRunner("storage", _check_storage)).start_round()
 
 
@@ -63,7 +64,7 @@ def compact() -> None:
 
 
 def watch_releases() -> None:
-    """Send messages about new releases, and the report of each week, to the operator's webhook."""
+    """Send notifications of new releases and the weekly report to the operator's webhook."""
     once("report_rounds", lambda: BackgroundRunner("reports", _send_reports)).start_round()
     once("release_watches", lambda: PeriodicRunner(settings.INGEST.compaction_interval_seconds, time.monotonic)).run(
         release_watch.look
@@ -71,13 +72,13 @@ def watch_releases() -> None:
 
 
 def evaluate_rules() -> None:
-    """Evaluate the rules that are due, and tell of alerts."""
+    """Evaluate the rules that are due, and send alert notifications."""
     rules.repeat_alerts()
     once("rule_rounds", lambda: BackgroundRunner("rules", rules.evaluate_due)).start_round()
 
 
 def judge_attention() -> None:
-    """Look for what needs attention in the profiles of tenants."""
+    """Analyse the tenants' profiles for findings to show on the home page."""
     once("attention_rounds", lambda: BackgroundRunner("attention", attention.judge)).start_round()
 
 
@@ -91,7 +92,7 @@ def _retain() -> None:
 
 
 def _check_storage() -> float | None:
-    """Return the seconds until the next check; None to wait for the next tick."""
+    """Check the storage. Return the seconds until the next check, or None to wait for the next tick."""
     maintenance = catalogue.get_storage_maintenance()
     needs_repair = maintenance.check()
     if maintenance.is_consistent:

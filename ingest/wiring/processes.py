@@ -1,7 +1,7 @@
-"""The composition root: builds each process's parts from the settings, once, when they are first asked for.
+"""Builds the core objects of each process from the settings, on first use.
 
-With the other modules of :mod:`ingest.wiring` the only place that knows all of them. Nothing is built at import, so a
-process pays only for what it uses.
+Only :mod:`ingest.wiring` knows all the concrete classes. Nothing is built at import time, so a process pays only for
+what it uses.
 """
 
 from __future__ import annotations
@@ -73,15 +73,15 @@ from ring.core.desc import MAIN_REDIS
 
 log = structlog.get_logger(__name__)
 
-#: Seconds after which a Redis that does not answer counts as away. Longer than any command but long blocking ones.
+#: Socket timeout for Redis. Longer than any command except long blocking reads.
 REDIS_TIMEOUT_SECONDS = 5.0
-#: The same for the limits that distributors share: pushes wait for them.
+#: Timeout for the distributors' shared limits. Short, because pushes wait for them.
 LIMITS_TIMEOUT_SECONDS = 0.25
-#: The same for a look at a Redis with queues only, which is tried twice: pages wait for it.
+#: Timeout for polling a Redis that has only queues. Pages wait for it, and it is tried twice.
 LOOK_TIMEOUT_SECONDS = 2.0
-#: Seconds of silence after which the connection that hears of changes of the ring is tried.
+#: Idle time after which the connection that subscribes to ring changes is health-checked.
 RING_CHECK_SECONDS = 5
-#: Local copies of blocks from a bucket that is not a folder.
+#: Disk space for local copies of blocks from a remote bucket.
 BLOCK_CACHE_BYTES = 2 << 30
 
 #: For tests, see :mod:`ingest.wiring.once`.
@@ -92,7 +92,7 @@ override = _override
 
 
 def get_redis() -> redis.Redis:
-    """Return the client for commands that answer at once, or within a fraction of its time-out."""
+    """Return the shared Redis client. Use it only for commands that return well within its timeout."""
     return _once("redis", lambda: _redis(REDIS_TIMEOUT_SECONDS))
 
 
@@ -101,7 +101,7 @@ def _redis(timeout_seconds: float, **options: Any) -> redis.Redis:
 
 
 def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redis:
-    """Return a new client of the main Redis, or of one for queues."""
+    """Return a new client for the main Redis or for a named queue Redis."""
     if name == MAIN_REDIS:
         url, socket_options = settings.REDIS_URL, settings.REDIS_SOCKET_OPTIONS
     else:
@@ -110,40 +110,40 @@ def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redi
 
 
 def queue_clients() -> Mapping[str, redis.Redis]:
-    """Return a client of each Redis that may have push queues, by name, for looks from outside."""
+    """Return a client for monitoring each Redis that may have push queues, by name."""
     urls = settings.QUEUE_REDIS_URLS
     others = _once("queue_clients", lambda: {name: named_redis(name, LOOK_TIMEOUT_SECONDS) for name in urls})
     return {MAIN_REDIS: get_redis(), **others}
 
 
 def get_ring() -> RingClient:
-    """Return this process's view of the ring, kept current by a thread of its own."""
+    """Return this process's view of the ring, which a background thread refreshes."""
 
     def build() -> RingClient:
-        # It mostly listens. Only what it sends finds out that the server is not the one to listen to any more.
+        # This client mostly listens, so it needs health checks to notice a failover.
         redis_of_ring = _redis(REDIS_TIMEOUT_SECONDS, health_check_interval=RING_CHECK_SECONDS)
         client = RingClient(redis_of_ring, settings.RING)
         client.start()
-        # The first requests come as soon as the process listens, and would find no ingester.
+        # Requests arrive as soon as the process listens, and would otherwise see an empty ring.
         client.wait_for_first_read(REDIS_TIMEOUT_SECONDS)
         return client
 
     return _once("ring", build)
 
 
-# What light processes need as well is built in a module of its own.
+# Defined in a separate module, because lightweight processes need them too.
 get_limits = tenants.get_limits
 get_tenant_settings = tenants.get_tenant_settings
 
 
 def write_address(instance: str) -> str:
-    """Return the queue from which an ingester takes its pushes, as it says in the ring: older ones have other names."""
+    """Return an ingester's push queue as advertised in the ring, because older versions use other names."""
     found = get_ring().snapshot.ring.get(instance)
     return write_queue(instance) if found is None else found.addr
 
 
 def read_address(instance: str) -> str:
-    """Return the queue from which an ingester takes its reads."""
+    """Return the name of an ingester's read queue."""
     return read_queue_beside(write_address(instance))
 
 
@@ -153,7 +153,7 @@ def get_placement() -> RingPlacement:
 
 
 def get_write_times() -> WriteTimes:
-    """Return the times of the last writes of metrics. Commits wait for it, and go on without it."""
+    """Return the record of recent metric writes. Commits wait for it, but proceed if it fails."""
     timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
     return _once("write_times", lambda: WriteTimes(_redis(timeout_seconds), time.monotonic))
 
@@ -187,18 +187,21 @@ get_distributor = partial(_once, "distributor", _build_distributor)
 
 
 def get_shared_limits() -> RedisLimits:
-    """Return the limits of tenants that all distributors share."""
-    # Pushes wait for its answers, and go on without one.
+    """Return the tenant limits that all distributors share."""
+    # Pushes wait for this client, and proceed if it times out.
     return _once("shared_limits", lambda: RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS)))
 
 
 def redis_rejection() -> Callable[[], Rejection | None]:
-    """Return the check of whether Redis is too full for any push. One of several only costs its ingesters."""
+    """Return a function that rejects pushes while Redis is nearly full.
+
+    With several Redis servers it never rejects, because a full server affects only its own ingesters.
+    """
     return (lambda: None) if settings.QUEUE_REDIS_URLS else _get_redis_memory().refusal
 
 
 def get_queue_redises() -> RedisShardMonitor | None:
-    """Return the watch over all Redis with push queues; None where there is only the main one."""
+    """Return the monitor of all Redis servers with push queues, or None if there is only the main one."""
 
     def build() -> RedisShardMonitor:
         ring = get_ring()
@@ -210,7 +213,7 @@ def get_queue_redises() -> RedisShardMonitor | None:
 
 
 def _get_redis_memory() -> RedisMemory:
-    """Return the gauge of how full the only Redis is."""
+    """Return the memory monitor for a setup with a single Redis."""
 
     def build() -> RedisMemory:
         ring = get_ring()
@@ -222,7 +225,7 @@ def _get_redis_memory() -> RedisMemory:
 
 
 def get_batcher() -> Batcher:
-    """Return this process's way to the ingesters."""
+    """Return the batcher that sends this process's pushes to the ingesters."""
     return _once("batcher", _build_batcher)
 
 
@@ -244,7 +247,7 @@ def _build_batcher() -> Batcher:
 
 def _publisher(name: str, memory: RedisMemory) -> RedisPublisher:
     config = settings.INGEST
-    # Pushes send themselves: one that finds Redis away is refused at its deadline, after two attempts.
+    # Request threads send batches themselves, so both attempts must fit within the push deadline.
     sending = named_redis(name, min(REDIS_TIMEOUT_SECONDS, config.push_deadline_seconds / 2))
     key = acks_key(new_name())
     return RedisPublisher(sending, key, config.payload_keep_seconds, config.max_queue_messages, memory, write_address)
@@ -261,7 +264,7 @@ def _batcher(publisher: Publisher) -> Batcher:
 
 
 def _read_acks(name: str, publisher: RedisPublisher, deliver: Callable[[Ack], None]) -> None:
-    # Not the client of queries, whose reads wait for half a minute: on a connection that is dead every push would wait.
+    # Use a client with a short timeout, because every push would wait on a dead connection.
     client = named_redis(name, POLL_SECONDS + REDIS_TIMEOUT_SECONDS)
     AckReader(client, publisher.reply_key, deliver, publisher.take_discarded).start()
 
@@ -291,7 +294,7 @@ def _build_querier() -> Querier:
 
 
 def get_history() -> History:
-    """Return the history of functions over months."""
+    """Return the querier for the long-term history of functions."""
 
     def build() -> History:
         config = settings.INGEST
@@ -309,16 +312,16 @@ def get_history() -> History:
 
 
 def get_releases() -> Releases:
-    """Return the finder of services' releases."""
+    """Return the service that finds releases."""
     return Releases(get_querier(), get_history())
 
 
-#: Ends what a thread asks the querier once the client is gone.
+#: Cancels the current thread's queries when its client disconnects.
 reading_while = _reading_while
 
 
 def get_readers() -> RingReaders:
-    """Return the choice of ingesters for queries."""
+    """Return the object that selects the ingesters for a query."""
     config = settings.INGEST
     return RingReaders(get_ring(), get_tenant_settings(), PendingUploads(get_redis()), config.shard_lookback_seconds)
 
@@ -332,7 +335,7 @@ def get_ring_view() -> RingView:
 
 
 def warm_up() -> None:
-    """Load the kernels unless that is done, before the first request needs one."""
+    """Load the kernels once, before the first request needs them."""
     _once("warm", _warm_up)
 
 
@@ -343,17 +346,17 @@ def _warm_up() -> bool:
 
 
 def spare_what_stays() -> None:
-    """Exclude everything that is loaded now from garbage collection, for it stays as long as the process.
+    """Freeze all currently loaded objects, so that the garbage collector skips them.
 
-    Modules, models and compiled kernels are some hundred thousand objects. Going through them stops every thread for
-    a tenth of a second and was a tenth of the CPU of a push. What is left costs a third of a millisecond and what
-    garbage there is in it, so full collections are frequent: a push over REST leaves its request, view and session in a
-    cycle, and those that were under way when a younger generation was collected wait for a full one.
+    Modules, models and compiled kernels are several hundred thousand objects that live as long as the process. Scanning
+    them paused all threads for 0.1 s and took a tenth of the CPU time of a push. After freezing, a full collection
+    costs 0.3 ms plus the garbage, so it can run often. That matters because each REST push leaves a reference cycle
+    (request, view and session), and a cycle that survives a young collection is only freed by a full one.
     """
     gc.collect()
     gc.freeze()
-    # A full collection has to be worth it: CPython puts it off until what is new is a quarter of what the last one
-    # left, which is all that was frozen just now. This one leaves next to nothing.
+    # CPython defers a full collection until new objects exceed a quarter of those that survived the last one. Collect
+    # again so that this baseline excludes the frozen objects.
     gc.collect()
     gc.set_threshold(10_000, 10, 5)
 
@@ -410,7 +413,9 @@ def ingester_directory() -> Path:
 
 
 def _die(error: BaseException) -> None:
-    """End the process: its store is in a state that nobody foresaw, and the log has everything for a fresh start."""
+    """Exit immediately after an unexpected error. The store's state is unknown, and a restart recovers it
+    from the WAL.
+    """
     log.critical("ingester_crashed", error=f"{type(error).__name__}: {error}", exc_info=error)
     os._exit(70)
 
@@ -429,7 +434,7 @@ def block_worker() -> BlockWorker:
     def build() -> BlockWorker:
         storage = storages[BLOCKS_ALIAS]
         root = Path(storage.location) if isinstance(storage, FileSystemStorage) else None
-        # The lock is kept for the life of the process, which is what holds the folder.
+        # The folder is ours only while its lock is held, so cache the lock for the life of the process.
         _, folder = _once("block_cache_folder", lambda: claim_folder(settings.INGEST.data_dir / "block-cache"))
         return BlockWorker(BlockCache(blocks_bucket(), root, folder, BLOCK_CACHE_BYTES), get_redis(), count_read)
 
@@ -437,9 +442,9 @@ def block_worker() -> BlockWorker:
 
 
 def request_maintenance(flush: bool) -> tuple[str, ...]:
-    """Have every ingester of the ring seal what is due and upload; with ``flush`` everything is due.
+    """Make every ingester seal the heads that are due (all of them with ``flush``) and upload its blocks.
 
-    Returns who was asked. Raises redis.RedisError when nobody could be.
+    Returns the ids of the ingesters. Raises redis.RedisError if the messages cannot be sent.
     """
     instances = tuple(instance.id for instance in get_ring().snapshot.instances)
     pipeline = get_redis().pipeline(transaction=False)

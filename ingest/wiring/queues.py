@@ -1,4 +1,4 @@
-"""The composition root of what waits for ingesters: queues of those that are gone, and those of older processes."""
+"""Wires up the handling of orphaned ingester queues and of the queues of older versions."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from ingest.wiring.once import once
 from ingest.wiring.processes import get_batcher, get_placement, get_queue_redises, get_redis, get_ring, queue_clients
 from ring.core.desc import MAIN_REDIS
 
-#: How long somebody who asked for it waits while a queue is rerouted.
+#: Time limit for rerouting a queue at an operator's request.
 REROUTE_SECONDS = 30.0
-#: The part of a general worker's time between two ticks that rerouting may take.
+#: Time limit for automatic rerouting per tick.
 REROUTE_SECONDS_A_TICK = 5.0
-#: How long the word of a periodic round is kept.
+#: TTL of the heartbeat that each periodic run leaves.
 TICK_TTL_SECONDS = 3600
 
 
 def get_queues() -> dict[str, RedisQueues]:
-    """Return the queues of ingesters on each Redis, by its name."""
+    """Return access to the ingester queues on each Redis, by name."""
     return {name: RedisQueues(client, settings.INGEST.payload_keep_seconds) for name, client in queue_clients().items()}
 
 
 def get_orphans() -> dict[str, Orphans]:
-    """Return the keeper of the queues that nobody reads on each Redis, by its name."""
+    """Return the handler of orphaned queues on each Redis, by name."""
 
     def build(name: str, queues: RedisQueues) -> Orphans:
         deadline_seconds = settings.INGEST.push_deadline_seconds
@@ -42,35 +42,36 @@ def get_orphans() -> dict[str, Orphans]:
 
 
 def earlier_queues(*queues: str) -> LegacyQueues | None:
-    """Return the reader of older processes' messages, its thread those for ``queues``; None where their names
-    are still in use.
+    """Return the migrator for the queues of older versions, whose thread serves ``queues``.
+
+    Returns None if this ring has no key prefix, because its queue names have not changed.
     """
     prefix = settings.RING.key_prefix
     return LegacyQueues(get_redis(), prefix, settings.INGEST.payload_keep_seconds, queues) if prefix else None
 
 
 def reroute_queue(instance_id: str) -> QueueOutcome:
-    """Hand what waits for an ingester that left the ring to those that own its series now, for half a minute at most.
+    """Reroute a departed ingester's queued pushes to the new owners of their series, for at most REROUTE_SECONDS.
 
-    Returns what became of it; ``left`` and ``why_left`` tell of messages that are still there. An ingester that is in
-    the ring keeps its queue.
+    In the result, ``left`` and ``why_left`` describe the messages that remain. The queue of an ingester that is still
+    in the ring is not touched.
     """
     until = time.monotonic() + REROUTE_SECONDS
     return reduce(together, (one.reroute(instance_id, until - time.monotonic()) for one in get_orphans().values()))
 
 
 def purge_queue(instance_id: str) -> QueueOutcome:
-    """Drop what waits for an ingester that left the ring; returns how much that was."""
+    """Delete a departed ingester's queued messages and return the counts."""
     return reduce(together, (one.purge(instance_id) for one in get_orphans().values()))
 
 
 def note_tick() -> None:
-    """Leave word that a periodic round was done, for whoever asks how scheduler and worker do."""
+    """Record the heartbeat of a periodic run, for the health checks of the scheduler and the workers."""
     get_redis().set(TICK_KEY, time.time_ns() // 1_000_000, ex=TICK_TTL_SECONDS)
 
 
 def reroute_orphans() -> None:
-    """Reroute the queues that nobody has read for longer than a restart takes."""
+    """Reroute the queues that have had no consumer for longer than a restart takes."""
     several, until = get_queue_redises(), time.monotonic() + REROUTE_SECONDS_A_TICK
     for name, orphans in get_orphans().items():
         if several is None or not several.is_away(name):

@@ -1,4 +1,4 @@
-"""The composition root of receivers: who is told of alerts and releases, and what became of that."""
+"""Wires up the receivers of alert and release notifications, and their delivery state."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from ingest.wiring.processes import get_redis
 
 log = structlog.get_logger(__name__)
 
-#: Stands for the Alertmanagers of all tenants: see :func:`endpoint_for`.
+#: Placeholder for each tenant's own Alertmanager. :func:`endpoint_for` resolves it.
 OF_TENANT = ReceiverEndpoint(
     ReceiverInfo("own-alertmanager", ReceiverKind.ALERTMANAGER, "one for each tenant", "own"), ServerUrl("", "", "")
 )
 
 
 def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
-    """Return the receivers of some kinds that the settings name."""
+    """Return the configured receivers of the given kinds."""
     config = settings.INGEST
     urls = {
         ReceiverKind.ALERTMANAGER: config.alertmanager_urls,
@@ -54,7 +54,7 @@ def endpoints(*kinds: ReceiverKind) -> Sequence[ReceiverEndpoint]:
 
 
 def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | None:
-    """Return a receiver with the address that it has for a tenant; None if it has none. Raises UnavailableError."""
+    """Resolve a receiver for a tenant. Return None if the tenant has no Alertmanager. Raises UnavailableError."""
     if endpoint is not OF_TENANT:
         return endpoint
     address = alertmanager.address_of(tenant or DEFAULT_TENANT)
@@ -62,7 +62,7 @@ def endpoint_for(endpoint: ReceiverEndpoint, tenant: str) -> ReceiverEndpoint | 
 
 
 def named_for(receiver: ReceiverInfo, tenant: str) -> ReceiverInfo:
-    """Return a receiver as it is known to a tenant: each own Alertmanager has a state of its own."""
+    """Return a receiver's identity for a tenant. Each tenant's own Alertmanager has a separate state."""
     if receiver != OF_TENANT.named:
         return receiver
     return msgspec.structs.replace(receiver, digest=f"own:{tenant or DEFAULT_TENANT}")
@@ -75,7 +75,7 @@ def _endpoint(kind: ReceiverKind, name: str, url: str) -> ReceiverEndpoint:
 
 
 def announce() -> None:
-    """Let pages and commands know whom this worker tells. What is in the way is logged."""
+    """Publish this worker's receivers for pages and commands. Errors are logged."""
     try:
         _records().announce([one.named for one in endpoints(*ReceiverKind)])
     except UnavailableError as error:
@@ -83,20 +83,21 @@ def announce() -> None:
 
 
 def get_sender() -> NotificationSender:
-    """Return what sends messages to receivers."""
     return NotificationSender(_records())
 
 
 def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
-    """Return the receivers of workers and their state; None before the first worker has listed them. Raises
-    UnavailableError.
+    """Return the workers' receivers with their states, or None if no worker has announced them yet.
+
+    Raises UnavailableError.
     """
     return _records().listed()
 
 
 def listed_for(tenants: Sequence[str]) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
-    """Return those of :func:`listed` that get the alerts of some tenants; of their own Alertmanagers one that fails, if
-    any does. Raises UnavailableError.
+    """Like :func:`listed`, but only the receivers that get the alerts of `tenants`.
+
+    Of the tenants' own Alertmanagers only one is included, preferring one that fails. Raises UnavailableError.
     """
     known = listed()
     if known is None:
@@ -115,38 +116,38 @@ def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:
 
 
 def send_test(receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
-    """Have a worker test a receiver. Raises UnavailableError."""
+    """Send a test notification through a worker. Raises UnavailableError."""
     return _records().test(named_for(receiver, tenant), tenant, by)
 
 
 def carry_out_test(order_name: str, reply_to: str) -> None:
-    """Test a receiver, unless whoever asked has given up: on a thread, for it may hang."""
-    order = _records().take_test(order_name)
-    if order is not None:
-        threading.Thread(target=_test, args=(order, reply_to), name=f"test-{order.receiver}", daemon=True).start()
+    """Test a receiver, unless the caller has timed out. Runs in a new thread, because the receiver may hang."""
+    request = _records().take_test(order_name)
+    if request is not None:
+        threading.Thread(target=_test, args=(request, reply_to), name=f"test-{request.receiver}", daemon=True).start()
 
 
-def _tested(order: ReceiverTestRequest) -> DeliveryResult:
-    known = next((one for one in endpoints(*ReceiverKind) if one.named.name == order.receiver), None)
+def _tested(request: ReceiverTestRequest) -> DeliveryResult:
+    known = next((one for one in endpoints(*ReceiverKind) if one.named.name == request.receiver), None)
     if known is None:
         return DeliveryResult(
             problem="The worker does not know this receiver.", advice="Give all processes the same settings."
         )
     try:
-        endpoint = endpoint_for(known, order.tenant)
+        endpoint = endpoint_for(known, request.tenant)
     except UnavailableError as error:
         return DeliveryResult(problem=str(error))
     if endpoint is None:
         return DeliveryResult(
             problem="The tenant has no Alertmanager.", advice="Load a configuration with mimirtool or Grafana."
         )
-    return get_sender().send_test(endpoint, order, settings.INGEST.site_url, time.time_ns() // 1_000_000)
+    return get_sender().send_test(endpoint, request, settings.INGEST.site_url, time.time_ns() // 1_000_000)
 
 
-def _test(order: ReceiverTestRequest, reply_to: str) -> None:
-    answer = _tested(order)
-    log.info("receiver_tested", receiver=order.receiver, by=order.by, problem=answer.problem)
-    send_reply(get_redis(), reply_to, msgspec.json.encode(answer))
+def _test(request: ReceiverTestRequest, reply_to: str) -> None:
+    result = _tested(request)
+    log.info("receiver_tested", receiver=request.receiver, by=request.by, problem=result.problem)
+    send_reply(get_redis(), reply_to, msgspec.json.encode(result))
 
 
 def _records() -> ReceiverRecords:

@@ -1,4 +1,4 @@
-"""The composition root of messages about new releases."""
+"""Wires up notifications of new releases."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ log = structlog.get_logger(__name__)
 
 
 def look() -> None:
-    """Send messages about the releases of all tenants. Errors are logged, and the next round tries again."""
+    """Send notifications of all tenants' new releases. Errors are logged, and the next run retries."""
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK):
-        _tell(endpoint)
+        _notify(endpoint)
 
 
 class _WebhookUnavailableError(Exception):
-    """The webhook takes no messages at all: each would hold up the worker."""
+    """The webhook is down. Aborts the run, because every further message would block the worker."""
 
 
-def _tell(endpoint: ReceiverEndpoint) -> None:
+def _notify(endpoint: ReceiverEndpoint) -> None:
     def send(message: Message) -> bool:
         tenant = message["tenant"] if settings.INGEST.multitenancy_enabled else ""
-        answer = receivers.get_sender().deliver(endpoint, NotificationSubject(tenant, message["service_name"]), message)
-        if answer.problem and not answer.is_refusal:
+        result = receivers.get_sender().deliver(endpoint, NotificationSubject(tenant, message["service_name"]), message)
+        if result.problem and not result.is_refusal:
             raise _WebhookUnavailableError
-        return not answer.problem
+        return not result.problem
 
     watch = ReleaseWatch(
         processes.get_querier(),

@@ -1,4 +1,4 @@
-"""The composition root of reports: web processes make them for who asks, workers for the webhook."""
+"""Wires up reports. Web processes build them on request, and workers send the weekly one to the webhook."""
 
 from __future__ import annotations
 
@@ -26,13 +26,16 @@ from ingest.wiring import processes, receivers
 
 log = structlog.get_logger(__name__)
 
-#: After so long no more comparisons begin: for somebody who waits, and for a worker, well within its claim.
+#: Time budgets after which no new comparison starts: for a request, and for a weekly report (well within its claim).
 _WAITING_SECONDS, _WEEKLY_SECONDS = 15.0, 600.0
 _SUBJECT: Final = "the weekly report"
 
 
 def get_report(tenant: str, service: str, period: Period, seconds: float = _WAITING_SECONDS) -> Report:
-    """Return the report of a service, or of all for an empty name. Raises QueryRejectedError and UnavailableError."""
+    """Return the report for one service, or for all if `service` is empty.
+
+    Raises QueryRejectedError and UnavailableError.
+    """
     until = time.monotonic() + seconds
     label = processes.get_limits(tenant).release_label
     reporter = Reporter(processes.get_querier(), tenant, label, _repositories(tenant), lambda: time.monotonic() < until)
@@ -40,13 +43,13 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
 
 
 def get_explanation(left: Selection, right: Selection) -> Explanation:
-    """Return a comparison with lines and graphs. Raises QueryRejectedError and UnavailableError."""
+    """Return a comparison with source lines and graphs. Raises QueryRejectedError and UnavailableError."""
     explainer = Explainer(processes.get_querier(), [one for tenant in left.tenants for one in _repositories(tenant)])
     return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
 
 
 def get_style(escape: Escape, tenant: str, site: str | None) -> Style:
-    """Return how to write for a tenant; links begin with ``site``, and there are none without."""
+    """Return the formatting options for a tenant's report. ``site`` is the base URL of links; None omits them."""
     price = settings.INGEST.core_hour_price
     return Style(escape, site or "", site is not None, tenant if settings.INGEST.multitenancy_enabled else "", price)
 
@@ -57,20 +60,20 @@ def _repositories(tenant: str) -> tuple[RepositoryRule, ...]:
 
 
 def send_weekly(now_ms: int) -> None:
-    """Send the last week of each tenant that has not been told. What is in the way is logged, and tried again."""
+    """Send last week's report for each tenant that has not had it yet. Errors are logged, and the next run retries."""
     for endpoint in receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK) if settings.INGEST.weekly_report else ():
-        _tell(endpoint, now_ms)
+        _send_reports(endpoint, now_ms)
 
 
-def _tell(endpoint: ReceiverEndpoint, now_ms: int) -> None:
+def _send_reports(endpoint: ReceiverEndpoint, now_ms: int) -> None:
     def send(report: Report) -> bool:
         style = get_style(endpoint.escape, report.tenant, settings.INGEST.site_url or None)
-        answer = receivers.get_sender().deliver(
+        result = receivers.get_sender().deliver(
             endpoint, NotificationSubject(style.tenant, _SUBJECT), message_of(report, style)
         )
-        if not answer.problem:
+        if not result.problem:
             log.info("report_sent", tenant=report.tenant, receiver=endpoint.named.name)
-        return not answer.problem or answer.is_refusal
+        return not result.problem or result.is_refusal
 
     weekly = WeeklyReports(OrmLedger(), lambda tenant, week: get_report(tenant, "", week, _WEEKLY_SECONDS), send)
     try:
@@ -81,7 +84,7 @@ def _tell(endpoint: ReceiverEndpoint, now_ms: int) -> None:
     began = time.monotonic()
     for tenant in tenants:
         try:
-            # A claim counts from when it is made, however long the tenants before took.
+            # Pass the current time, so that time spent on earlier tenants does not shorten the claim.
             weekly.look(tenant, now_ms + round(1000 * (time.monotonic() - began)))
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("report_not_sent", tenant=tenant, problem=str(error))

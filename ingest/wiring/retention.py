@@ -1,4 +1,4 @@
-"""The composition root of retention: one round at a time, over all workers."""
+"""Wires up retention. A Redis lock allows one run at a time across all workers."""
 
 from __future__ import annotations
 
@@ -31,27 +31,27 @@ from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
 
-#: The part of a general worker's time between two rounds that one may take.
+#: Time limit of one retention run over profile blocks.
 ROUND_SECONDS = 20.0
-#: The same for roll-ups, and for blocks of metrics, of which there are a few a day.
+#: Time limit for roll-ups and for metric blocks, of which there are only a few per day.
 ROLLUP_SECONDS = 5.0
-#: For how long a round keeps others away if its process is killed. One that takes longer, for a bucket that hangs, may
-#: meet another one, and neither does harm.
+#: TTL of the lock, in case its process is killed. A run that takes longer, for example on a hung bucket, may overlap
+#: with another one, which is harmless.
 LOCK_SECONDS = 30.0
 
 
 def get_retention() -> Retention:
-    """Return the retention of blocks of profiles."""
+    """Return the retention service for profile blocks."""
     return once("retention", lambda: _retention(OrmRetention(), escape_component))
 
 
 def get_rollup_retention() -> Retention:
-    """Return the retention of roll-ups."""
+    """Return the retention service for roll-ups."""
     return once("rollup_retention", lambda: _retention(OrmRollupRetention(), rollups_folder))
 
 
 def get_metric_retention() -> Retention:
-    """Return the retention of blocks of metrics."""
+    """Return the retention service for metric blocks."""
     return once("metric_retention", lambda: _retention(OrmMetricRetention(), metrics_folder))
 
 
@@ -69,7 +69,7 @@ def _retention(records: RetentionCatalogue, folder_of: Callable[[str], str]) -> 
 
 
 def retain() -> RetentionResult | None:
-    """Run a round unless another one is under way; returns what it did. What is in its way is logged."""
+    """Run retention and return the result. Return None if another run is active, or after logging an error."""
     lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
     try:
         if not lock.acquire():
@@ -82,7 +82,7 @@ def retain() -> RetentionResult | None:
     finally:
         try:
             lock.release()
-        except redis.RedisError:  # it was over by itself, or Redis is away: then it will be
+        except redis.RedisError:  # the lock has expired, or will if Redis is down
             log.warning("retention_lock_not_released")
 
 

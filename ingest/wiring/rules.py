@@ -1,4 +1,4 @@
-"""The composition root of rules: workers evaluate them and tell of alerts, web processes show and change them."""
+"""Wires up rules. Workers evaluate them and send alerts; web processes display and edit them."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ from ring.errors import NotReadyError
 
 #: How long an expression may wait for the ring.
 _RING_SECONDS = 10
-#: How long it is remembered what rules read: rules and metrics change.
+#: How long to cache which metrics the rules read. It expires because rules and metrics change.
 _LEARNT_SECONDS = 3600
-#: The same expressions come each round.
+#: Cached, because every evaluation parses the same expressions.
 _parsed = lru_cache(10_000)(parse)
 
-# What is used as it is, for the API, which knows no adapters.
+# Re-exported for the API, which may not import adapters.
 groups_of = rule_records.groups_of
 save_groups = rule_records.save_groups
 delete_groups = rule_records.delete_groups
 
 
 def evaluate_due() -> float | None:
-    """Evaluate the groups that are due, and tell of alerts; returns the seconds until the next is, if that is known."""
+    """Evaluate the due groups and send their alerts. Return the seconds until the next group is due, or None."""
     receivers.announce()
     reads = SharedReads(
         lambda tenant: get_metrics((tenant,)), METRICS, _families(int(time.monotonic()) // _LEARNT_SECONDS)
@@ -70,7 +70,7 @@ def evaluate_due() -> float | None:
         rule_records,
         ask,
         write,
-        _messengers(),
+        _notifiers(),
         _about,
         lanes,
         show_rule_delay,
@@ -82,12 +82,12 @@ def evaluate_due() -> float | None:
 
 
 def hand_over() -> None:
-    """Evaluate no more groups in this process, and leave those under way to others."""
+    """Stop evaluating rules in this process, and release its claimed groups to other workers."""
     once("rule_claims", Claims).give_up(rule_records)
 
 
 def _started_seconds() -> float:
-    """Return since when this process sees to rules."""
+    """Return the monotonic time at which this process began handling rules."""
     return once("rules_started", time.monotonic)
 
 
@@ -97,14 +97,14 @@ def _families(_period: int) -> Families:
 
 
 def repeat_alerts() -> None:
-    """Have this process tell Alertmanagers of alerts that fire, at once and for as long as it lives."""
+    """Start the thread that resends firing alerts to Alertmanagers, immediately and then periodically."""
 
     def run() -> None:
         for pause_seconds in START_PAUSES:
-            repeat(rule_records, _messengers(), _about, is_start=True)
+            repeat(rule_records, _notifiers(), _about, is_start=True)
             time.sleep(pause_seconds)
         while True:
-            repeat(rule_records, _messengers(), _about)
+            repeat(rule_records, _notifiers(), _about)
             time.sleep(LOOK_SECONDS)
 
     def start() -> threading.Thread:
@@ -112,7 +112,7 @@ def repeat_alerts() -> None:
         thread.start()
         return thread
 
-    _started_seconds()  # the wait for what senders kept begins now, not with the first tick
+    _started_seconds()  # start the grace period for buffered samples now, not at the first tick
     once("repeated_alerts", start)
 
 
@@ -120,7 +120,7 @@ def _about(tenant: str, every_ms: int) -> AlertOrigin:
     return AlertOrigin(settings.INGEST.site_url, shown_tenant(tenant), every_ms)
 
 
-def _messengers() -> Sequence[Notifier]:
+def _notifiers() -> Sequence[Notifier]:
     def build() -> Sequence[Notifier]:
         return [
             Notifier(_receiver(one)) for one in receivers.endpoints(ReceiverKind.ALERTMANAGER, ReceiverKind.WEBHOOK)
@@ -134,22 +134,25 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
         try:
             own = receivers.endpoint_for(endpoint, about.tenant)
         except UnavailableError as error:
-            away = ReceiverEndpoint(receivers.named_for(endpoint.named, about.tenant), endpoint.address)
-            receivers.get_sender().note(away, NotificationSubject(about.tenant, ""), DeliveryResult(problem=str(error)))
+            unavailable = ReceiverEndpoint(receivers.named_for(endpoint.named, about.tenant), endpoint.address)
+            receivers.get_sender().note(
+                unavailable, NotificationSubject(about.tenant, ""), DeliveryResult(problem=str(error))
+            )
             return False
         if own is None:
             return True
-        answer = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
-        if answer.problem and not answer.is_refusal and own is endpoint:  # those of other tenants may be there
+        result = receivers.get_sender().notify_of_alerts(own, about, alerts, now_ms)
+        # if one tenant's Alertmanager fails, others may work
+        if result.problem and not result.is_refusal and own is endpoint:
             raise ReceiverUnavailableError
-        return not answer.problem
+        return not result.problem
 
     again_ms = payloads.AGAIN_MS if endpoint.named.kind is ReceiverKind.ALERTMANAGER else None
     return Receiver(endpoint.named.name, again_ms, send)
 
 
 def shown_tenant(tenant: str) -> str:
-    """Return the tenant as links name it: nothing while there is only one."""
+    """Return the tenant name to use in links, which is empty in single-tenant mode."""
     return tenant if settings.INGEST.multitenancy_enabled else ""
 
 
@@ -169,7 +172,7 @@ def _evaluated(source: SeriesSource, expression: ast.Expr, when: Range) -> Value
 
 
 def _write(tenant: str, samples: Series) -> None:
-    """Store samples as a push of the tenant."""
+    """Store samples as if the tenant had pushed them."""
     result = store_samples(tenant, samples)
     if result.request_rejection is not None:
         raise RetryLaterError(result.request_rejection.message)

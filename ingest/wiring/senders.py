@@ -1,4 +1,4 @@
-"""Who sends profiles to a tenant, and whether these show any work."""
+"""Lists the senders of a tenant's profiles, and checks whether the profiles show any activity."""
 
 from __future__ import annotations
 
@@ -16,39 +16,39 @@ from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 
-#: Services without CPU time whose functions are looked at: one question each.
+#: Maximum number of services without CPU time whose wall time is analysed. Each costs one query.
 MAX_WITHOUT_CPU = 10
 
 
 def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
-    """Return the senders with their notes, the last heard first. Raises UnavailableError when Redis is away."""
+    """Return the senders with their notes, most recent first. Raises UnavailableError if Redis is unavailable."""
     senders = senders_of(get_inbox().rows(tenant))
     try:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
         shared = shared_series(processes.get_querier(), tenant, now_ms - RECENT_MS, now_ms)
     except (QueryRejectedError, UnavailableError):
         work, shared = {}, {}  # the other notes need no profiles
-    heard: set[str] = set()
+    seen: set[str] = set()
     for sender in senders:
         service = sender.service_name
-        sender.notes += notes_on(sender, work.get(service), service not in heard, now_ms)
-        if service in shared and service not in heard:
+        sender.notes += notes_on(sender, work.get(service), service not in seen, now_ms)
+        if service in shared and service not in seen:
             knows_host = not shared[service].isdisjoint(INSTANCE_LABELS)
             missing = ("pid", "the process id") if knows_host else ("instance", "the host name and process id")
             sender.notes.append(shared_series_note(*missing))
-        heard.add(service)
+        seen.add(service)
     return senders
 
 
 def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, Work]:
-    """Return what services did lately, by CPU time or else by wall time; nothing while a part of it is away."""
+    """Return each service's recent activity, by CPU time or else wall time. Empty if any query result is incomplete."""
     querier = processes.get_querier()
     types = querier.profile_types((tenant,), now_ms - RECENT_MS, now_ms)
     release_label = processes.get_limits(tenant).release_label
     group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
     sources, times_ns, released = [types.sources], dict[str, float](), set[str]()
     for kind in [one for one in types.value if one.is_cpu_time]:
-        # A point has what is before it: one has all.
+        # A point covers the step before it, so a single point covers the whole range.
         point = Selection((tenant,), (), kind, now_ms, now_ms)
         sums = querier.select_series(point, RECENT_MS, group_by, None, average=False)
         sources.append(sums.sources)
@@ -59,7 +59,7 @@ def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, W
             of_kind[service] += sum(line.values)
             if labels.get(release_label):
                 released.add(service)
-        # Two profilers may have seen the same.
+        # Use the maximum, because two profilers may have measured the same work.
         times_ns |= {service: max(time_ns, times_ns.get(service, 0)) for service, time_ns in of_kind.items()}
     found = {
         service: Work(time_ns, missing_label="" if service in released else release_label)

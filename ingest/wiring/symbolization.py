@@ -1,4 +1,4 @@
-"""Builds the objects that name native code in the answers of queries."""
+"""Wires up the symbolization of native code in query results."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ingest.wiring.once import once
 
 log = structlog.get_logger(__name__)
 
-#: Debug information of a browser takes a minute, and twice its size.
+#: Parsing a browser's debug information takes a minute, and twice its size in memory.
 _LIMITS = ReaderLimits(
     processes=1,
     file_seconds=300,
@@ -28,13 +28,13 @@ _LIMITS = ReaderLimits(
 
 
 def get_symbol_readers() -> ReaderProcesses:
-    """Return the process that reads debug information for this one."""
+    """Return the pool of subprocesses that parse debug information."""
     folder = Path(settings.BASE_DIR)
     return once("symbol_readers", lambda: ReaderProcesses(folder, _LIMITS, "ingest.adapters.files.symbol_reader"))
 
 
 def get_native_names() -> SymbolCache:
-    """Return the names of native functions."""
+    """Return the cache that symbolizes native addresses."""
 
     def build() -> SymbolCache:
         return SymbolCache(

@@ -1,6 +1,4 @@
-"""The composition root of tenants' settings, apart from the rest because it is light: the admin's pages are loaded by
-every process.
-"""
+"""Wires up tenant settings. This module has few imports, because every process loads it through the admin."""
 
 from __future__ import annotations
 
@@ -16,12 +14,12 @@ from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.profiles.limits import Limits
 from ingest.wiring.once import once
 
-#: A Redis that is away holds up the threads that follow the database for twice as long.
+#: If Redis is unavailable, the polling threads block for twice this long.
 _COPY_TIMEOUT_SECONDS = 1.0
 
 
 def get_redis_of_copies() -> redis.Redis:
-    """Return the client for copies of the database's records."""
+    """Return the Redis client for the copies of database records."""
     seconds = _COPY_TIMEOUT_SECONDS
     return once(
         "redis_of_copies", lambda: redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS)
@@ -29,19 +27,19 @@ def get_redis_of_copies() -> redis.Redis:
 
 
 def get_limits(tenant: str) -> Limits:
-    """Return the limits of a tenant: one look into a dictionary."""
+    """Return a tenant's limits from the in-memory cache."""
     return get_tenant_settings().limits(tenant)
 
 
 def _build_tenant_settings() -> TenantSettings:
     copy = None
-    if settings.ROLE in ("web", "ingester"):  # the others can do nothing without the database
+    if settings.ROLE in ("web", "ingester"):  # other roles cannot work without the database anyway
         copy = RedisCopy(get_redis_of_copies(), "tenant_settings", tenant_records.TenantRecords)
-    # Whoever places writes says what the default is: others may still run with the settings of yesterday.
+    # Web processes route writes, so they record the default shard size. Others may still run with an older one.
     made = TenantSettings(settings.LIMITS, tenant_records, notes_default=settings.ROLE == "web", copy=copy)
     made.start()
     return made
 
 
-#: Returns the tenants' settings, kept current by a thread of their own.
+#: Returns the cache of tenant settings, which a background thread refreshes.
 get_tenant_settings = partial(once, "tenant_settings", _build_tenant_settings)

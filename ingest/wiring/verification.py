@@ -1,4 +1,4 @@
-"""The composition root of verification."""
+"""Wires up block verification."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from ingest.wiring import installation, processes
 
 
 def get_verifier(is_thorough: bool) -> Verifier:
-    """Return the comparison of bucket and catalogue; ``is_thorough`` reads the content of each block too.
+    """Return a verifier that compares the bucket with the catalogue. With ``is_thorough``, it also reads every block.
 
-    Raises IncidentError for a bucket that is not this installation's, BucketError and django.db.DatabaseError.
+    Raises IncidentError if the bucket is not this installation's, BucketError and django.db.DatabaseError.
     """
     installation.require_own_bucket(blocks_bucket())
     config = settings.INGEST
@@ -32,7 +32,7 @@ def get_verifier(is_thorough: bool) -> Verifier:
 
 
 def report_damage(reasons: Mapping[str, str]) -> None:
-    """Make health show damaged blocks, given by their folders. Does nothing while the server is stopped."""
+    """Report damaged blocks, keyed by folder, to the health status. Does nothing if the server is stopped."""
     notes = [f"{folder.rpartition('/')[2]} {reason}" for folder, reason in reasons.items()]
     if notes:
         with suppress(redis.RedisError):
