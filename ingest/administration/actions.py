@@ -1,7 +1,7 @@
-"""Actions of REST, the commands and the ring page on the ring: one implementation, every action idempotent and audited.
+"""Operator actions on the ring, shared by the REST API, the commands and the ring page. All are idempotent and audited.
 
-Each action writes to the audit log that it begins, acts, and writes what came of it; when the first line cannot be
-written nothing is done. A crash in between leaves a line that says ``begun``.
+Each action writes an audit log entry, runs, and then records its result. If the entry cannot be written, the action
+does not run. A crash in between leaves the entry in the state ``begun``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _UNREGISTER = {
 
 
 class RingActions:
-    """Everything an operator can do to one instance. Thread-safe as far as its ports are."""
+    """The operator actions on a single instance. Thread-safe if its ports are."""
 
     def __init__(
         self, entries: RingEntries, ingesters: Ingesters, queues: InstanceQueues, audit: AuditLog, timeouts: Timeouts
@@ -39,29 +39,29 @@ class RingActions:
         self._audit = audit
         self._timeouts = timeouts
 
-    # ----------------------------------------------------------------------------------------------------- asking
+    # ---------------------------------------------------------------------------------------------------- queries
 
     def read_only(self, instance: str) -> ActionResult:
         """Return whether an instance is read-only, and since when."""
         return self._guarded(lambda: self._read_only_state(instance))
 
     def prepared(self, instance: str) -> ActionResult:
-        """Return whether the next stop of an ingester is to drain it and hand over."""
-        return self._guarded(lambda: self._tell(instance, IngesterCommand.GET_PREPARED))
+        """Return whether the ingester's next shutdown will drain it and remove it from the ring."""
+        return self._guarded(lambda: self._send_command(instance, IngesterCommand.GET_PREPARED))
 
     def unregister_on_shutdown(self, instance: str) -> ActionResult:
         """Return whether an ingester will unregister when it stops."""
-        return self._guarded(lambda: self._tell(instance, IngesterCommand.GET_UNREGISTER))
+        return self._guarded(lambda: self._send_command(instance, IngesterCommand.GET_UNREGISTER))
 
-    # ----------------------------------------------------------------------------------------------------- acting
+    # ---------------------------------------------------------------------------------------------------- actions
 
     def flush(self, actor: Actor, instance: str, wait: bool) -> ActionResult:
-        """Have an ingester write its heads as blocks and upload them; with ``wait`` wait until it is done."""
-        order = IngesterCommand.FLUSH_AND_WAIT if wait else IngesterCommand.FLUSH
-        return self._audited(actor, RingAction.FLUSH, instance, lambda: self._tell(instance, order))
+        """Make an ingester write its heads to blocks and upload them. With ``wait``, block until it has finished."""
+        command = IngesterCommand.FLUSH_AND_WAIT if wait else IngesterCommand.FLUSH
+        return self._audited(actor, RingAction.FLUSH, instance, lambda: self._send_command(instance, command))
 
     def set_read_only(self, actor: Actor, instance: str, read_only: bool) -> ActionResult:
-        """Stop pushes to an instance, or allow them again. It answers queries all the time."""
+        """Stop or resume pushes to an instance. It continues to serve queries."""
         action = RingAction.SET_READ_ONLY if read_only else RingAction.UNSET_READ_ONLY
 
         def act() -> ActionResult:
@@ -77,36 +77,45 @@ class RingActions:
         return self._audited(actor, action, instance, act)
 
     def prepare_shutdown(self, actor: Actor, instance: str) -> ActionResult:
-        """Have the next stop of an ingester upload everything, unregister and forget its tokens."""
+        """Make the ingester's next shutdown upload everything, unregister and discard its tokens."""
         return self._audited(
-            actor, RingAction.PREPARE_SHUTDOWN, instance, lambda: self._tell(instance, IngesterCommand.PREPARE_SHUTDOWN)
+            actor,
+            RingAction.PREPARE_SHUTDOWN,
+            instance,
+            lambda: self._send_command(instance, IngesterCommand.PREPARE_SHUTDOWN),
         )
 
     def cancel_shutdown(self, actor: Actor, instance: str) -> ActionResult:
-        """Take :meth:`prepare_shutdown` back."""
+        """Undo :meth:`prepare_shutdown`."""
         return self._audited(
-            actor, RingAction.CANCEL_SHUTDOWN, instance, lambda: self._tell(instance, IngesterCommand.CANCEL_SHUTDOWN)
+            actor,
+            RingAction.CANCEL_SHUTDOWN,
+            instance,
+            lambda: self._send_command(instance, IngesterCommand.CANCEL_SHUTDOWN),
         )
 
     def set_unregister_on_shutdown(self, actor: Actor, instance: str, unregister: bool | None) -> ActionResult:
-        """Override for the life of the process whether a stop unregisters; None: as configured."""
-        order = _UNREGISTER[unregister]
-        return self._audited(actor, RingAction.SET_UNREGISTER, instance, lambda: self._tell(instance, order))
+        """Override, until the process exits, whether it unregisters on shutdown. None restores the configured value."""
+        command = _UNREGISTER[unregister]
+        return self._audited(actor, RingAction.SET_UNREGISTER, instance, lambda: self._send_command(instance, command))
 
     def shutdown(self, actor: Actor, instance: str) -> ActionResult:
-        """Have an ingester upload everything and leave the ring; its process stays, takes nothing and is not ready."""
+        """Make an ingester upload everything and leave the ring. Its process stays up, idle and not ready."""
         return self._audited(
-            actor, RingAction.SHUTDOWN, instance, lambda: self._tell(instance, IngesterCommand.SHUTDOWN)
+            actor, RingAction.SHUTDOWN, instance, lambda: self._send_command(instance, IngesterCommand.SHUTDOWN)
         )
 
     def restart(self, actor: Actor, instance: str) -> ActionResult:
-        """Take :meth:`shutdown` back: the idle process ends, so that its supervisor starts one that joins the ring."""
-        return self._audited(actor, RingAction.RESTART, instance, lambda: self._tell(instance, IngesterCommand.RESTART))
+        """Undo :meth:`shutdown`: the idle process exits, and its supervisor starts a new one that joins the ring."""
+        return self._audited(
+            actor, RingAction.RESTART, instance, lambda: self._send_command(instance, IngesterCommand.RESTART)
+        )
 
     def forget(self, actor: Actor, instance: str, force: bool, queue_action: QueueAction) -> ActionResult:
-        """Delete the entry of an instance that will not come back, and settle what waits for it.
+        """Remove an instance that will not return from the ring, and apply `queue_action` to its queue.
 
-        Refused while its heartbeat is fresh, unless ``force``: it would register again with its next heartbeat.
+        Without ``force``, this is rejected while its heartbeat is fresh, because the next heartbeat would register it
+        again.
         """
 
         def act() -> ActionResult:
@@ -128,17 +137,17 @@ class RingActions:
         if found is None:
             return _unknown(instance)
         word = "read-only" if found.read_only else "read-write"
-        # As Mimir answers: the moment it became read-only, and 0 while it is not.
+        # As in Mimir: the time at which it became read-only, or 0 if it is not.
         since = found.read_only_updated_ms // 1000 if found.read_only else 0
         return ActionResult(
             ActionOutcome.DONE, f"{instance} is {word}.", {"read_only": found.read_only, "timestamp": since}
         )
 
-    def _tell(self, instance: str, order: IngesterCommand) -> ActionResult:
-        # One that has left the ring still listens, as long as its process stays.
+    def _send_command(self, instance: str, command: IngesterCommand) -> ActionResult:
+        # An ingester that has left the ring accepts commands until its process exits.
         if not self._entries.is_registered(instance) and not self._ingesters.is_heard(instance):
             return _unknown(instance)
-        return self._ingesters.tell(instance, order, self._timeouts.of(order))
+        return self._ingesters.tell(instance, command, self._timeouts.of(command))
 
     def _audited(
         self, actor: Actor, action: RingAction, instance: str, act: Callable[[], ActionResult]

@@ -1,4 +1,4 @@
-"""Names each problem of an installation and its remedy, in sentences that every reader of the verdict repeats."""
+"""Describes each problem of an installation and its remedy. All pages and commands show these same messages."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
 from ring.core.replication import min_success
 
-#: Ingesters that a sentence names; the rest is counted.
+#: Maximum number of names listed in a message. The rest are only counted.
 _MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
 class HealthCause:
-    """One problem."""
+    """One problem that affects the health status."""
 
-    kind: str  #: tells it from others, together with the ingesters; its sentences may change with every look
+    kind: str  #: with `ingesters`, identifies the problem; `text` may change on every check
     text: str
-    advice: str  #: names a command or a page
+    advice: str  #: refers to a command or a page
     ingesters: tuple[str, ...] = ()
-    passes: bool = False  #: it ends by itself, as far as anybody can know
+    passes: bool = False  #: whether it is expected to resolve itself
 
 
-#: What to do about an ingester that refuses pushes for want of a disk that takes them.
+#: Advice for an ingester that rejects pushes because its disk is full or broken.
 DISK_ADVICE = "Free space on that disk, or replace it; PHLARE_MIN_FREE_DISK_BYTES sets how much has to stay free."
 
-#: What one is, what several are, and what to do. Those that are unreached are named with their Redis.
+#: Singular text, plural text and advice for each condition. UNREACHED ingesters are reported with their Redis instead.
 _OF_INGESTERS = {
     Condition.STARTING: (
         "is starting and replaying its WAL",
@@ -65,7 +65,7 @@ _OF_INGESTERS = {
     ),
 }
 _PASSING = frozenset({Condition.STARTING, Condition.JOINING})
-#: Those that are as somebody wanted, and only matter while copies are missing.
+#: Intentional conditions. They are reported only if writes get too few replicas.
 _WANTED = frozenset({Condition.JOINING, Condition.LEAVING, Condition.READ_ONLY})
 
 _OF_SERVICES = {
@@ -85,7 +85,7 @@ _OF_SERVICES = {
     ),
 }
 
-#: What is the matter with one of several Redis, and what to do.
+#: Problem and advice for each fault of a queue Redis.
 _OF_REDISES = {
     RedisFaultKind.AWAY: (
         "Redis {name} does not respond, so no pushes reach {ingesters}.",
@@ -103,18 +103,19 @@ _OF_REDISES = {
 
 
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:
-    """Yield the problems, those that this process knows best first.
+    """Yield the problems, starting with those that this process observes most directly.
 
-    ``found`` says what is the matter with ingesters, ``lacks_copies`` whether pushes get fewer copies than configured.
+    ``found`` has the conditions of the ingesters. ``lacks_copies`` is true if pushes get fewer replicas than
+    configured.
     """
-    for sentence in facts.unprepared:
+    for message in facts.unprepared:
         yield HealthCause(
-            "unprepared", sentence, "If this persists, check the log of this web process.", passes=facts.is_young
+            "unprepared", message, "If this persists, check the log of this web process.", passes=facts.is_young
         )
     yield from _of_services(facts)
     yield from _of_storage(facts)
     if Service.REDIS in facts.away or (facts.unprepared and facts.ring.is_empty):
-        return  # what is known of ingesters is from before, or nothing yet
+        return  # the ingesters' state is stale or not loaded yet
     if facts.is_redis_full:
         yield HealthCause(
             "redis-full", "Redis is nearly full.", "Run `manage.py queues` to find the ingester with a backlog."
@@ -147,7 +148,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         yield HealthCause("recovering", text, "A worker rebuilds it; see its log if this lasts.", passes=facts.is_young)
     if storage.damaged:
         yield damaged_blocks_cause(storage.damaged)
-    if failing := tuple(sorted(name for name, word in facts.words.items() if word.upload_problem)):
+    if failing := tuple(sorted(name for name, report in facts.words.items() if report.upload_problem)):
         yield HealthCause(
             "uploads",
             f"Uploads of {_named(failing)} fail, so new data is only on their disks.",
@@ -166,7 +167,7 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock]) -> HealthCause:
 
 
 def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
-    """Yield the faults of the Redis with queues, and name those whose loss alone would stop pushes."""
+    """Yield the faults of queue Redis servers, and flag any server that is a single point of failure for pushes."""
     rules = facts.ring.rules
     spare_copies = rules.replication_factor - min_success(rules.replication_factor, 0)
     for name in sorted({one.queue_redis for one in facts.ring.instances}):
@@ -181,12 +182,12 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
             yield HealthCause(
                 f"redis-{fault.trouble}", text, advice, names, facts.is_young and fault.trouble is RedisFaultKind.AWAY
             )
-        # A series has one copy in each zone, or else on any ingesters.
-        places = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
-        if name != MAIN_REDIS and 0 < spare_copies < len(places):
+        # With zone awareness a series has one replica per zone; without it, one per ingester.
+        domains = {(rules.zone_awareness_enabled and one.zone) or one.id for one in members if not one.read_only}
+        if name != MAIN_REDIS and 0 < spare_copies < len(domains):
             yield HealthCause(
                 f"redis-layout {name}",
-                f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(places))}.",
+                f"Pushes fail if Redis {name} is lost: it has the queues of {_named(sorted(domains))}.",
                 "Give each zone a Redis of its own; see docs/scale.md.",
             )
 
@@ -211,7 +212,7 @@ def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
 def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
     one, several, advice = _OF_INGESTERS[condition]
     text = f"{_named(names)} {(one if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
-    if condition is Condition.REFUSING:  # each has a disk of its own
+    if condition is Condition.REFUSING:  # the reason differs per ingester
         text = " ".join([text, *(facts.words[name].refusal for name in names[:_MAX_NAMED])])
     if condition is Condition.CUT_OFF:
         text = f"{text} {names[0]}: {facts.words[names[0]].queue_problem}"

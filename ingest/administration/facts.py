@@ -1,4 +1,4 @@
-"""The facts about an installation at one moment, and the conditions that keep its ingesters from their work."""
+"""A snapshot of the facts that determine an installation's health, and the ingester conditions derived from them."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from ring.core.states import InstanceState
 
 
 class Service(StrEnum):
-    """Parts of the database besides ingesters."""
+    """The components other than ingesters."""
 
     REDIS = "redis"
     DATABASE = "database"
     BUCKET = "bucket"
-    WORKER = "worker"  #: reads blocks of the bucket and does the periodic work
-    BEAT = "beat"  #: says when there is periodic work
+    WORKER = "worker"  #: reads blocks from the bucket and runs periodic tasks
+    BEAT = "beat"  #: schedules periodic tasks
 
 
 @dataclass(frozen=True, slots=True)
 class IngesterReport:
-    """Last report of an ingester, and whether its queue is too long."""
+    """An ingester's latest status, and whether its queue is backlogged."""
 
     is_starting: bool = False
-    refusal: str = ""  #: why it stores no pushes, in a sentence
+    refusal: str = ""  #: why it rejects pushes; empty if it accepts them
     refuses_since_ms: int | None = None
-    is_behind: bool = False  #: so many pushes wait that distributors do not wait for its answers
-    queue_problem: str = ""  #: why it cannot read its queue on a Redis of its own, in a sentence
+    is_behind: bool = False  #: its queue is so long that distributors do not wait for its acks
+    queue_problem: str = ""  #: why it cannot read its queue on its own Redis
     upload_problem: str = ""  #: why its last upload failed; empty if it succeeded
 
 
@@ -38,16 +38,16 @@ SAID_NOTHING = IngesterReport()
 
 
 class RedisFaultKind(StrEnum):
-    """Reasons why pushes do not go through one of several Redis."""
+    """The ways in which a queue Redis can fail to deliver pushes."""
 
     AWAY = "away"
     FULL = "full"
-    UNKNOWN = "unknown"  #: the process that judges was not told of it, and sends through the main one
+    UNKNOWN = "unknown"  #: not configured in this process, which uses the main Redis instead
 
 
 @dataclass(frozen=True, slots=True)
 class RedisFault:
-    """The fault of one of several Redis."""
+    """A fault of one queue Redis."""
 
     trouble: RedisFaultKind
     since_ms: int | None = None
@@ -55,11 +55,11 @@ class RedisFault:
 
 @dataclass(frozen=True, slots=True)
 class Shards:
-    """The tenant whose pushes the verdict is about."""
+    """The tenant shard whose write availability is checked."""
 
     tenant: str = ""
-    size: int = 0  #: how many ingesters take its pushes; 0 is all
-    has_others: bool = False  #: there are tenants with smaller shards than this
+    size: int = 0  #: number of ingesters in the shard; 0 means all
+    has_others: bool = False  #: whether some tenants have smaller shards
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,22 +94,22 @@ class StorageFacts:
 
 @dataclass(frozen=True, slots=True)
 class HealthFacts:
-    """All facts for a verdict. Times are Unix milliseconds."""
+    """The input for computing the health status. Times are Unix milliseconds."""
 
     ring: Snapshot
-    now_ms: int  #: by the clock of the ring, which stands still while Redis is away
-    silence_ms: int  #: age of the last heartbeat from which on an instance counts as silent
-    words: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by the ids of ingesters
-    away: Mapping[Service, int | None] = field(default_factory=dict)  #: services that do not answer, and since when
-    is_redis_full: bool = False  #: so that pushes are refused until there is room
+    now_ms: int  #: by the ring's clock, which stops while Redis is unavailable
+    silence_ms: int  #: heartbeat age at which an instance counts as unhealthy
+    words: Mapping[str, IngesterReport] = field(default_factory=dict)  #: by ingester id
+    away: Mapping[Service, int | None] = field(default_factory=dict)  #: unavailable services, and since when
+    is_redis_full: bool = False  #: if so, pushes are rejected
     shards: Shards = Shards()
-    unprepared: tuple[str, ...] = ()  #: what the process that judges lacks to take anything, one sentence each
-    is_young: bool = False  #: that process has just started and has not seen all well, so others may be starting too
-    redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by the names that the ring has
+    unprepared: tuple[str, ...] = ()  #: why this process cannot serve requests yet
+    is_young: bool = False  #: this process is new and has not yet seen a healthy state, so others may be starting too
+    redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
     storage: StorageFacts = StorageFacts()
 
     def is_reached(self, one: Instance) -> bool:
-        """Return whether the Redis by which pushes are sent to an ingester takes them."""
+        """Return whether the Redis that carries an ingester's pushes is working."""
         name = one.queue_redis
         if name in self.redis_faults and self.redis_faults[name].trouble is RedisFaultKind.UNKNOWN:
             name = MAIN_REDIS
@@ -117,7 +117,7 @@ class HealthFacts:
 
 
 class Condition(StrEnum):
-    """Reasons why a member of the ring does not store pushes. Some of them also stop its answers."""
+    """Reasons why a ring member does not store pushes. Some also prevent it from serving queries."""
 
     STARTING = "starting"
     SILENT = "silent"
@@ -125,40 +125,40 @@ class Condition(StrEnum):
     LEAVING = "leaving"
     READ_ONLY = "read-only"
     REFUSING = "refusing"
-    UNREACHED = "unreached"  #: the Redis with its queue takes nothing
-    CUT_OFF = "cut-off"  #: that Redis takes pushes, and the ingester cannot read them
+    UNREACHED = "unreached"  #: the Redis with its queue is down or full
+    CUT_OFF = "cut-off"  #: that Redis works, but the ingester cannot read from it
     BEHIND = "behind"
 
 
-#: Who answers no queries, although the ring may still count on it.
+#: Conditions in which an ingester serves no queries, even if the ring still lists it as readable.
 MUTE = frozenset({Condition.STARTING, Condition.SILENT})
-#: Who stores nothing of what distributors send it. The others are not sent anything.
+#: Conditions in which an ingester is sent pushes but does not store them. In the others, it is sent none.
 NOT_STORING = MUTE | {Condition.REFUSING, Condition.UNREACHED, Condition.CUT_OFF, Condition.BEHIND}
 
 _JOINING = (InstanceState.PENDING, InstanceState.JOINING)
 
 
 def conditions(facts: HealthFacts) -> dict[str, Condition]:
-    """Return the fault of each member that has one, by its id."""
+    """Return the condition of each ring member that has a problem, by id."""
     found = {one.id: _condition(one, facts) for one in facts.ring.instances}
     return {name: condition for name, condition in found.items() if condition is not None}
 
 
 def _condition(one: Instance, facts: HealthFacts) -> Condition | None:
-    word = facts.words.get(one.id, SAID_NOTHING)
+    report = facts.words.get(one.id, SAID_NOTHING)
     if not one.is_fresh(facts.now_ms, facts.silence_ms):
-        # It says so while it replays its log; heartbeats begin after that.
-        return Condition.STARTING if word.is_starting else Condition.SILENT
+        # An ingester reports that it is starting while it replays its WAL. Heartbeats begin only afterwards.
+        return Condition.STARTING if report.is_starting else Condition.SILENT
     if one.state in _JOINING:
         return Condition.JOINING
     if one.state is InstanceState.LEAVING:
         return Condition.LEAVING
     if one.read_only:
         return Condition.READ_ONLY
-    if word.refusal:
+    if report.refusal:
         return Condition.REFUSING
     if not facts.is_reached(one):
         return Condition.UNREACHED
-    if word.queue_problem:
+    if report.queue_problem:
         return Condition.CUT_OFF
-    return Condition.BEHIND if word.is_behind else None
+    return Condition.BEHIND if report.is_behind else None

@@ -1,8 +1,8 @@
-"""Judges whether pushes can be stored and queries answered, since when, why, and what to do: one verdict for all pages
-and commands.
+"""Computes the health status that all pages and commands show: whether pushes and queries work and, if not, since when,
+why, and what to do.
 
-A pure function of facts. What the condition of ingesters means for pushes and queries is decided by the rules that
-writers and readers of the ring go by (:mod:`ring.core.availability`), so it never promises more than a push finds.
+This is a pure function of the facts. It applies the same availability rules as the ring's writers and readers
+(:mod:`ring.core.availability`), so the status matches what a real push would find.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from ring.core.tenant_shards import write_shard
 
 
 class HealthState(StrEnum):
-    """The verdict in a word."""
+    """The overall state of an installation."""
 
     OK = "ok"
-    STARTING = "starting"  #: all that is missing is on its way
-    DEGRADED = "degraded"  #: something is missing, and pushes and queries go on, or some of them
-    DOWN = "down"  #: no push is accepted, or no query is answered
+    STARTING = "starting"  #: all problems are expected to resolve themselves
+    DEGRADED = "degraded"  #: there is a problem, but at least some pushes and queries work
+    DOWN = "down"  #: all pushes fail, or all queries fail
 
 
 _TITLES = {
@@ -41,62 +41,61 @@ _QUERIES = {Coverage.ALL: "queries are answered", Coverage.SOME: "some queries f
 
 @dataclass(frozen=True, slots=True)
 class HealthStatus:
-    """State of pushes and queries, with the causes of problems."""
+    """The availability of pushes and queries, with the causes of any problems."""
 
     state: HealthState
     pushes: Coverage  #: how many are accepted
-    queries: Coverage  #: how many are answered
+    queries: Coverage  #: how many succeed
     summary: str
     causes: tuple[HealthCause, ...] = ()
-    since_ms: int | None = None  #: Unix time since when it is so; None when all is well, or nobody knows
+    since_ms: int | None = None  #: Unix time at which this state began; None if healthy or unknown
 
     @property
     def is_ready(self) -> bool:
-        """Return whether a balancer may send pushes: one that is refused may be accepted when it is repeated."""
+        """Whether a load balancer may send pushes. Partial failure counts as ready, because a retry may succeed."""
         return self.pushes is not Coverage.NONE
 
     @property
     def news(self) -> str:
-        """Key of the verdict for the log: it stays the same until another problem appears or one is solved; empty when
-        all is well.
+        """A key for deduplicating log entries, which changes only when a problem appears or is resolved.
 
-        Sizes in sentences are left out, for they change with every look.
+        Empty if the state is OK. It excludes the messages, whose numbers change on every check.
         """
         causes = [f"{cause.kind} {' '.join(cause.ingesters)}" for cause in self.causes]
         return "" if self.state is HealthState.OK else "; ".join([self.state, self.pushes, self.queries, *causes])
 
     @property
     def lines(self) -> tuple[str, ...]:
-        """The verdict for people: a summary, and a line for each cause with what to do."""
+        """The status for display: a summary, then one line per cause with its advice."""
         state = "Starting. " if self.state is HealthState.STARTING else ""
         since = "" if self.since_ms is None else f" Since {_shown(self.since_ms)}."
         return f"{state}{self.summary}{since}", *(f"{cause.text} {cause.advice}" for cause in self.causes)
 
     @property
     def title(self) -> str:
-        """The verdict in a word or two, for the header of pages."""
+        """A short label for page headers."""
         if self.state is not HealthState.DOWN or self.pushes is self.queries:
             return _TITLES[self.state]
         return "Pushes fail" if self.pushes is Coverage.NONE else "Queries fail"
 
     @property
     def problems(self) -> list[str]:
-        """The lines, or none when all is well."""
+        """The same as `lines`, but empty if there are no problems."""
         return list(self.lines) if self.causes else []
 
     def as_json(self) -> dict[str, Any]:
-        """Return all of it as plain values."""
+        """Return the status as JSON-serializable values."""
         return {**asdict(self), "title": self.title, "lines": list(self.lines)}
 
 
 def judge(facts: HealthFacts) -> HealthStatus:
-    """Return the verdict."""
+    """Compute the health status from the facts."""
     verdict = _judge(facts)
     return verdict if verdict.state is HealthState.OK else replace(verdict, since_ms=_since(facts, verdict))
 
 
 def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
-    """Return the verdict that there would be with some ingesters read-only, and without others in the ring."""
+    """Predict the status if the `read_only` ingesters became read-only and the `stopped` ones left the ring."""
     members = [one for one in facts.ring.instances if one.id not in stopped]
     return _judge(_with_read_only(facts, members, {one.id for one in members if one.read_only}.union(read_only)))
 
@@ -114,7 +113,7 @@ def _judge(facts: HealthFacts) -> HealthStatus:
         state = HealthState.DOWN
     else:
         state = HealthState.DEGRADED if causes else HealthState.OK
-    return HealthStatus(state, pushes, queries, f"{_told(pushes, shares)}, {_QUERIES[queries]}.", causes)
+    return HealthStatus(state, pushes, queries, f"{_describe_pushes(pushes, shares)}, {_QUERIES[queries]}.", causes)
 
 
 def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteShares) -> Coverage:
@@ -126,7 +125,7 @@ def _pushes(facts: HealthFacts, found: Mapping[str, Condition], shares: WriteSha
     return shares.extent
 
 
-def _told(pushes: Coverage, shares: WriteShares) -> str:
+def _describe_pushes(pushes: Coverage, shares: WriteShares) -> str:
     match pushes:
         case Coverage.ALL:
             return f"Pushes are accepted{' with fewer copies than configured' if shares.whole < 1.0 else ''}"
@@ -155,59 +154,60 @@ def _in(found: Mapping[str, Condition], wanted: Collection[Condition]) -> frozen
 
 
 def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
-    """Return the first moment since which pushes and queries go as they do now, of those at which something broke.
+    """Return the time of the failure that led to the current status, or None if the status predates all known failures.
 
-    The facts of now say how things were at an earlier moment, but for what has been mended since. So the way to now
-    only goes down, and the moment can be searched for. None: it was so before any of them.
+    Past states are reconstructed from the current facts, ignoring anything repaired since. Health therefore only gets
+    worse over time, which allows a binary search.
     """
 
     def is_as_now(at_ms: int) -> bool:
         then = _judge(_as_of(facts, at_ms))
         return (then.state, then.pushes, then.queries) == (verdict.state, verdict.pushes, verdict.queries)
 
-    moments = sorted(_moments(facts))
-    if not moments or is_as_now(moments[0] - 1):
+    times_ms = sorted(_failure_times(facts))
+    if not times_ms or is_as_now(times_ms[0] - 1):
         return None
-    return moments[bisect_left(moments, True, hi=len(moments) - 1, key=is_as_now)]
+    return times_ms[bisect_left(times_ms, True, hi=len(times_ms) - 1, key=is_as_now)]
 
 
-def _moments(facts: HealthFacts) -> set[int]:
-    """Return when what is broken now broke, as far as that is known."""
+def _failure_times(facts: HealthFacts) -> set[int]:
+    """Return the known start times of the current failures."""
     found = conditions(facts)
     broken = [one for one in facts.ring.instances if one.id in found]
-    moments = {one.heartbeat_ms + facts.silence_ms + 1 for one in broken if found[one.id] in MUTE}
-    moments |= {one.read_only_updated_ms for one in broken if one.read_only}
-    moments |= {facts.words[name].refuses_since_ms or 0 for name in _in(found, (Condition.REFUSING,))}
-    moments |= {since_ms or 0 for since_ms in facts.away.values()}
-    moments |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
-    return moments - {0}
+    times_ms = {one.heartbeat_ms + facts.silence_ms + 1 for one in broken if found[one.id] in MUTE}
+    times_ms |= {one.read_only_updated_ms for one in broken if one.read_only}
+    times_ms |= {facts.words[name].refuses_since_ms or 0 for name in _in(found, (Condition.REFUSING,))}
+    times_ms |= {since_ms or 0 for since_ms in facts.away.values()}
+    times_ms |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
+    return times_ms - {0}
 
 
 def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
-    """Return the facts without what broke after a moment."""
+    """Return the facts without the failures that began after `at_ms`."""
 
     def was_so(since_ms: int | None) -> bool:
         return since_ms is None or since_ms <= at_ms
 
     members = facts.ring.instances
     read_only = {one.id for one in members if one.read_only and one.read_only_updated_ms <= at_ms}
-    words = {
-        name: word if was_so(word.refuses_since_ms) else replace(word, refusal="") for name, word in facts.words.items()
+    reports = {
+        name: report if was_so(report.refuses_since_ms) else replace(report, refusal="")
+        for name, report in facts.words.items()
     }
-    # Whoever cannot read a Redis that is away could until then.
-    words |= {
-        one.id: replace(words[one.id], queue_problem="")
+    # If a Redis is down, its ingesters' queue errors are only a consequence.
+    reports |= {
+        one.id: replace(reports[one.id], queue_problem="")
         for one in members
-        if one.id in words and not facts.is_reached(one)
+        if one.id in reports and not facts.is_reached(one)
     }
-    away = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
+    outages = {service: since_ms for service, since_ms in facts.away.items() if was_so(since_ms)}
     faults = {name: fault for name, fault in facts.redis_faults.items() if was_so(fault.since_ms)}
     then = _with_read_only(facts, members, read_only)
-    return replace(then, now_ms=min(facts.now_ms, at_ms), words=words, away=away, redis_faults=faults)
+    return replace(then, now_ms=min(facts.now_ms, at_ms), words=reports, away=outages, redis_faults=faults)
 
 
 def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only: Collection[str]) -> HealthFacts:
-    """Return the facts with these members, of which those in ``read_only`` are so and no others."""
+    """Return the facts for a ring of `members` in which exactly those in ``read_only`` are read-only."""
     changed = [
         one if one.read_only == (one.id in read_only) else replace(one, read_only=not one.read_only) for one in members
     ]

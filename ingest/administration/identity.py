@@ -1,9 +1,9 @@
 """The identities of the database and the bucket, and what a mismatch between them means.
 
-Retention and compaction delete objects by what the database says, and a backup replaces its copies by what both say.
-That is safe only while the database is the one that last wrote to the bucket. Each side therefore stores the ids of
-both, and a sequence number. The database's number is always raised first, so a bucket with a higher number proves that
-the database is an older copy.
+Retention and compaction delete objects based on the database, and a backup replaces its files based on both. That is
+safe only if the database is the one that last wrote to the bucket. Each side therefore stores both ids and a sequence
+number. The database's number is always incremented first, so a higher number in the bucket proves that the database is
+an older copy.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ METADATA_FOLDER: Final = "installation.meta"
 IDENTITY_KEY: Final = f"{METADATA_FOLDER}/identity.json"
 RETENTION_SETTINGS_KEY: Final = f"{METADATA_FOLDER}/retention.json"
 DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
-#: File in the data directory while a restore is incomplete. Neither the server nor a backup runs then.
+#: A marker file in the data directory during an incomplete restore. It blocks the server and backups.
 RESTORE_MARK: Final = "restoring"
 
 
@@ -26,7 +26,7 @@ class BucketIdentity:
     """The identity object in the bucket."""
 
     bucket_id: str
-    database_id: str  #: of the database that may change the bucket
+    database_id: str  #: the database that may change the bucket
     sequence: int
 
 
@@ -51,17 +51,17 @@ class Incident(StrEnum):
 
     @property
     def is_about_bucket(self) -> bool:
-        """Whether the configured bucket may not be this installation's, so that nothing may be concluded from it."""
+        """Whether the configured bucket may be the wrong one, in which case its contents cannot be trusted."""
         return self in (Incident.BUCKET_MISSING, Incident.WRONG_BUCKET)
 
     @property
     def message(self) -> str:
-        """What happened, in whole sentences."""
+        """A description of the incident for the operator."""
         return _MESSAGES[self][0]
 
     @property
     def advice(self) -> str:
-        """What the operator should do, in whole sentences."""
+        """What the operator should do."""
         return _MESSAGES[self][1]
 
 
@@ -91,7 +91,7 @@ _MESSAGES: Final = {
 
 
 class IncidentError(Exception):
-    """An operation was refused because of an incident."""
+    """An operation was rejected because of an incident."""
 
     def __init__(self, incident: Incident) -> None:
         super().__init__(f"{incident.message} {incident.advice}")
@@ -99,7 +99,10 @@ class IncidentError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Pairing:
-    """Both identities. The bucket's must be read first: the database's sequence number may only be the newer one."""
+    """The identities of the database and the bucket.
+
+    Read the bucket's first, so that a concurrent update cannot make the database appear outdated.
+    """
 
     database: DatabaseIdentity = DatabaseIdentity()
     bucket: BucketIdentity | None = None
@@ -107,7 +110,7 @@ class Pairing:
 
     @property
     def incident(self) -> Incident | None:
-        """The mismatch, or None if both belong together or can be paired without asking."""
+        """The mismatch, or None if the two belong together or can be paired automatically."""
         database, bucket = self.database, self.bucket
         if bucket is None:
             if database.bucket_id or self.lacks_blocks:
@@ -133,5 +136,5 @@ class Pairing:
 
     @property
     def is_consistent(self) -> bool:
-        """Whether objects may be deleted by what the database says."""
+        """Whether it is safe to delete objects based on the database."""
         return self.incident is None and not self.is_behind

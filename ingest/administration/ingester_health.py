@@ -1,4 +1,4 @@
-"""The health of an ingester: by its heartbeat, its own report, and how soon it answers a read."""
+"""Derives an ingester's health from its heartbeat, its status report and the latency of a probe query."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ _CHANGING = ("PENDING", "JOINING", "LEAVING", "LEFT")
 
 @dataclass(frozen=True, slots=True)
 class IngesterObservation:
-    """What is known of an ingester."""
+    """The observed state of an ingester."""
 
     member: InstanceStatus
     word: IngesterReport
-    why_not_ready: str  #: in its own words; empty when it is ready
-    stale_seconds: float  #: for how long the ring could not be read; 0 while it can
-    is_young: bool  #: whoever judges has just started, so ingesters may be starting too
+    why_not_ready: str  #: as reported by the ingester; empty if it is ready
+    stale_seconds: float  #: how long the ring has been unreadable; 0 if it is readable
+    is_young: bool  #: this process has just started, so ingesters may be starting too
 
     @property
     def is_queryable(self) -> bool:
-        """Whether it should answer a read."""
+        """Whether the ingester is expected to serve reads."""
         return self.member.readable and not self.stale_seconds and not self.word.is_starting
 
 
-def judge_ingester(seen: IngesterObservation, answer: Component | None) -> Component:
-    """Return the health of an ingester; ``answer`` is that of a read, None if it was not asked."""
-    member, refusal = seen.member, seen.word.refusal
+def judge_ingester(seen: IngesterObservation, probe: Component | None) -> Component:
+    """Return an ingester's health. ``probe`` is the result of a probe query, or None if none was sent."""
+    member, rejection = seen.member, seen.word.refusal
     details = (
         member.shown_state,
         "read-only" if member.read_only else "",
@@ -40,18 +40,18 @@ def judge_ingester(seen: IngesterObservation, answer: Component | None) -> Compo
         "" if member.queue_redis == MAIN_REDIS else f"queue on Redis {member.queue_redis}",
         f"heartbeat {member.heartbeat_age_seconds:.0f} s ago",
         seen.why_not_ready,
-        f"stores no pushes: {refusal}" if refusal else "",
-        f"reads: {answer.detail}" if answer and answer.detail else "",
+        f"stores no pushes: {rejection}" if rejection else "",
+        f"reads: {probe.detail}" if probe and probe.detail else "",
         f"last known state: Redis has not responded for {seen.stale_seconds:.0f} s" if seen.stale_seconds else "",
     )
-    health, latency_ms = _said(seen), None
-    if answer is not None:
-        health, latency_ms = worst([health, answer.health]), answer.latency_ms
+    health, latency_ms = _reported_health(seen), None
+    if probe is not None:
+        health, latency_ms = worst([health, probe.health]), probe.latency_ms
     return Component(member.id, KIND, health, latency_ms, ", ".join(filter(None, details)))
 
 
-def _said(seen: IngesterObservation) -> Health:
-    """Return the health by heartbeat and report."""
+def _reported_health(seen: IngesterObservation) -> Health:
+    """Return the health based on the heartbeat and the status report alone."""
     if seen.word.is_starting:
         return Health.CHANGING
     if seen.word.refusal or seen.word.queue_problem:

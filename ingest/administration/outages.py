@@ -1,4 +1,4 @@
-"""Since when services do not answer. A single answer that is missed is none of it."""
+"""Tracks outages of services. A single failed check does not count as one."""
 
 from __future__ import annotations
 
@@ -7,26 +7,28 @@ from collections.abc import Callable
 from ingest.administration.facts import Service
 from ingest.administration.health import Health, HealthChecks
 
-#: Pause between two looks at services that answer.
+#: Interval between checks while all services are up.
 PERIOD_SECONDS = 10.0
 
 
 class Outages:
-    """Asks services from time to time, and one that did not answer again at the next call. For one thread."""
+    """Checks services periodically, and on every call while one is failing. Not thread-safe."""
 
     def __init__(
         self, checks: HealthChecks, clock_seconds: Callable[[], float], clock_ms: Callable[[], int], misses: int = 2
     ) -> None:
-        """``checks`` have questions named as in :class:`Service`; so many ``misses`` in a row are an outage."""
+        """The ``checks`` must be named after :class:`Service` values. ``misses`` consecutive failures are an outage."""
         self._checks = checks
         self._clock_seconds = clock_seconds
         self._clock_ms = clock_ms
         self._misses = misses
-        self._missed: dict[Service, list[int]] = {}  #: when each did not answer, since it last did
+        self._missed: dict[Service, list[int]] = {}  #: times of consecutive failures
         self._next_look = clock_seconds()
 
     def away(self) -> dict[Service, int]:
-        """Return the unavailable services, and since when in Unix milliseconds. May take as long as the checks wait."""
+        """Return the unavailable services with the start of each outage (Unix ms). May block until the
+        checks time out.
+        """
         if self._missed or self._clock_seconds() >= self._next_look:
             now_ms = self._clock_ms()
             down = [Service(one.name) for one in self._checks.components() if one.health is Health.DOWN]

@@ -1,7 +1,7 @@
-"""Decides when to run a periodic round: the scheduler sends a message for each, and some may have waited for a worker.
+"""Runs periodic tasks, skipping scheduler messages that piled up while no worker was free.
 
-Whether a message is late is not told by its time, for the clocks of two hosts may differ by more than a period. Those
-that waited come all at once: the first is run, and those that follow on its heels are not.
+A message's timestamp cannot show that it is late, because the clocks of two hosts may differ by more than a period.
+Instead, delayed messages arrive in a burst: the first one runs, and those that follow immediately are skipped.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ log = structlog.get_logger(__name__)
 
 
 class PeriodicRunner:
-    """Runs the rounds of one kind in this process, one at a time, with a pause of half a period at least."""
+    """Runs one periodic task in this process, never concurrently and with at least half a period between runs."""
 
     def __init__(self, period_seconds: float, clock_seconds: Callable[[], float]) -> None:
         self._pause_seconds = period_seconds / 2
@@ -24,7 +24,7 @@ class PeriodicRunner:
         self._running = threading.Lock()
 
     def run(self, work: Callable[[], object]) -> bool:
-        """Do the work unless a round is under way or has just ended; returns whether it was done."""
+        """Call `work` unless a run is active or has just ended. Return whether it was called."""
         if not self._running.acquire(blocking=False):
             return False
         try:
@@ -40,20 +40,20 @@ class PeriodicRunner:
 
 
 class BackgroundRunner:
-    """A thread for one kind of round. It ends with the process, in the middle of a round if need be.
+    """A daemon thread for one periodic task. It ends with the process, even in the middle of a run.
 
-    A worker has few threads for tasks. Two rounds that wait for blocks of the bucket would take all of them, and nobody
-    would read these blocks.
+    A worker has few task threads. Two runs that wait for block reads could occupy all of them, leaving none to execute
+    those reads.
     """
 
     def __init__(self, name: str, work: Callable[[], float | None]) -> None:
-        """``work`` may return after how many seconds it is to be done again, whether or not anybody asks."""
+        """``work`` may return a delay in seconds, after which it runs again without being triggered."""
         self._work = work
         self._wanted = threading.Event()
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def start_round(self) -> None:
-        """Have the work done now, or once more after the round that is under way."""
+        """Trigger a run now, or after the current one."""
         self._wanted.set()
 
     def _run(self) -> None:
@@ -63,6 +63,6 @@ class BackgroundRunner:
             self._wanted.clear()
             try:
                 pause_seconds = self._work()
-            except Exception:  # the next round may fare better
+            except Exception:  # the next run may succeed
                 log.exception("round_failed", thread=threading.current_thread().name)
                 pause_seconds = None

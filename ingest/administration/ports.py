@@ -1,4 +1,4 @@
-"""Ports of the actions."""
+"""The interfaces that the operator actions depend on."""
 
 from __future__ import annotations
 
@@ -10,55 +10,54 @@ from ingest.administration.types import ActionOutcome, ActionResult, Actor, Inge
 
 @dataclass(frozen=True, slots=True)
 class RingEntry:
-    """Entry of one instance in the ring."""
+    """The ring entry of one instance."""
 
-    is_alive: bool  #: its heartbeat is fresh
+    is_alive: bool  #: whether its heartbeat is fresh
     read_only: bool
     read_only_updated_ms: int  #: 0 = never
 
 
 class RingEntries(Protocol):
-    """The authoritative ring, not a cached view of it. Every method raises ServiceUnreachableError without Redis."""
+    """The authoritative ring, not a cached view. All methods raise ServiceUnreachableError if Redis is unavailable."""
 
     def find(self, instance: str) -> RingEntry | None:
-        """Return the entry of an instance; None if it has none."""
+        """Return an instance's entry, or None if it has none."""
 
     def is_registered(self, instance: str) -> bool:
-        """Return whether the ring has an entry of the instance, also one that cannot be read."""
+        """Return whether the ring has an entry for the instance, readable or not."""
 
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
-        """Set the flag; False if the instance is gone."""
+        """Set the read-only flag. Return False if the instance is not in the ring."""
 
     def remove(self, instance: str, reason: str) -> bool:
-        """Delete the entry, readable or not; False if there was none."""
+        """Delete the entry, readable or not. Return False if there was none."""
 
 
 class Ingesters(Protocol):
-    """The way to a running ingester. Both methods raise ServiceUnreachableError without Redis."""
+    """Sends commands to running ingesters. Both methods raise ServiceUnreachableError if Redis is unavailable."""
 
     def is_heard(self, instance: str) -> bool:
-        """Return whether an ingester of that name has reported its status in the last minute, in the ring or not."""
+        """Return whether the ingester has reported its status in the last minute, even if it is not in the ring."""
 
     def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
-        """Give an order and wait for the answer; NO_ANSWER after the timeout."""
+        """Send a command and wait for its result. The outcome is NO_ANSWER after the timeout."""
 
 
 class InstanceQueues(Protocol):
-    """The messages that wait for an instance."""
+    """The message queues of the instances."""
 
     def settle(self, instance: str, queue_action: QueueAction) -> str:
-        """Do with them what ``queue_action`` says and return in a sentence what was done. Raises
-        ServiceUnreachableError.
-        """
+        """Apply ``queue_action`` to the instance's queue and return a summary. Raises ServiceUnreachableError."""
 
 
 class AuditLog(Protocol):
-    """Log of all actions."""
+    """Records all operator actions."""
 
     def begin(self, actor: Actor, action: RingAction, instance: str) -> int:
-        """Write a line for an action that begins, durably; returns its number. Raises ServiceUnreachableError: then the
-        action must not be done.
+        """Durably record the start of an action and return the entry's id.
+
+        Raises ServiceUnreachableError, in which case the action must not be performed.
         """
 
     def end(self, number: int, outcome: ActionOutcome, detail: str) -> None:
-        """Write the result of an action. Must not raise: the action is done by then."""
+        """Record the result of an action. Must not raise, because the action has already happened."""

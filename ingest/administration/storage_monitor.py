@@ -1,4 +1,4 @@
-"""Polls the state of the storage on a thread of its own, so that a bucket that hangs does not delay the verdict."""
+"""Polls the state of the storage in a background thread, so that a hung bucket does not delay the health status."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ log = structlog.get_logger(__name__)
 
 
 class StorageMonitor:
-    """Calls ``poll`` until the process ends and holds its last result."""
+    """Calls ``poll`` periodically and caches its last result."""
 
     def __init__(
         self, poll: Callable[[], StorageFacts], period_seconds: Callable[[StorageFacts], float | None]
     ) -> None:
-        """``period_seconds`` returns the pause after a result; None ends the polling."""
+        """``period_seconds`` maps a result to the delay before the next poll, or to None to stop polling."""
         self._poll = poll
         self._period_seconds = period_seconds
         self._facts = StorageFacts()

@@ -1,4 +1,4 @@
-"""Actions of an operator on one ingester of the ring, and their results."""
+"""Types for operator actions on an ingester, and for their results."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class RingAction(StrEnum):
-    """An action, by its name in the audit log and in REST answers."""
+    """An operator action. The values appear in the audit log and in REST responses."""
 
     FLUSH = "flush"
     SET_READ_ONLY = "set-read-only"
@@ -22,24 +22,24 @@ class RingAction(StrEnum):
 
 
 class ActionOutcome(StrEnum):
-    """Result of an action."""
+    """How an action ended."""
 
     DONE = "done"
-    UNCHANGED = "unchanged"  #: it was so already
-    ACCEPTED = "accepted"  #: the ingester has heard it and works on it
+    UNCHANGED = "unchanged"  #: already in the requested state
+    ACCEPTED = "accepted"  #: the ingester received the command and is working on it
     NOT_FOUND = "not found"
-    CONFLICT = "conflict"  #: refused as things are; nothing was done
-    NO_ANSWER = "no answer"  #: the ingester did not answer in time
-    FAILED = "failed"  #: it was tried and did not go through; trying again is safe
+    CONFLICT = "conflict"  #: not allowed in the current state; nothing was done
+    NO_ANSWER = "no answer"  #: the ingester did not respond in time
+    FAILED = "failed"  #: attempted without success; safe to retry
     UNAVAILABLE = "unavailable"  #: Redis or the audit log cannot be reached; nothing was done
 
 
-#: Outcomes after which what was asked for is so, or is on its way.
+#: Outcomes in which the requested state has been reached, or will be.
 GOOD = frozenset({ActionOutcome.DONE, ActionOutcome.UNCHANGED, ActionOutcome.ACCEPTED})
 
 
 class IngesterCommand(StrEnum):
-    """Orders and questions to an ingester over its queue. The words travel on the wire."""
+    """A command sent to an ingester through its queue. The values are part of the wire format."""
 
     FLUSH = "flush"
     FLUSH_AND_WAIT = "flush-and-wait"
@@ -54,29 +54,29 @@ class IngesterCommand(StrEnum):
     RESTART = "restart"
 
 
-#: Orders that take as long as uploading takes; the others are answered at once.
+#: Commands that wait for uploads. The others return immediately.
 SLOW_ORDERS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
 
 
 class QueueAction(StrEnum):
-    """Fate of the messages that wait for a forgotten instance."""
+    """What to do with the queued messages of an instance that is removed from the ring."""
 
-    REROUTE = "reroute"  #: to the instances that own their series now
+    REROUTE = "reroute"  #: to the instances that now own their series
     PURGE = "purge"
-    KEEP = "keep"  #: for one that comes back within the time payloads are kept
+    KEEP = "keep"  #: in case the instance returns before the payloads expire
 
 
 @dataclass(frozen=True, slots=True)
 class Actor:
-    """Person or program that does an action, and its address."""
+    """The user or program that performs an action."""
 
     name: str
-    source: str  #: an address, or ``manage.py``
+    source: str  #: the client's address, or ``manage.py``
 
 
 @dataclass(frozen=True, slots=True)
 class ActionResult:
-    """Result of an action or an order, as a word and a sentence."""
+    """The outcome of an action or command, with a message for the operator."""
 
     outcome: ActionOutcome
     message: str
@@ -84,21 +84,21 @@ class ActionResult:
 
     @property
     def is_good(self) -> bool:
-        """Return whether the action has succeeded, or will."""
+        """Whether the action has succeeded or was accepted."""
         return self.outcome in GOOD
 
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Times that an ingester may take to answer."""
+    """How long to wait for an ingester's response."""
 
     quick_seconds: float
     slow_seconds: float  #: for :data:`SLOW_ORDERS`
 
     def of(self, order: IngesterCommand) -> float:
-        """Return the bound of one order."""
+        """Return the timeout for a command."""
         return self.slow_seconds if order in SLOW_ORDERS else self.quick_seconds
 
 
 class ServiceUnreachableError(Exception):
-    """Redis, or the database of the audit log, cannot be reached; the message says which and why."""
+    """Redis or the audit log's database is unreachable. The message says which and why."""

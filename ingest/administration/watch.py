@@ -1,4 +1,4 @@
-"""Keeps the verdict of health current, so that asking for it costs nothing, and logs each change of it once."""
+"""Refreshes the health status in the background, so that reading it is free, and logs each change once."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from ingest.administration.health_status import HealthState, judge
 
 log = structlog.get_logger(__name__)
 
-#: Pause between two looks ...
+#: Minimum interval between checks.
 PERIOD_SECONDS = 2.0
-#: ... and at least so many times the CPU time of one: in a ring of a thousand ingesters that may be a second.
+#: The interval is also at least this multiple of a check's CPU time, which can be a second with a thousand ingesters.
 _PAUSES_A_LOOK = 10
 
 
 class HealthWatch:
-    """Looks on a thread of its own. ``start`` it once; what it knows can be read from any thread."""
+    """Checks health in a background thread. Call ``start`` once; any thread may then read `facts` and `verdict`."""
 
     def __init__(
         self,
@@ -32,36 +32,36 @@ class HealthWatch:
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
     ) -> None:
-        """``first`` are the facts until the first look is done.
+        """``look`` collects the facts, and ``first`` is used until its first call returns.
 
-        ``speaks`` says whether this process logs changes: of several that share a log one is enough. ``prepare`` is
-        called once before that look, on the same thread.
+        ``speaks`` returns whether this process logs changes, so that processes sharing a log do not repeat each other.
+        ``prepare`` is called once on the background thread, before the first check.
         """
         self._look = look
         self._period_seconds = period_seconds
         self._cpu_seconds = cpu_seconds
         self._speaks = speaks
         self._prepare = prepare
-        self.facts = first  #: what the last look found
-        self.verdict = judge(first)  #: what that means
+        self.facts = first  #: result of the last check
+        self.verdict = judge(first)  #: status derived from `facts`
         self._was_well = False
-        self._told = ""  #: the news that was logged last; that all is well is none after a start
+        self._last_logged = ""  #: key of the last logged status; starts as healthy, so a normal start logs nothing
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="health", daemon=True)
 
     def start(self) -> None:
-        """Start looking."""
+        """Start the background thread."""
         self._thread.start()
 
     def close(self) -> None:
-        """Stop looking."""
+        """Stop the background thread."""
         self._closing.set()
         self._thread.join()
 
     def refresh(self) -> None:
-        """Look now, in the calling thread."""
+        """Check now, in the calling thread."""
         facts = self._look()
-        # Whatever breaks after that is not about to start.
+        # Once the installation has been healthy, failures are no longer attributed to startup.
         self.facts = replace(facts, is_young=facts.is_young and not self._was_well)
         self.verdict = judge(self.facts)
         self._was_well = self._was_well or self.verdict.state is HealthState.OK
@@ -73,7 +73,7 @@ class HealthWatch:
             began = self._cpu_seconds()
             try:
                 self.refresh()
-            except Exception:  # a defect must not end the thread: the verdict would never change again
+            except Exception:  # a bug must not kill the thread, or the status would never update again
                 log.exception("health_unknown")
             took_seconds = self._cpu_seconds() - began
             if self._closing.wait(max(self._period_seconds, _PAUSES_A_LOOK * took_seconds)):
@@ -82,10 +82,10 @@ class HealthWatch:
     def _log(self) -> None:
         verdict = self.verdict
         if verdict.state is HealthState.STARTING and self.facts.is_young:
-            return  # every start would be news
-        if verdict.news == self._told:
+            return  # do not log a normal startup
+        if verdict.news == self._last_logged:
             return
-        self._told = verdict.news
+        self._last_logged = verdict.news
         if self._speaks():
             write = log.info if verdict.state is HealthState.OK else log.warning
             write("health_changed", state=verdict.state.value, verdict=" ".join(verdict.lines))
