@@ -1,1 +1,1 @@
-"""Access control without a framework: API tokens, roles, scopes, and the limit on failed sign-ins."""
+"""Framework-independent access control: API tokens, roles, scopes, and rate limiting of failed sign-ins."""

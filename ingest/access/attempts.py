@@ -1,7 +1,7 @@
-"""Bounds on what strangers can repeat: guesses of passwords, and lines of the audit log. Not thread-safe.
+"""Rate limits for unauthenticated clients, on password guesses and on audit log entries. Not thread-safe.
 
-Both remember a bounded number of sources and forget the one that was quiet for longest. Times are seconds of any clock
-that does not go back.
+Both classes track a bounded number of sources and evict the least recently seen. Times are seconds on any monotonic
+clock.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from __future__ import annotations
 import ipaddress
 from collections import OrderedDict
 
-#: Sources that are remembered; an entry takes some 200 bytes.
+#: Maximum number of tracked sources, at about 200 bytes each.
 MAX_SOURCES = 4096
 
 
 def source_of(address: str) -> str:
-    """Return the source of a sign-in: an IPv4 address, or an IPv6 network of 64 bits, which one machine has whole."""
+    """Return the rate-limiting key of a client: its IPv4 address, or its IPv6 /64, since one host may own all of it."""
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -27,19 +27,19 @@ def source_of(address: str) -> str:
 
 
 class AttemptLimiter:
-    """Limits the failed attempts of each source. An attempt counts from its beginning, so that parallel ones are
-    bounded.
-    """
+    """Limits failed attempts per source. An attempt counts as soon as it starts, which also bounds concurrent ones."""
 
     def __init__(self, allowed: int, period_seconds: float, max_sources: int = MAX_SOURCES) -> None:
-        """``allowed`` attempts within ``period_seconds`` of the first may fail or be under way at once."""
+        """Allow ``allowed`` failed or pending attempts within ``period_seconds`` of the first one."""
         self._allowed = allowed
         self._period_seconds = period_seconds
         self._max_sources = max_sources
         self._counts: OrderedDict[str, tuple[float, int]] = OrderedDict()
 
     def begin(self, source: str, now_seconds: float) -> float:
-        """Note an attempt; returns 0, or for how many seconds this source may make none: then nothing was noted."""
+        """Count an attempt and return 0. If the source is over its limit, count nothing and return the
+        seconds to wait.
+        """
         began, count = self._counts.get(source, (now_seconds, 0))
         if now_seconds - began >= self._period_seconds:
             began, count = now_seconds, 0
@@ -52,7 +52,7 @@ class AttemptLimiter:
         return 0.0
 
     def succeeded(self, source: str) -> None:
-        """Take an attempt back. Only this one: who knows one password has no more guesses at the others."""
+        """Refund one attempt. The count is not reset, so knowing one password gives no extra guesses at others."""
         began, count = self._counts.get(source, (0.0, 0))
         if count > 1:
             self._counts[source] = (began, count - 1)
@@ -61,10 +61,10 @@ class AttemptLimiter:
 
 
 class LogThrottle:
-    """Lets one line through for each source and period, and a bounded number over all of them."""
+    """Allows one log entry per source and period, with a cap on the total."""
 
     def __init__(self, period_seconds: float, most: int, max_sources: int = MAX_SOURCES) -> None:
-        """``most`` lines in ``period_seconds`` over all sources."""
+        """Allow at most ``most`` entries per ``period_seconds`` across all sources."""
         self._period_seconds = period_seconds
         self._most = most
         self._max_sources = max_sources
@@ -73,18 +73,16 @@ class LogThrottle:
         self._lines = 0
 
     def admit(self, source: str, now_seconds: float) -> int | None:
-        """Return the number of lines of this source that were left out since its last one; None to leave this one out
-        too.
-        """
-        said, left_out = self._last.get(source, (float("-inf"), 0))
+        """Return None to suppress this entry, otherwise how many were suppressed since the source's last one."""
+        logged_at, suppressed = self._last.get(source, (float("-inf"), 0))
         if now_seconds - self._began >= self._period_seconds:
             self._began, self._lines = now_seconds, 0
-        is_due = now_seconds - said >= self._period_seconds and self._lines < self._most
-        self._last[source] = (now_seconds, 0) if is_due else (said, left_out + 1)
+        is_due = now_seconds - logged_at >= self._period_seconds and self._lines < self._most
+        self._last[source] = (now_seconds, 0) if is_due else (logged_at, suppressed + 1)
         self._last.move_to_end(source)
         if len(self._last) > self._max_sources:
             self._last.popitem(last=False)
         if not is_due:
             return None
         self._lines += 1
-        return left_out
+        return suppressed

@@ -1,4 +1,4 @@
-"""Tenants come into being when somebody names them, and so do misspelt ones: whoever names a new one is asked first."""
+"""Detects new tenant names. Tenants are created implicitly, so a typo would create one unless the user is warned."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 
-#: Letters that a slip changes: one, in words from so many letters on two. Letters in another order are one slip.
+#: A typo changes one letter, or two in a word of at least this length. Reordered letters count as one typo.
 _LONG_CHARS = 8
-#: Words so short differ on purpose, as those of ``shop-eu`` and ``shop-us`` do, or of ``team-a`` and ``team-b``.
+#: Differences in words up to this length are intentional, as in ``shop-eu`` and ``shop-us``.
 _SHORT_CHARS = 2
 
 _WORD = re.compile(r"[^\W\d_]+|\d+")
@@ -17,20 +17,20 @@ _WORD = re.compile(r"[^\W\d_]+|\d+")
 
 @dataclass(frozen=True, slots=True)
 class NewTenant:
-    """A tenant of which nothing is stored yet."""
+    """A tenant that has no stored data yet."""
 
     name: str
-    similar: str = ""  #: an existing one that may be meant
+    similar: str = ""  #: an existing tenant that the user may have meant
 
     @property
     def notice(self) -> str:
-        """A sentence for whoever named the tenant."""
+        """The warning to show to the user."""
         meant = f" Did you mean {self.similar}?" if self.similar else ""
         return f"Tenant {self.name} is new: it has no profiles, settings, roles or tokens.{meant}"
 
 
 def find_new(name: str, known: Collection[str]) -> NewTenant | None:
-    """Return a tenant that is not among those that are known; None for one that is."""
+    """Return a NewTenant for `name`, or None if it is in `known`."""
     if name in known:
         return None
     likeness = {other: _likeness(name, other) for other in sorted(known)}
@@ -39,7 +39,7 @@ def find_new(name: str, known: Collection[str]) -> NewTenant | None:
 
 
 def _likeness(name: str, other: str) -> float:
-    """Return the similarity of two names, up to 1; 0 for names that nobody confuses, such as two of one series."""
+    """Return the similarity of two names from 0 to 1. It is 0 unless the difference looks like a typo."""
     words, others = (_WORD.findall(text.lower()) for text in (name, other))
     if "".join(words) == "".join(others):
         return 1.0

@@ -1,7 +1,7 @@
-"""Finds the tenants of a request, and checks the sender's rights in them.
+"""Determines the tenants of a request and checks the caller's permissions for them.
 
-The first is decided without a look at rights: a request that is refused for one tenant is never carried out in another.
-A refusal says the same of a tenant that exists and of one that does not, for nobody looks.
+A tenant named in the request is used regardless of permissions, so a denied request never runs against another tenant.
+Whether a tenant exists is never checked, so a rejection does not reveal it.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ _TO_DO = {Scope.PUSH: "push to", Scope.QUERY: "query", Scope.ADMIN: "administer"
 
 
 def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, ...] | Rejection:
-    """Return the tenants that a request is about; ``named`` are those of its header, none when it has no header.
+    """Return the tenants that a request applies to. ``named`` has those in its header, if any.
 
-    Without a name it is the one that the session chose, else the only one that the principal has any right to. Returns
-    ``missing_tenant`` when there are several to choose from, ``forbidden`` when there is none.
+    Without a header, use the session's tenant, or else the only tenant that the principal has access to. Returns a
+    ``missing_tenant`` rejection if there are several candidates, and ``forbidden`` if there are none.
     """
     if named:
         return named
@@ -35,7 +35,7 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
 
 
 def rejection_for(principal: Principal, tenants: tuple[str, ...], scope: Scope) -> Rejection | None:
-    """Return why the principal may not do this with the data of each of the tenants; None for one who may."""
+    """Return a Rejection unless the principal has `scope` in every one of `tenants`."""
     for tenant in tenants:
         if not principal.may(tenant, scope):
             return Rejection(Reason.FORBIDDEN, f"{principal.name} may not {_TO_DO[scope]} tenant {tenant}.")

@@ -9,7 +9,7 @@ from typing import Final
 
 from ingest.access.types import SCOPES_OF_ROLE, Role
 
-#: The length of Django's column.
+#: The length of Django's username column.
 MAX_USERNAME_CHARS: Final = 150
 
 
@@ -24,7 +24,7 @@ class UserRights:
 
 @dataclass(frozen=True, slots=True)
 class SsoConfig:
-    """The settings of single sign-on, which is off without trusted proxies. Headers are given as WSGI keys."""
+    """Single sign-on settings. SSO is off if there are no trusted proxies. Headers are given as WSGI keys."""
 
     trusted_proxies: tuple[IPv4Network | IPv6Network, ...]
     user_key: str
@@ -42,7 +42,7 @@ class SsoConfig:
         return any(address in network for network in self.trusted_proxies)
 
     def rights_of(self, groups: Collection[str]) -> UserRights:
-        """Return all that the groups grant: in each tenant, the highest role."""
+        """Return the combined rights of `groups`, with the highest role in each tenant."""
         granted = [rights for group, rights in self.grants if group in groups]
         roles = (one for rights in granted for one in rights.roles.items())
         return UserRights(
@@ -67,7 +67,7 @@ def parse_groups(header: str) -> frozenset[str]:
 
 
 def _decoded(header: str) -> str:
-    """Return a value that WSGI has read as Latin-1 as UTF-8; empty if it is not."""
+    """Decode a WSGI (Latin-1) header value as UTF-8. Return "" if it is not valid UTF-8."""
     try:
         return header.encode("latin-1").decode().strip()
     except UnicodeError:

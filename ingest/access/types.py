@@ -1,4 +1,4 @@
-"""Senders of requests, and their rights to the data of a tenant."""
+"""Principals and their permissions on tenants' data."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-#: What logs call those of whom nothing is known but what they sent.
+#: The actor name logged for unauthenticated clients.
 UNKNOWN = "unknown"
 
 
@@ -26,7 +26,7 @@ class Role(StrEnum):
     ADMIN = "admin"
 
 
-#: What each role may do. A role is a set of scopes and nothing else.
+#: The scopes that each role grants.
 SCOPES_OF_ROLE: Mapping[Role, frozenset[Scope]] = {
     Role.MEMBER: frozenset({Scope.QUERY}),
     Role.PUSHER: frozenset({Scope.QUERY, Scope.PUSH}),
@@ -55,23 +55,24 @@ class AccessAction(StrEnum):
     DENIED = "denied"
 
 
-#: What strangers can make happen as often as they like: kept in smaller number, so that it never displaces the rest.
+#: Actions that unauthenticated clients can trigger at will. They have a separate, lower limit in the audit log, so they
+#: cannot displace other entries.
 BY_STRANGERS = frozenset({AccessAction.LOGIN_FAILED, AccessAction.DENIED})
 
-#: What the system does by itself, day and night: kept apart for the same reason.
+#: Automatic actions, which have a separate limit for the same reason.
 BY_ITSELF = frozenset({AccessAction.DELETE_BLOCKS})
 
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """Whoever the credentials of a request belong to."""
+    """The authenticated user or token behind a request."""
 
     name: str
-    grants: Mapping[str, frozenset[Scope]] = field(default_factory=dict)  #: tenant -> what may be done with it
-    is_operator: bool = False  #: may do everything with every tenant
-    is_staff: bool = False  #: may look at the installation and act on the ring
-    chosen_tenant: str = ""  #: the one a browser's session works with
+    grants: Mapping[str, frozenset[Scope]] = field(default_factory=dict)  #: scopes by tenant
+    is_operator: bool = False  #: has every scope in every tenant
+    is_staff: bool = False  #: may view the installation and operate the ring
+    chosen_tenant: str = ""  #: the tenant selected in the browser session
 
     def may(self, tenant: str, scope: Scope) -> bool:
-        """Return whether the principal may access the tenant's data in this way."""
+        """Return whether the principal has `scope` in `tenant`."""
         return self.is_operator or scope in self.grants.get(tenant, ())
