@@ -1,4 +1,4 @@
-"""The questions about what libraries and functions cost."""
+"""Queries for the cost of libraries and functions."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from ingest.profiles.libraries import UNKNOWN
 
 
 class CostView(StrEnum):
-    """The rows of an answer. The words travel in requests and are stored in roll-ups."""
+    """How the result rows are grouped. The values are sent in requests and stored in roll-ups."""
 
     LIBRARIES = "libraries"  #: by service and library
     FUNCTIONS = "functions"  #: by library and function
-    CALLS = "calls"  #: of one library, by all keys
+    CALLS = "calls"  #: the calls into one library, grouped by all keys
 
 
 @dataclass(frozen=True, slots=True)
 class CostFilter:
-    """A question about costs. Travels inside read requests."""
+    """A cost query. Sent as part of read requests."""
 
     view: CostView
-    library: str = UNKNOWN  #: of CALLS
-    function: str | None = None  #: of CALLS; None for all of the library
+    library: str = UNKNOWN  #: only for CALLS
+    function: str | None = None  #: only for CALLS; None for the whole library

@@ -40,7 +40,7 @@ class Coverage:
         return cls(*np.array(pairs, np.int64).reshape(-1, 2).T)
 
     def to_pairs(self) -> list[int]:
-        """Return the start and the end of each interval in turn."""
+        """Return the intervals as a flat list of alternating starts and ends."""
         pairs: list[int] = np.stack((self.start_ns, self.end_ns), 1).ravel().tolist()
         return pairs
 
@@ -80,13 +80,13 @@ def union_by_key(key: I64, start: I64, end: I64) -> tuple[I64, I64, I64]:
 
 
 def overlapping(key: U64, first: I64, last: I64) -> NDArray[np.bool_]:
-    """Mark the intervals that share a time with another one of the same key. Both ends are inclusive."""
+    """Return a mask of the intervals that overlap another interval with the same key. Both ends are inclusive."""
     order = np.lexsort((first, key))
     key, first, last = key[order], first[order], last[order]
     same = key[1:] == key[:-1]
     found = np.zeros(len(order), np.bool_)
-    found[order[1:]] = same & (running_maximum(key, last)[:-1] >= first[1:])  # with one that begins earlier
-    found[order[:-1]] |= same & (first[1:] <= last[:-1])  # with one that begins later
+    found[order[1:]] = same & (running_maximum(key, last)[:-1] >= first[1:])  # overlaps an earlier interval
+    found[order[:-1]] |= same & (first[1:] <= last[:-1])  # overlaps a later interval
     return found
 
 
@@ -104,6 +104,6 @@ def running_maximum(key: I64 | U64, value: I64) -> I64:
 
 
 def ranges(first: I64, count: I64) -> tuple[I64, I64]:
-    """Expand ranges of integers. Returns the index of the range and the integer, for each integer of each range."""
+    """Expand integer ranges. Return two arrays with one entry per integer: the index of its range, and its value."""
     index = np.repeat(np.arange(len(first)), count)
     return index, np.arange(len(index)) - np.repeat(np.cumsum(count) - count - first, count)

@@ -8,7 +8,7 @@ from typing import Final
 from ingest.profiles.budget import CURRENT_BUDGET
 from ingest.profiles.reasons import Reason, Rejection
 
-#: Output below this passes whatever its ratio: it costs little, and small repetitive profiles compress extremely well.
+#: Output below this size is exempt from the ratio limit: it is cheap, and small repetitive profiles compress very well.
 _RATIO_FLOOR_BYTES: Final = 1 << 20
 
 #: Decompresses data within a bound. Returns the number of bytes that it produced, which may exceed the bound, and the
@@ -17,10 +17,10 @@ Decoder = Callable[[bytes, int], tuple[int, bytes | Rejection]]
 
 
 def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) -> bytes | Rejection:
-    """Return the content of a compressed stream, and charge it to the budget of the current request.
+    """Decompress a stream and charge it to the budget of the current request.
 
-    Returns ``decompressed_too_large`` if the content exceeds ``max_bytes``, or 1 MiB and ``max_ratio`` times the input,
-    or the rest of the budget.
+    Returns a ``decompressed_too_large`` rejection if the output exceeds ``max_bytes``, the remaining budget, or both 1
+    MiB and ``max_ratio`` times the input.
     """
     bound = stream_bound = min(max_bytes, max(_RATIO_FLOOR_BYTES, max_ratio * len(data)))
     budget = CURRENT_BUDGET.get()

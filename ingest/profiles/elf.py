@@ -1,6 +1,6 @@
-"""Reads the head of an ELF file: its build id, and the addresses of its parts in memory.
+"""Reads the build id and the loadable segments from the headers of an ELF file.
 
-Read with ``struct`` alone: the command ``phlare`` needs the build id of a file, and loads nothing of a server.
+Uses only ``struct``, because the ``phlare`` command needs build ids and must not import server dependencies.
 """
 
 from __future__ import annotations
@@ -12,36 +12,36 @@ from typing import IO, Final
 
 MAGIC: Final = b"\x7fELF"
 _LOAD, _NOTE, _NOTE_SECTION, _BUILD_ID = 1, 4, 7, 3
-#: A table of notes is some hundred bytes long.
+#: A note section is typically a few hundred bytes long.
 _MAX_NOTES_BYTES: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A part of the file that is loaded."""
+    """A loadable segment."""
 
     offset: int  #: in the file
-    size: int  #: in the file; 0 in a file of debug information, which has no code
-    address: int  #: for which it was linked
+    size: int  #: in the file; 0 in a separate debug file, which contains no code
+    address: int  #: virtual address at link time
 
 
 @dataclass(frozen=True, slots=True)
 class ElfHead:
-    """Build id and segments, to find the place of an address in the file."""
+    """The build id of a file, and the segments that map addresses to file offsets."""
 
-    build_id: str  #: of GNU, in lower case; empty when there is none
+    build_id: str  #: GNU build id in lower case; empty if there is none
     segments: tuple[Segment, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class _Layout:
-    """Places of the tables in a file of 32 or 64 bits: formats without byte order."""
+    """Header layout of a 32-bit or 64-bit ELF file. The ``struct`` formats omit the byte order."""
 
-    tables: str  #: of the offsets of program and section headers, at byte 28 or 32
+    tables: str  #: format of the program and section header offsets, at byte 28 or 32
     tables_at: int
-    counts_at: int  #: sizes and counts of both tables, four 16-bit numbers
+    counts_at: int  #: offset of the entry sizes and counts of both tables, four 16-bit numbers
     program: str
-    program_order: tuple[int, int, int, int]  #: type, offset, address, size in the file
+    program_order: tuple[int, int, int, int]  #: field indices of type, offset, address and file size
     section: str  #: name, type, flags, address, offset, size
 
 
@@ -52,7 +52,7 @@ _LAYOUTS: Final = {
 
 
 def read_elf_head(file: IO[bytes]) -> ElfHead | None:
-    """Return the head of an ELF file; None when it is no ELF file, or a damaged one."""
+    """Parse the headers of an ELF file. Return None if the file is not ELF or is corrupt."""
     try:
         return _read(file)
     except (struct.error, OverflowError, OSError, ValueError):
@@ -92,7 +92,10 @@ def _rows(file: IO[bytes], offset: int, size: int, count: int, layout: str) -> I
 
 
 def _build_id(notes: bytes, order: str) -> str:
-    """Return the build id among notes, each of which has three lengths, a name and a content, padded to 4 bytes."""
+    """Return the build id from a note section.
+
+    Each note has three 32-bit fields (name size, content size, type), then a name and a content padded to 4 bytes.
+    """
     at = 0
     while at + 12 <= len(notes):
         name_size, size, kind = struct.unpack_from(order + "3I", notes, at)

@@ -1,8 +1,8 @@
-"""The direct way of an ordinary profile: one compiled call reads it, and one more writes each of its push records.
+"""The fast path for typical profiles: one kernel call decodes a profile, and one more encodes each push record.
 
-Ordinary is whatever needs no refusal, no mending of texts and no rule that drops or joins samples. What is the same in
-all profiles of an agent, its types and the series of its label sets, is worked out once. Records are the same bytes as
-those of :func:`~ingest.profiles.prepare.prepare_message`, which every other profile needs.
+It handles profiles that need no rejection, no string repair and no rule that drops or merges samples. Sample types and
+series are the same in all profiles of an agent, so they are cached. All other profiles go through
+:func:`~ingest.profiles.prepare.prepare_message`; both paths produce byte-identical records.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ from ingest.profiles.stacks.columns import I64, Labels, SampleType
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
 
-#: Most of their arguments come from tuples, which the type checker cannot count.
+#: Typed as Any because most arguments are unpacked from tuples whose length the type checker does not know.
 _read_profile: Any = kernels.read_profile
 _pack_record: Any = kernels.pack_record
 _IS_AWAITED = OptionalKernels(DIRECT_KERNELS)
-#: What is remembered of texts: so many entries in each place, of so many bytes at most.
-_KNOWN, _KNOWN_BYTES = 4096, 1024
-#: The texts of a record name the labels of each group, and seldom come again where groups are many.
-_KNOWN_GROUPS = 8
+#: Entries per cache, and the maximum size of a cache key in bytes.
+_CACHE_SIZE, _MAX_CACHED_BYTES = 4096, 1024
+#: Records with more groups are not cached: their combination of labels rarely repeats.
+_MAX_CACHED_GROUPS = 8
 
 
 class FastPathGroup(NamedTuple):
@@ -56,17 +56,17 @@ class FastPathGroup(NamedTuple):
     profile_id: bytes
     placement: str
     samples: int
-    number: int  #: among the groups of its profile
+    number: int  #: index among the groups of the profile
 
 
 @dataclass(slots=True)
 class FastPathProfile:
-    """A profile ready to be sent to its ingesters, with the fields of
+    """A profile ready to be sent to ingesters. Has the same interface as
     :class:`~ingest.profiles.prepare.PreparedProfile`.
     """
 
-    columns: tuple[Any, ...]  #: as the kernels have them
-    text_bytes: int  #: of its types and of the labels of all groups
+    columns: tuple[Any, ...]  #: in the layout of the kernels
+    text_bytes: int  #: total size of the type names and of the labels of all groups
     groups: tuple[FastPathGroup, ...]
     raw_bytes: int
     time_ns: int
@@ -77,11 +77,11 @@ class FastPathProfile:
     damaged_text: str = ""
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[FastPathGroup]) -> bytes:
-        """Return the push record of some of its groups. Raises RecordError for one that no ingester would read."""
+        """Encode ``groups`` as a push record. Raises ``RecordError`` if an ingester would reject the record."""
         labels, types, periods, ids, _, _, numbers = zip(*groups, strict=True)
-        has_few_texts = self.text_bytes <= _KNOWN_BYTES and len(groups) <= _KNOWN_GROUPS
+        has_few_texts = self.text_bytes <= _MAX_CACHED_BYTES and len(groups) <= _MAX_CACHED_GROUPS
         kinds = tuple(zip(labels, types, periods, strict=True))
-        texts = (_known_texts if has_few_texts else _texts)(tenant, kinds, numbers)
+        texts = (_cached_texts if has_few_texts else _texts)(tenant, kinds, numbers)
         lengths = np.zeros(len(Counts._fields), np.int64)
         body = _pack_record(*self.columns, *texts, np.frombuffer(b"".join(ids), np.uint8), lengths)
         counts = Counts._make(lengths.tolist())
@@ -91,21 +91,21 @@ class FastPathProfile:
 
 
 def _texts(tenant: str, kinds: tuple[Kind, ...], numbers: tuple[int, ...]) -> tuple[Any, ...]:
-    """Return the arguments of the kernel that follow from which groups a record has."""
+    """Return the ``pack_record`` arguments that depend only on the tenant and the selected groups."""
     chosen: I64 = np.array([(number, len(kind[0])) for number, kind in zip(numbers, kinds, strict=True)], np.int64)
     return chosen, *text_columns(tenant, kinds)
 
 
-_known_texts = lru_cache(_KNOWN)(_texts)
+_cached_texts = lru_cache(_CACHE_SIZE)(_texts)
 
 
 class FastPathDecoder:
-    """Reads the profiles that one tenant pushes with the same labels. Thread-safe: it does not change."""
+    """Decodes the profiles that one tenant pushes with one label set. Immutable, and therefore thread-safe."""
 
     __slots__ = ("_arguments", "_label_bytes", "_labels", "_limits", "_tenant")
 
     def __init__(self, tenant: str, labels: Labels, limits: Limits) -> None:
-        """``labels`` are as for ``prepare_message``; ``limits`` have no rules for sample types."""
+        """``labels`` are as for ``prepare_message``. ``limits`` must not contain sample type rules."""
         self._tenant = tenant
         self._labels = labels
         self._limits = limits
@@ -118,19 +118,19 @@ class FastPathDecoder:
             limits.max_profile_stacktrace_depth,
             limits.max_label_groups_per_profile,
         )
-        told = declared_language(labels)
+        declared = declared_language(labels)
         self._arguments: tuple[Any, ...] = (
             np.array(bounds, np.int64),
-            -1 if told is None else LANGUAGES.index(told),
+            -1 if declared is None else LANGUAGES.index(declared),
             *(np.frombuffer(part, np.uint8).copy() for part in around_build_id(labels)),
             *MARKS,
             SLOT_SEED,
         )
 
     def read(self, data: bytes, now_ns: int) -> FastPathProfile | None:
-        """Return an uncompressed profile that was received now.
+        """Decode an uncompressed profile received at ``now_ns``.
 
-        None for one that is not ordinary, and while a first start still compiles the kernels.
+        Returns None if the profile needs the slow path, or if the kernels are still being compiled.
         """
         limits = self._limits
         if len(data) > limits.max_profile_size_bytes or _IS_AWAITED:
@@ -138,30 +138,32 @@ class FastPathDecoder:
         report = np.zeros(kernels.REPORT_SIZE, np.int64)
         raw = np.frombuffer(data, np.uint8)
         wide, narrow, single, rows, texts = _read_profile(raw, now_ns, reserved_labels(), *self._arguments, report)
-        # With half of a body left, a record with few texts needs no other check of its size.
+        # Reserving half of the body limit means that a record with few strings needs no further size check.
         if not 0 < wide.nbytes + narrow.nbytes + single.nbytes <= MAX_BODY_BYTES // 2:
             return None
         numbers = report.tolist()
-        told_ns, time_ns, duration_ns, period, language, names, sent = numbers[kernels.AT_TOLD : kernels.AT_COUNTERS]
+        declared_ns, time_ns, duration_ns, period, language, names, sent = numbers[
+            kernels.AT_TOLD : kernels.AT_COUNTERS
+        ]
         of_types, *of_sets = texts.tobytes().split(kernels.BEFORE_SET)
-        types = (_known_types if len(of_types) <= _KNOWN_BYTES else _types)(of_types)
-        if types is None or check_window(told_ns, limits, now_ns) is not None:
+        types = (_cached_types if len(of_types) <= _MAX_CACHED_BYTES else _types)(of_types)
+        if types is None or check_window(declared_ns, limits, now_ns) is not None:
             return None
         counts, *lanes = rows.T.tolist()
         digests = with_head(list(zip(*lanes, strict=True)), *types, period, duration_ns)
-        is_gauge = (_known_has_gauge if len(of_types) <= _KNOWN_BYTES else has_gauge)(types[0])
+        is_gauge = (_cached_has_gauge if len(of_types) <= _MAX_CACHED_BYTES else has_gauge)(types[0])
         groups = []
         for number, of_set in enumerate(of_sets):
-            series_of = _known_series if len(of_set) + self._label_bytes <= _KNOWN_BYTES else _series
+            series_of = _known_series if len(of_set) + self._label_bytes <= _MAX_CACHED_BYTES else _series
             series = series_of(self, of_set, is_gauge)
             if series is None:
                 return None
             profile_id = profile_id_in(series.digest, time_ns, *digests[number])
             groups.append(FastPathGroup(series.labels, *types, profile_id, series.placement, counts[number], number))
-        if len(groups) > 1 and len({group.placement for group in groups}) < len(groups):  # to be summed
+        if len(groups) > 1 and len({group.placement for group in groups}) < len(groups):  # groups need merging
             return None
         suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), types[0], duration_ns)
-        if (odd_time := suspect_time(told_ns, duration_ns, now_ns)) is not None:
+        if (odd_time := suspect_time(declared_ns, duration_ns, now_ns)) is not None:
             suspects.append(odd_time)
         counters = numbers[kernels.AT_COUNTERS :]
         return FastPathProfile(
@@ -176,24 +178,24 @@ class FastPathDecoder:
         )
 
     def series(self, texts: bytes, is_gauge: bool) -> StoredSeries | None:
-        """Return the series of samples whose labels have these texts; None if they are dropped or refused."""
+        """Return the series for the sample labels encoded in ``texts``, or None if they are dropped or rejected."""
         found = stored_series(self._tenant, self._labels, tuple(sorted(_pairs(texts))), is_gauge, self._limits)
         return None if isinstance(found, Rejection) else found
 
 
 _series = FastPathDecoder.series
-_known_series = lru_cache(2 * _KNOWN)(_series)
+_known_series = lru_cache(2 * _CACHE_SIZE)(_series)
 
 
 def _types(texts: bytes) -> tuple[tuple[SampleType, ...], SampleType] | None:
-    """Return sample types and period type from their names and units; None for those that are refused."""
+    """Decode the sample types and the period type from their names and units. Return None if they are invalid."""
     *named, period_type = _pairs(texts)
     sample_types = repaired_types(named)
     return None if isinstance(sample_types, Rejection) else (sample_types, plain_type(*period_type))
 
 
-_known_types = lru_cache(_KNOWN)(_types)
-_known_has_gauge = lru_cache(_KNOWN)(has_gauge)
+_cached_types = lru_cache(_CACHE_SIZE)(_types)
+_cached_has_gauge = lru_cache(_CACHE_SIZE)(has_gauge)
 
 
 def _pairs(texts: bytes) -> list[tuple[str, str]]:

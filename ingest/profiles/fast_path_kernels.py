@@ -1,8 +1,8 @@
-"""Two compiled calls from the bytes of a profile to the bodies of its push records.
+"""The two kernels that turn the bytes of a profile into push record bodies.
 
-:func:`read_profile` runs the kernels that prepare every profile, in the order in which Python calls them for others,
-for a profile in which nothing has to be refused or mended. Of any other it returns nothing, and
-:mod:`ingest.profiles.prepare` reads it again. :func:`pack_record` lays out some of its groups.
+:func:`read_profile` calls the same kernels as the slow path, in the same order. It returns empty arrays if the profile
+has to be rejected or repaired, and :mod:`ingest.profiles.prepare` then decodes it again. :func:`pack_record` encodes a
+selection of its groups.
 """
 
 from __future__ import annotations
@@ -54,19 +54,20 @@ from ingest.profiles.pprof.wire_kernels import (
 )
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 
-#: Positions in the report, behind the counts of the symbols as a record's header has them: rows of all groups, sample
-#: types, whether rows have trace ids; time as told and as stored, and so on. The counters of the normalisation follow.
+#: Indices into the report. It starts with the symbol counts in the order of a record header. Then come the total row
+#: count, the sample type count, whether rows have trace ids, the declared and the stored timestamp, and so on. The
+#: normalisation counters are last.
 AT_ROWS, AT_TYPES, AT_TRACED = range(7, 10)
 AT_TOLD, AT_TIME, AT_DURATION, AT_PERIOD, AT_LANGUAGE, AT_NAMES, AT_SENT, AT_COUNTERS = range(10, 18)
 REPORT_SIZE = AT_COUNTERS + COUNTERS
 
-#: Positions in the bounds.
+#: Indices into ``bounds``.
 MAX_TYPES, MAX_SAMPLES, MAX_SAMPLE_LABELS, MAX_STRING_BYTES, MAX_DEPTH, MAX_GROUPS = range(6)
 
-#: Number of Go among the languages.
+#: Index of Go in the list of languages.
 GO = 0
 
-#: Bytes that no UTF-8 holds: one stands before each text, the other before the texts of each set of labels.
+#: Separator bytes that never occur in UTF-8. One precedes each string, the other each label set.
 _TEXT, _SET = 0xFF, 0xFE
 BEFORE_TEXT, BEFORE_SET = bytes([_TEXT]), bytes([_SET])
 _QUOTE, _BACKSLASH, _SPACE = 0x22, 0x5C, 0x20
@@ -74,7 +75,7 @@ _QUOTE, _BACKSLASH, _SPACE = 0x22, 0x5C, 0x20
 
 @kernel
 def _tables(raw: U8, header: I64) -> Any:
-    """Return whether the message could be read, and its tables as
+    """Return whether the message is valid, then its tables as in
     :class:`~ingest.profiles.pprof.decode.DecodedProfile`.
     """
     is_read = count_records(raw, header) == OK
@@ -104,7 +105,7 @@ def _tables(raw: U8, header: I64) -> Any:
 
 @kernel
 def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, digests: U64, reserved: U64) -> I64:
-    """Return the strings that name the sample types and the period type, and behind a -1 the labels of each group."""
+    """Return the string indices of the sample types and the period type, then for each group -1 and its labels."""
     rows = np.empty(2 * len(types) + 2 + len(members) + 2 * len(labels), np.int64)
     for index in range(len(types)):
         rows[2 * index], rows[2 * index + 1] = types[index, 0], types[index, 1]
@@ -115,10 +116,10 @@ def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, dig
         count += 1
         for row in range(samples[sample, 2], samples[sample + 1, 2]):
             key, value = labels[row, 0], labels[row, 1]
-            is_kept = value != 0
-            for index in range(len(reserved) if is_kept else 0):
-                is_kept &= digests[key, 0] != reserved[index, 0] or digests[key, 1] != reserved[index, 1]
-            if is_kept:
+            is_stored = value != 0
+            for index in range(len(reserved) if is_stored else 0):
+                is_stored &= digests[key, 0] != reserved[index, 0] or digests[key, 1] != reserved[index, 1]
+            if is_stored:
                 rows[count], rows[count + 1] = key, value
                 count += 2
     return rows[:count]
@@ -126,7 +127,7 @@ def _named(types: I64, header: I64, samples: I64, labels: I64, members: I64, dig
 
 @kernel
 def _joined(raw: U8, strings: I64, rows: I64) -> U8:
-    """Return the texts of :func:`_named`."""
+    """Concatenate the strings that :func:`_named` selected, each preceded by a separator."""
     size = len(rows)
     for row in rows:
         size += strings[row, 1] if row >= 0 else 0
@@ -143,10 +144,10 @@ def _joined(raw: U8, strings: I64, rows: I64) -> U8:
 
 @kernel
 def _documents(raw: U8, strings: I64, mappings: I64, before: U8, after: U8) -> Any:
-    """Replace each build id by a document that holds it between ``before`` and ``after``.
+    """Wrap each build id in a JSON document, between ``before`` and ``after``.
 
-    Returns the bytes of the documents and their rows for the string table: both go behind what there is. No rows when
-    there are too many, or one holds a character that JSON would write in another way.
+    Returns the bytes of the documents and their string table rows, both to be appended to the existing ones. Returns no
+    rows if there are too many build ids, or if one needs JSON escaping.
     """
     documents = np.full(len(strings), -1, np.int64)
     for row in range(len(mappings)):
@@ -184,7 +185,7 @@ def _documents(raw: U8, strings: I64, mappings: I64, before: U8, after: U8) -> A
 
 @kernel
 def _with_texts(raw: U8, strings: I64, digests: U64, added: U8, rows: I64) -> Any:
-    """Return the bytes, rows and digests of the string table with those of more texts behind them."""
+    """Return the bytes, rows and digests of the string table with the strings in ``added`` appended."""
     texts = np.empty(len(raw) + len(added), np.uint8)
     copy_bytes(texts, 0, raw, 0, len(raw))
     copy_bytes(texts, len(raw), added, 0, len(added))
@@ -196,7 +197,7 @@ def _with_texts(raw: U8, strings: I64, digests: U64, added: U8, rows: I64) -> An
 @leaf
 @kernel
 def _put(planes: U8, at: int, column: Any, words: int) -> int:
-    """Write a column from word ``at`` on into planes of so many words, the lowest bytes first; return where it ends."""
+    """Write a column at word ``at`` into byte planes of ``words`` bytes each, low byte first. Return the end index."""
     for plane in range(len(planes) // max(words, 1)):
         target = planes[plane * words + at : plane * words + at + len(column)]
         shift = np.uint64(8 * plane)
@@ -208,7 +209,7 @@ def _put(planes: U8, at: int, column: Any, words: int) -> int:
 @leaf
 @kernel
 def _append(words: Any, at: int, column: Any) -> int:
-    """Write a column from word ``at`` on; return where it ends."""
+    """Write a column starting at word ``at``. Return the end index."""
     for index in range(len(column)):
         words[at + index] = column[index]
     return at + len(column)
@@ -216,7 +217,7 @@ def _append(words: Any, at: int, column: Any) -> int:
 
 @kernel
 def _by_width(symbols: Any, parents: U32, node_locations: U32, nodes: U32, values: I64, spans: U64, traces: U64) -> Any:
-    """Return the columns of 8, 4 and 1 bytes end to end: the symbols as in a record, then the rows of all groups."""
+    """Concatenate the columns by width (8, 4 and 1 bytes): first the symbols in record order, then all groups' rows."""
     size = len(symbols[0]) + len(symbols[15]) + len(symbols[5]) + len(symbols[17]) + 3 * len(symbols[6])
     wide = np.empty(size + len(symbols[13]) + len(values) + len(spans) + len(traces), np.uint64)
     at = _append(wide, _append(wide, 0, symbols[0]), symbols[15])
@@ -250,13 +251,13 @@ def pack_record(
     wide: U64, narrow: U32, single: U8, rows: U64, report: I64, chosen: I64, lengths: U32, refs: U32, texts: U8,
     ids: U8, counts: I64,
 ) -> U8:  # fmt: skip
-    """Return the body of the record of some groups of what :func:`read_profile` made, and set its ``counts``.
+    """Encode selected groups from :func:`read_profile` as a record body, and fill in ``counts``.
 
-    chosen: int64[g, 2], the number of a group and how many labels it has. texts, ids: read-only. The layout is that of
+    chosen: int64[g, 2], the index and the label count of each group. texts, ids: read-only. The layout is that of
     :func:`ingest.profiles.record.record_columns.pack_body`.
     """
     total, types, groups = report[AT_ROWS], report[AT_TYPES], len(chosen)
-    traces = len(wide) - 2 * total * report[AT_TRACED]  # where each column of the rows begins
+    traces = len(wide) - 2 * total * report[AT_TRACED]  # start offsets of the row columns
     spans, nodes = traces - total, len(narrow) - total
     values = spans - total * types
     starts = np.zeros(len(rows) + 1, np.int64)
@@ -312,11 +313,13 @@ def read_profile(
     suffix_offsets: I64, suffix_languages: I64, prefixes: U8, prefix_offsets: I64, prefix_languages: I64, seed: Any,
     report: I64,
 ) -> Any:  # fmt: skip
-    """Return the columns by their width; uint64[G, 3], the number of rows of each group and their digest; and the texts
-    of the types and of the groups' labels. Nothing when the profile is of another kind.
+    """Decode, validate and normalise a profile. Return empty arrays if it needs the slow path.
 
-    raw: uint8[n], read-only. reserved: as for ``group_samples``. language: as the agent told, -1 when it did not.
-    before, after: around a build id in a mapping, nothing when it stays. report: int64[REPORT_SIZE], zeros.
+    Returns the three column arrays (by width), a uint64[G, 3] with the row count and digest of each group, and the
+    strings of the types and group labels.
+
+    raw: uint8[n], read-only. reserved: as for ``group_samples``. language: as declared by the agent, or -1. before,
+    after: bytes to wrap each build id in; empty to leave it unchanged. report: int64[REPORT_SIZE], zeroed.
     """
     no_bytes = np.empty(0, np.uint8)
     nothing = np.empty(0, np.uint64), np.empty(0, np.uint32), no_bytes, np.empty((0, 3), np.uint64), no_bytes
@@ -351,35 +354,37 @@ def read_profile(
         if len(rows) > 0:
             all_raw, strings, digests = _with_texts(all_raw, strings, digests, added, rows)
     counts = report[AT_COUNTERS:]
-    kept = select_samples(samples, refs_of, values, mappings, locations, lines, functions, len(types), seed, counts)
-    if len(kept) == 0 or counts[OVERFLOW_TYPE] > 0:
+    selected = select_samples(samples, refs_of, values, mappings, locations, lines, functions, len(types), seed, counts)
+    if len(selected) == 0 or counts[OVERFLOW_TYPE] > 0:
         return nothing
-    if language == GO and may_be_cut(all_raw, strings, types, kept, samples):
+    if language == GO and may_be_cut(all_raw, strings, types, selected, samples):
         refs_of, sample_offsets = repair_stacks(
-            kept, samples, refs_of, location_digests(mappings, locations, lines, functions, digests), seed)  # fmt: skip
+            selected, samples, refs_of, location_digests(mappings, locations, lines, functions, digests), seed
+        )
         samples[:, 0] = sample_offsets
     leaves, parents, node_locations, node_digests, sources, function_digests, mapping_digests = build_tree(
-        kept, samples, refs_of, mappings, locations, lines, functions, digests, bounds[MAX_DEPTH], seed, counts
+        selected, samples, refs_of, mappings, locations, lines, functions, digests, bounds[MAX_DEPTH], seed, counts
     )
     symbols = emit_symbols(
         all_raw, mappings, locations, lines, functions, strings, digests, function_digests, mapping_digests, sources,
         seed,
     )  # fmt: skip
-    sets, spans, traces, members = group_samples(raw, kept, samples, labels, strings, digests, reserved, seed)
+    sets, spans, traces, members = group_samples(raw, selected, samples, labels, strings, digests, reserved, seed)
     if len(members) > bounds[MAX_GROUPS]:
         return nothing
     offsets, nodes, spans, traces, sums, row_digests = merge_rows(
-        kept, samples, values, len(types), leaves, node_digests, sets, spans, traces, len(members), seed
+        selected, samples, values, len(types), leaves, node_digests, sets, spans, traces, len(members), seed
     )
     rows_of = np.empty((len(members), 3), np.uint64)
     for group in range(len(members)):
         rows_of[group, 0] = offsets[group + 1] - offsets[group]
         rows_of[group, 1], rows_of[group, 2] = row_digests[group, 0], row_digests[group, 1]
-    told = header[TIME_NANOS]
+    declared_ns = header[TIME_NANOS]
     for index, count in enumerate(
         (
             len(symbols[0]) - 1, len(symbols[1]), len(symbols[2]), len(symbols[6]), len(symbols[12]), len(symbols[16]),
-            len(parents), len(nodes), len(types), np.int64(len(traces) > 0), told, told if told > 0 else now_ns,
+            len(parents), len(nodes), len(types), np.int64(len(traces) > 0),
+            declared_ns, declared_ns if declared_ns > 0 else now_ns,
             header[DURATION_NANOS], header[PERIOD], language, np.int64(symbols[2].any()), len(samples) - 1,
         )
     ):  # fmt: skip
@@ -390,7 +395,7 @@ def read_profile(
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     raw, bounds, report = np.frombuffer(b"\x0a\x00", np.uint8), np.zeros(6, np.int64), np.zeros(REPORT_SIZE, np.int64)
     texts, offsets, refs = np.zeros(1, np.uint8), np.array([0, 1]), np.zeros(2, np.uint32)
     marks, reserved = (texts, offsets, offsets, texts, offsets, offsets), np.zeros((3, 2), np.uint64)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import re2
 
-#: Names and regular expressions of one filter. Each one that is included costs a pass over the stacks.
+#: Maximum number of names and regular expressions per filter. Each include condition costs a pass over the stacks.
 MAX_CONDITIONS: Final = 64
 MAX_REGEX_CHARS: Final = 4096
 _MAX_REGEX_MEMORY_BYTES: Final = 1 << 20
@@ -40,12 +40,12 @@ class FrameFilter:
 
     @property
     def included(self) -> list[NameTest]:
-        """A test of a UTF-8 function name for each included condition."""
+        """One predicate on UTF-8 function names per include condition."""
         return _tests(self.include_names, self.include_regexes)
 
     @property
     def excluded(self) -> list[NameTest]:
-        """A test of a UTF-8 function name for each excluded condition."""
+        """One predicate on UTF-8 function names per exclude condition."""
         return _tests(self.exclude_names, self.exclude_regexes)
 
 

@@ -1,14 +1,14 @@
-"""The definition of a gauge over time: memory in use, goroutines, threads.
+"""Defines the value of a gauge (memory in use, goroutines, threads) over time.
 
-1. A profile holds from its timestamp until the next profile of its process.
-2. The last profile before an outage holds as long as the one before it, and no profile holds much less than its own
-   duration.
-3. A gauge over a range is the integral of what all selected processes hold, divided by the time in which any of them
-   holds a profile.
+1. A profile is valid from its timestamp until the next profile of its process. This interval is its *hold*.
+2. The last profile before an outage gets the same hold as its predecessor. No hold is much shorter than the profile's
+   own duration.
+3. The value over a range is the time integral of the sum of all selected processes, divided by the time during which
+   at least one of them has a valid profile.
 
-:func:`hold_ends` needs nothing but the distinct timestamps of a process, and of those only :data:`NEIGHBOURS` on each
-side of a profile. So ingesters, workers and roll-ups each apply it to their own rows, given the adjacent timestamps,
-and the result does not depend on where rows are stored. The view ``gauges`` of an archive restates it in SQL.
+:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` of them on each side of
+a profile. Ingesters, workers and roll-ups can therefore each apply it to their own rows, given the adjacent
+timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view repeats it in SQL.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ _MAX_NS: Final = 2**63 - 1
 
 #: Longest gap that a profile bridges. It allows for hourly profiles, and bounds what a query reads outside its range.
 MAX_GAP_NS: Final = 75 * NS_PER_MINUTE
-#: A gap is an outage if it is longer than this, and than ``_OUTAGE_FACTOR`` times the shorter adjacent gap.
-#: Shorter ones are lost pushes or a changed interval.
+#: A gap is an outage if it exceeds both this and ``_OUTAGE_FACTOR`` times the shorter adjacent gap. Shorter gaps are
+#: treated as lost pushes or a changed interval.
 MIN_OUTAGE_NS: Final = 2 * NS_PER_MINUTE
 _OUTAGE_FACTOR: Final = 4
 #: Hold of a profile that has neither a neighbour nor a duration.
 DEFAULT_HOLD_NS: Final = NS_PER_MINUTE
-#: Other durations are ignored: some profilers report how long the snapshot took, others the age of the process.
+#: Durations outside this range are ignored: some profilers report how long the snapshot took, others the process age.
 _MIN_DURATION_NS: Final = NS_PER_SECOND
 _MAX_DURATION_NS: Final = 2 * NS_PER_MINUTE
-#: A profile that follows within this share of another's duration is from another process with the same labels.
+#: A profile that follows within this fraction of another's duration is from a different process with the same labels.
 _OVERLAP: Final = 0.8
 #: Time allowed for a profile to be sent and stored.
 _DELIVERY_NS: Final = 15 * NS_PER_SECOND
 
-#: Timestamps on each side of a profile that its hold depends on.
+#: Number of timestamps on each side of a profile that determine its hold.
 NEIGHBOURS: Final = 2
 #: Timestamps that affect a range are at most this far before its start and after its end.
 LOOK_BACK_NS: Final = 2 * MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
@@ -49,10 +49,10 @@ LOOK_AHEAD_NS: Final = MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
 
 
 def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> I64:
-    """Return the exclusive end of the time for which each gauge profile holds.
+    """Return the exclusive end of the interval in which each gauge profile is valid.
 
-    The arguments have one entry per row, in any order. Rows with the same process and timestamp are one profile.
-    With ``now_ns``, the newest profile of a process holds until now, unless the next one is overdue.
+    The arrays have one entry per row, in any order. Rows with the same process and timestamp are one profile. If
+    ``now_ns`` is given, the newest profile of a process is valid until then, unless the next one is overdue.
     """
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
     # Gap to the next timestamp, 0 where there is none. A difference that overflows is negative.
@@ -70,10 +70,10 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
 
 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
-    """Return the same for profiles whose values are sums, such as CPU time: each lasts for its duration.
+    """Like :func:`hold_ends`, for cumulative profiles such as CPU time, which cover exactly their duration.
 
-    A profile without a duration lasts one nanosecond. Sums do not mark their sample labels, so ``process`` is the
-    series. The next profile may well lack that series, which is why it is overdue sooner than a gauge profile.
+    A profile without a duration covers one nanosecond. These profiles do not mark their sample labels, so ``process``
+    is the series. The next profile may not contain that series, so it counts as overdue sooner than a gauge profile.
     """
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)

@@ -1,7 +1,7 @@
-"""The library that a frame belongs to, by the habits of languages and of their profilers.
+"""Attributes a frame to a library, using the naming conventions of languages and profilers.
 
-A library is written ``language:name``, such as ``python:json``: names alone are the same in several languages.
-Roll-ups store these names, so a rule that changes splits a library at that day.
+A library is identified as ``language:name``, such as ``python:json``, because names repeat across languages. Roll-ups
+store these ids, so changing a rule splits a library's history at the time of the change.
 """
 
 from __future__ import annotations
@@ -9,23 +9,23 @@ from __future__ import annotations
 import re
 from typing import Final
 
-#: The library of frames whose name, file and binary tell nothing.
+#: The library of frames that cannot be attributed by name, file or binary.
 UNKNOWN: Final = ""
 UNKNOWN_NAME: Final = "(unknown)"
-#: The languages as people write them.
+#: Display names of the languages.
 LANGUAGES: Final = {
     "dotnet": ".NET", "go": "Go", "java": "Java", "native": "native", "node": "Node", "python": "Python",
     "php": "PHP", "ruby": "Ruby", "rust": "Rust",
 }  # fmt: skip
-#: No more of a text is looked at: a library is at the start of a name, and near the end of a path.
+#: Only the start of a name and the end of a path are examined, since that is where the library appears.
 _MOST_CHARS: Final = 512
-#: ``org.apache.kafka`` and ``java.util.regex`` are libraries, what is below them are their parts.
+#: Java packages are cut to this many components, as in ``org.apache.kafka`` and ``java.util.regex``.
 _JAVA_PARTS: Final = 3
 
-#: Folders that any project has.
+#: Generic folder names that do not identify a project.
 _ANY_PROJECT: Final = frozenset({"build", "cjs", "dist", "esm", "lib", "out", "src"})
 
-#: Profilers that write the file into the name: ``a.py:3 - f``, ``f (a.py:3)``, ``./a.js:f:3``.
+#: Formats of profilers that embed the file in the function name: ``a.py:3 - f``, ``f (a.py:3)``, ``./a.js:f:3``.
 _FILE_IN_NAME: Final = re.compile(
     r"(?P<before>\S+):-?\d+ - (?P<function>.*)|.* \((?P<behind>[^\s()]+?)(?::\d+)*\)|(?P<script>\S+?\.[cm]?[jt]sx?):.*"
 )
@@ -37,9 +37,9 @@ _NODE_MODULE: Final = re.compile(r".*node_modules/((?:@[^/]+/)?[^/]+)/")
 _SCRIPT: Final = re.compile(r"\.[cm]?[jt]sx?$")
 _GEM: Final = re.compile(r"(?:.*/)?gems/([^/]+?)-\d[^/]*/")
 _COMPOSER: Final = re.compile(r"(?:.*/)?vendor/([^/]+/[^/]+)/")
-#: Without a file Go shows in a path before the package, a receiver, or a package that no other language has.
+#: Recognises Go by name alone: an import path, a pointer receiver, or a package that only Go has.
 _GO_NAME: Final = re.compile(r"(?:[\w.~%-]+/)+[a-z][\w%-]*\.[\w(]|[a-z]\w*\.\(\*|(?:runtime|main|syscall)\.\w")
-#: Some functions in the assembler files of Go's own packages have no package in their names.
+#: Some assembly functions of Go's standard library have no package in their names.
 _GO_ASSEMBLER: Final = re.compile(r"(?:^|/src/)((?:runtime|internal|crypto|hash|math|syscall)[\w/]*)/\w+\.s$")
 _JAVA_NAME: Final = re.compile(r"((?:[a-z]\w*[./])+)[A-Z][\w$]*[.$]|([A-Z]\w*)[\w$]*\.[\w$<]")
 _RUST_CRATE: Final = re.compile(r"(?<![\w:])([a-z_][a-z\d_]*)::")
@@ -51,7 +51,7 @@ _KERNEL: Final = re.compile(r"\[?(?:kernel|vmlinu[xz])\b")
 
 
 def library_of(name: str, file: str = "", binary: str = "") -> str:
-    """Return the library of a function with this name, source file and binary; each of them may be empty."""
+    """Return the library of a function, given its name, source file and binary. Any of them may be empty."""
     name, file = name[:_MOST_CHARS], file[-_MOST_CHARS:].replace("\\", "/")
     if written := _FILE_IN_NAME.fullmatch(name):
         file = file or (written["before"] or written["behind"] or written["script"]).replace("\\", "/")
@@ -60,7 +60,7 @@ def library_of(name: str, file: str = "", binary: str = "") -> str:
 
 
 def language_and_name(library: str) -> tuple[str, str]:
-    """Return the two parts of a library as people read them."""
+    """Return the language and the name of a library for display."""
     language, _, name = library.partition(":")
     return (LANGUAGES.get(language, language), name) if library else ("", UNKNOWN_NAME)
 
@@ -100,19 +100,19 @@ def _by_name(name: str) -> str:
 
 
 def _native(name: str, binary: str) -> str:
-    """Return the shared object or the program; in a program, a namespace of C++ is a library that was linked in."""
+    """Return the library of a native frame: its shared object, else its C++ namespace, else the executable."""
     base = binary.replace("\\", "/").rpartition("/")[2]
     if name.endswith("_[k]") or _KERNEL.match(base):
         return "native:kernel"
     if found := _SHARED_OBJECT.match(name) or _SHARED_OBJECT.match(base):
         return f"native:{found[1]}"
-    if base in ("", "async-profiler"):  # which names itself as the binary of every frame
+    if base in ("", "async-profiler"):  # async-profiler reports itself as the binary of every frame
         return UNKNOWN
     return f"native:{found[1] if (found := _NAMESPACE.match(name)) else base.strip('[]')}"
 
 
 def _python_package(file: str) -> str:
-    """Return the name that is imported; of a file outside of Python's own folders, its folder."""
+    """Return the top-level package of a file, or its folder if it is outside the Python installation."""
     if found := _INSTALLED.match(file):
         return found[1].partition(".")[0]
     if file.startswith(("/", ".")) or file[1:2] == ":":
@@ -121,13 +121,16 @@ def _python_package(file: str) -> str:
 
 
 def _go_package(name: str) -> str:
-    """Return the import path. Receivers and type arguments may hold other paths; a dot in its last part is escaped."""
+    """Return the import path in a Go function name.
+
+    Receivers and type arguments may contain other paths. Go escapes dots in the last path component as ``%2e``.
+    """
     plain = re.split(r"[(\[]", name, maxsplit=1)[0]
     dot = plain.find(".", plain.rfind("/") + 1)
     return plain[:dot].replace("%2e", ".").rpartition("vendor/")[2] if dot > 0 else ""
 
 
 def _folder(file: str) -> str:
-    """Return the name of the folder of a file, or its own without one. Paths above it differ from host to host."""
+    """Return the nearest non-generic folder of a file, else the file's stem. Higher folders vary between hosts."""
     *folders, base = (part for part in file.split("/") if part.strip("."))
     return next((one for one in reversed(folders) if one not in _ANY_PROJECT), base.partition(".")[0])

@@ -1,7 +1,7 @@
-"""The limits of one tenant, in one place: everything a sender or a reader can make grow is bounded by a field here.
+"""Per-tenant limits. Everything that a client can make grow, by writing or by querying, is bounded by a field here.
 
-Names and defaults follow Pyroscope's per-tenant overrides, with the unit moved into the name: sizes are ``int`` bytes
-and durations ``int`` nanoseconds. Zero switches a limit off only where the field says so.
+Names and defaults follow Pyroscope's per-tenant overrides, with the unit added to the name: sizes are ``int`` bytes and
+durations ``int`` nanoseconds. Zero disables a limit only where the field says so.
 """
 
 from __future__ import annotations
@@ -17,121 +17,133 @@ MIB = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Limits of the write and the read path of one tenant."""
+    """The write and query limits of one tenant."""
 
     ingestion_rate_bytes_per_second: int = 32 * MIB
-    """Bytes of labels and of uncompressed profiles that a tenant may send a second, over all distributors; 0 switches
-    it off. Pyroscope's default is 4 MiB."""
+    """Bytes of labels and uncompressed profiles that a tenant may send per second, across all distributors; 0 disables
+    the limit. Pyroscope's default is 4 MiB.
+    """
 
     ingestion_burst_bytes: int = 256 * MIB
-    """Bytes that may come at once before the rate counts. Pyroscope's default of 2 MiB is below the largest profile
-    that its own limits allow; this one holds the largest request."""
+    """Burst size of the rate limit. Pyroscope's default of 2 MiB is smaller than the largest profile it allows; this
+    default fits the largest request.
+    """
 
     max_global_series_per_tenant: int = 100_000
-    """Series with a profile in the last 10 to 20 minutes, one for each label set and sample type, each counted once
-    however many copies there are; 0 switches it off. Pyroscope's default is 5 000, and none in its second version."""
+    """Maximum number of series with a profile in the last 10 to 20 minutes; 0 disables the limit. Each label set and
+    sample type counts once, regardless of replicas. Pyroscope's default is 5 000 (unlimited in version 2).
+    """
 
     max_label_names_per_series: int = 30
-    """Labels of a series as sent, after defaults and sample labels, before the server's private ones."""
+    """Maximum labels per series, including defaults and sample labels but not the server's private labels."""
 
     max_label_name_length: int = 1024
-    """Bytes of UTF-8 of one label name."""
+    """Maximum length of a label name in UTF-8 bytes."""
 
     max_label_value_length: int = 2048
-    """Bytes of UTF-8 of one label value."""
+    """Maximum length of a label value in UTF-8 bytes."""
 
     max_sessions_per_series: int = 0
-    """Distinct ``__session_id__`` values kept per series, by remainder. With 0, gauge profiles keep the whole id, so
-    that processes with equal labels add up, and other profiles drop it, so that a restart makes no new series."""
+    """Maximum distinct ``__session_id__`` values per series; ids are stored modulo this number. With 0, gauge profiles
+    store the full id, so that processes with equal labels add up, and other profiles drop it, so that a restart creates
+    no new series.
+    """
 
     max_profile_size_bytes: int = 16 * MIB
-    """Uncompressed pprof bytes of one profile; a file in another format may have eight times as many. Pyroscope's
-    default of 4 MiB refuses heap profiles of large Go programs and half a minute of ``perf script``."""
+    """Maximum uncompressed size of a pprof profile; files in other formats may be eight times as large. Pyroscope's
+    default of 4 MiB rejects heap profiles of large Go programs and half a minute of ``perf script``.
+    """
 
     max_profile_stacktrace_samples: int = 100_000
-    """Samples of one profile as sent, before equal stacks are summed. Pyroscope's default of 16 000 refuses heap
-    profiles of large Go programs, which have some 40 000."""
+    """Maximum samples per profile, before equal stacks are merged. Pyroscope's default of 16 000 rejects heap profiles
+    of large Go programs, which have about 40 000.
+    """
 
     max_profile_stacktrace_depth: int = 1_000
-    """Frames of one stack; deeper stacks lose frames on the leaf side."""
+    """Maximum frames per stack. Deeper stacks are truncated at the leaf end."""
 
     max_profile_stacktrace_sample_labels: int = 100
-    """Labels of one sample as sent."""
+    """Maximum labels per sample, as received."""
 
     max_profile_symbol_value_length: int = 65_535
-    """Bytes of one symbol string; longer ones keep their last bytes."""
+    """Maximum length of a symbol string in bytes. Longer strings are truncated from the front."""
 
     max_label_groups_per_profile: int = 2_000
-    """Distinct sample label sets of one profile, each of which becomes a profile and a series of its own. Pyroscope
-    has no such bound; without one a single profile could make a series of each of its samples. Profiles seen in
-    practice have below 100."""
+    """Maximum distinct sample label sets per profile; each is stored as a separate profile and series. Without this
+    limit, which Pyroscope lacks, one profile could create a series per sample. Real profiles have fewer than 100.
+    """
 
     reject_older_than_ns: int = NS_PER_HOUR
-    """Profiles at or before now minus this are refused; 0 switches it off."""
+    """Profiles at least this old are rejected; 0 disables the check."""
 
     reject_newer_than_ns: int = 10 * NS_PER_MINUTE
-    """Profiles at or after now plus this are refused; 0 switches it off."""
+    """Profiles at least this far in the future are rejected; 0 disables the check."""
 
     out_of_order_window_ns: int = 2 * NS_PER_HOUR
-    """How far behind the newest profile of the tenant on an ingester a late one may be; older ones are refused. 0
-    refuses every late one. The default covers all that ``reject_older_than`` and ``reject_newer_than`` let through."""
+    """How far an out-of-order profile may lag behind the tenant's newest profile on an ingester. Older ones are
+    rejected, and 0 rejects all. The default covers everything that ``reject_older_than`` and ``reject_newer_than``
+    accept.
+    """
 
     ingestion_tenant_shard_size: int = 0
-    """Ingesters that store the tenant's profiles, over all zones together; 0 = all. A size below the replication factor
-    counts as the factor, because a shard has to hold every copy."""
+    """Number of ingesters that store the tenant's profiles, across all zones; 0 means all. A smaller value than the
+    replication factor is raised to it, because the shard must contain every replica.
+    """
 
     ingestion_body_limit_bytes: int = 256 * MIB
-    """Bytes of one request body, and of all its decompressed profiles together."""
+    """Maximum size of a request body, and of all its decompressed profiles together."""
 
     max_decompression_ratio: int = 256
-    """Decompressed bytes per compressed byte of one gzip stream. Deflate cannot exceed 1032 and a bomb comes close to
-    it; real pprof reaches 3 to 43, and about 100 when it repeats one stack with zero values. 256 leaves that two and
-    a half times the room and stops a bomb after a quarter of its length."""
+    """Maximum compression ratio of a gzip stream. Deflate cannot exceed 1032, which decompression bombs approach. Real
+    pprof data reaches 3 to 43, or about 100 if it repeats one stack with zero values. 256 leaves a margin of 2.5 times
+    and stops a bomb after a quarter of its output.
+    """
 
     ingestion_relabeling_rules: str = ""
     """Rules that rewrite the labels of profiles or drop them, see :mod:`ingest.profiles.labels.relabel_text`."""
 
     ingestion_relabeling_default_rules_position: str = "first"
-    """Where the server's own rules stand beside these: ``first``, ``last`` or ``disabled``."""
+    """Position of the default rules relative to the tenant's rules: ``first``, ``last`` or ``disabled``."""
 
     sample_type_relabeling_rules: str = ""
-    """Rules that keep or drop sample types, by the labels of the series with ``__type__`` and ``__unit__``."""
+    """``keep`` and ``drop`` rules for sample types. They see the series labels plus ``__type__`` and ``__unit__``."""
 
     compactor_blocks_retention_period_ns: int = 0
-    """How old the newest profile of a block may get before the block is deleted from the bucket; 0 keeps all for
-    ever."""
+    """A block is deleted from the bucket once its newest profile is older than this; 0 disables retention."""
 
     compactor_retention_rules: str = ""
-    """Periods for some of the tenant's profiles, by selector, see :mod:`ingest.profiles.retention_rules`."""
+    """Retention periods by selector, see :mod:`ingest.profiles.retention_rules`."""
 
     max_query_lookback_ns: int = 0
-    """How far before now a query may reach; earlier starts are moved up. 0 switches it off. Pyroscope's default is
-    seven days, which would leave the first three weeks out of a month."""
+    """How far back a query may reach; earlier start times are clamped. 0 disables the limit. Pyroscope's default of
+    seven days would omit the first three weeks of a one-month query.
+    """
 
     max_query_length_ns: int = 0
-    """Longest range of a query after the lookback has been applied. 0 switches it off. Pyroscope's default is a day;
-    here a query is bounded by its blocks and its deadline, and tenants take turns."""
+    """Maximum range of a query after the lookback limit is applied; 0 disables the limit. Pyroscope's default is one
+    day. Here a query is bounded by its block count and its deadline, and tenants are scheduled fairly.
+    """
 
     max_flamegraph_nodes_default: int = 8_192
-    """Nodes of a flame graph if the request does not set a number."""
+    """Number of flame graph nodes if the request does not specify one."""
 
     max_flamegraph_nodes_max: int = 1_048_576
-    """Most nodes a request may ask for; more is refused, not capped."""
+    """Maximum flame graph nodes per request. A larger number is rejected, not capped."""
 
     source_repositories: str = ""
-    """Where the source of services is, by selector, see :mod:`ingest.profiles.repositories`."""
+    """Source repositories by selector, see :mod:`ingest.profiles.repositories`."""
 
     release_label: str = "version"
-    """Label whose values are releases; empty where a tenant has none."""
+    """The label that identifies a release; empty if the tenant has none."""
 
 
 DEFAULT_LIMITS = Limits()
 
 
 def strictest(limits: Sequence[Limits]) -> Limits:
-    """Return the limits of a read over several tenants: of each number the smallest that is not 0, as the field does.
+    """Return the limits for a multi-tenant query: the smallest non-zero value of each numeric limit.
 
-    Raises ValueError without any.
+    Raises ValueError if ``limits`` is empty.
     """
     if not limits:
         raise ValueError("at least one set of limits is required")

@@ -1,4 +1,4 @@
-"""Notices about results that the pages and the command both show."""
+"""Notices about query results, shared by the web pages and the CLI."""
 
 from typing import Final
 

@@ -1,5 +1,4 @@
-"""From the bytes of one pushed profile to what is stored: decode, check, mend, normalise, divide by labels, relabel,
-identify."""
+"""Prepares a pushed profile for storage: decode, validate, repair, normalise, split by labels, relabel, assign ids."""
 
 from __future__ import annotations
 
@@ -41,11 +40,11 @@ from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import ValidatedProfile, check_profile, check_size
 
 _NO_SPANS = np.zeros(0, np.uint64)
-#: Sets of sample labels whose series are remembered, some 2 kB each, and the characters that such a set may have
-#: together with the labels of its push. An agent sends the same routes and tasks in every profile.
+#: Size of the cache from sample label sets to series (about 2 kB per entry), and the maximum characters of a cached set
+#: including the push's labels. An agent sends the same routes and tasks in every profile.
 _MAX_KNOWN_SETS, _MAX_KNOWN_CHARS = 8192, 1024
 
-#: Key of what rules have dropped: groups of samples, or 1 when no sample type was left.
+#: Key in ``dropped`` for relabelling. Its value is the number of dropped groups, or 1 if no sample type was left.
 DROPPED_BY_RULES = Reason.DROPPED_BY_RELABEL_RULES.value
 
 
@@ -57,7 +56,7 @@ class PreparedGroup(ProfileGroup):
 
     @property
     def samples(self) -> int:
-        """How many there are."""
+        """The number of samples."""
         return len(self.sample_node)
 
 
@@ -66,42 +65,42 @@ class PreparedProfile:
     """A profile ready to be sent to its ingesters."""
 
     symbols: Symbols
-    groups: tuple[PreparedGroup, ...]  #: none when nothing was left: accepted, nothing to store
-    raw_bytes: int  #: uncompressed size, which limits and accounts go by
-    time_ns: int  #: of the profile as it came, or now when it came without
+    groups: tuple[PreparedGroup, ...]  #: empty if nothing is left to store; the push still succeeds
+    raw_bytes: int  #: uncompressed size, used for limits and usage accounting
+    time_ns: int  #: the profile's timestamp, or the time of receipt if it has none
     language: Language
-    dropped: dict[str, int]  #: how much was left out, by why
-    rejected_groups: tuple[Rejection, ...] = field(default=())  #: label sets that are not valid; the others are stored
-    suspects: tuple[Suspect, ...] = ()  #: what is odd about it although it breaks no rule
-    damaged_text: str = ""  #: the first text that was not UTF-8, as it is kept
+    dropped: dict[str, int]  #: counts of dropped items, by reason
+    rejected_groups: tuple[Rejection, ...] = field(default=())  #: invalid label sets; the other groups are stored
+    suspects: tuple[Suspect, ...] = ()  #: likely mistakes that do not cause a rejection
+    damaged_text: str = ""  #: the first string that was not valid UTF-8, after repair
 
     def record(self, tenant: str, received_ns: int, groups: Sequence[ProfileGroup]) -> bytes:
-        """Return the push record of some of its groups."""
+        """Encode ``groups`` as a push record."""
         return encode_record(tenant, received_ns, self.symbols, groups)
 
 
 class StoredSeries(NamedTuple):
-    """The series that samples with some labels are stored in."""
+    """The series in which samples with a given label set are stored."""
 
     labels: Labels
-    digest: blake2b  #: with which the ids of its profiles begin
+    digest: blake2b  #: hash state from which the series' profile ids are computed
     placement: str
 
 
 def prepare_profile(
     raw: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int
 ) -> PreparedProfile | Rejection:
-    """Prepare one pushed pprof profile, gzipped or not.
+    """Prepare one pushed pprof profile, which may be gzipped.
 
-    ``series_labels`` come from :func:`ingest.profiles.labels.labels.prepare_series_labels`. The result is a function of
-    the content: the order of samples, strings and ids in ``raw`` changes neither the ids of profiles nor their sums.
+    ``series_labels`` come from :func:`ingest.profiles.labels.labels.prepare_series_labels`. The result depends only on
+    the content: the order of samples, strings and ids in ``raw`` affects neither profile ids nor totals.
     """
     data = inflate_profile(raw, limits)
     return data if isinstance(data, Rejection) else prepare_message(data, tenant, series_labels, limits, now_ns)
 
 
 def inflate_profile(raw: bytes, limits: Limits) -> bytes | Rejection:
-    """Return the message of a profile that came with gzip or without."""
+    """Decompress a profile if it is gzipped."""
     data = gunzip_bounded(raw, limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(data, Rejection) and data.reason is Reason.DECOMPRESSED_TOO_LARGE:
         return check_size(limits.max_profile_size_bytes + 1, limits) or data
@@ -111,7 +110,7 @@ def inflate_profile(raw: bytes, limits: Limits) -> bytes | Rejection:
 def prepare_message(
     data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int
 ) -> PreparedProfile | Rejection:
-    """Prepare one pushed profile as :func:`prepare_profile` does, once it is decompressed."""
+    """Like :func:`prepare_profile`, for a profile that is already decompressed."""
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
         return decoded
@@ -143,7 +142,7 @@ def _normalized(
     rules: Sequence[RelabelRule],
     limits: Limits,
 ) -> NormalizedProfile | Rejection:
-    """Mend what the language asks for, leave out the sample types that rules drop, and normalise."""
+    """Apply language-specific fixes, remove the sample types that rules drop, and normalise."""
     decoded, digests = with_source(decoded, checked.string_digests, series_labels)
     if language is Language.GO:
         decoded, digests = without_type_parameters(decoded, digests)
@@ -151,19 +150,19 @@ def _normalized(
     if isinstance(sample_types, Rejection):
         return sample_types
     if rules:
-        kept = [column for column, kind in enumerate(sample_types) if _keeps(rules, series_labels, kind)]
-        decoded = _with_sample_types(decoded, kept)
-        sample_types = tuple(sample_types[column] for column in kept)
+        columns = [column for column, kind in enumerate(sample_types) if _passes_rules(rules, series_labels, kind)]
+        decoded = _with_sample_types(decoded, columns)
+        sample_types = tuple(sample_types[column] for column in columns)
     return normalize(decoded, digests, sample_types, limits, is_go=language is Language.GO)
 
 
-def _keeps(rules: Sequence[RelabelRule], series_labels: Labels, kind: SampleType) -> bool:
+def _passes_rules(rules: Sequence[RelabelRule], series_labels: Labels, kind: SampleType) -> bool:
     labels = {**dict(series_labels), LABEL_TYPE: kind.name, LABEL_UNIT: kind.unit}
     return relabel(rules, tuple(labels.items())) is not None
 
 
 def _with_sample_types(decoded: DecodedProfile, columns: list[int]) -> DecodedProfile:
-    """Return a checked profile with only these columns of values."""
+    """Return a validated profile with only the given value columns."""
     if len(columns) == decoded.type_count:
         return decoded
     values = decoded.values.reshape(decoded.sample_count, decoded.type_count)[:, columns]
@@ -180,7 +179,7 @@ def _prepared(
     limits: Limits,
     now_ns: int,
 ) -> PreparedProfile:
-    """Divide a normalised profile into its groups and tell of what is left out and odd."""
+    """Split a normalised profile into groups, and record what was dropped or looks suspicious."""
     decoded, dropped = normalized.decoded, normalized.dropped
     if checked.truncated_strings:
         dropped["truncated_strings"] = checked.truncated_strings
@@ -226,18 +225,19 @@ def _prepared(
 def _series_of_sets(
     label_sets: Sequence[Labels], tenant: str, series_labels: Labels, is_gauge: bool, limits: Limits
 ) -> tuple[list[StoredSeries], list[int], tuple[Rejection, ...], int]:
-    """Return the distinct series that sets of sample labels lead to, and the series of each set, -1 for none.
+    """Map sample label sets to series.
 
-    With them the refusals of sets that are not valid, and the number of sets that a rule has dropped.
+    Returns the distinct series, the series index of each set (-1 for none), the rejections of invalid sets, and the
+    number of sets that a rule dropped.
     """
     series: list[StoredSeries] = []
     group_of_labels: dict[Labels, int] = {}
     group_of_set: list[int] = []
     rejected: list[Rejection] = []
     dropped = 0
-    room = _MAX_KNOWN_CHARS - _characters(series_labels)
+    spare_chars = _MAX_KNOWN_CHARS - _characters(series_labels)
     for sample_labels in label_sets:
-        series_of = _known_series if _characters(sample_labels) <= room else stored_series
+        series_of = _known_series if _characters(sample_labels) <= spare_chars else stored_series
         found = series_of(tenant, series_labels, sample_labels, is_gauge, limits)
         group = -1
         if found is None:
@@ -258,9 +258,9 @@ def has_gauge(sample_types: Sequence[SampleType]) -> bool:
 def stored_series(
     tenant: str, series_labels: Labels, sample_labels: Labels, is_gauge: bool, limits: Limits
 ) -> StoredSeries | Rejection | None:
-    """Return the series of samples with these labels; None if a rule drops them.
+    """Return the series for samples with these labels, or None if a rule drops them.
 
-    The series of a gauge also identifies its process: it keeps the session id and lists the labels of its samples.
+    A gauge series also identifies its process: it retains the session id and lists which labels came from samples.
     """
     relabeling = relabeling_of(limits)
     if isinstance(relabeling, Rejection):
@@ -291,7 +291,7 @@ def _characters(labels: Labels) -> int:
 def _groups(
     normalized: NormalizedProfile, series: Sequence[StoredSeries], group_of_set: list[int], time_ns: int
 ) -> tuple[PreparedGroup, ...]:
-    """Return a group for each series; label sets that lead to the same one are summed."""
+    """Return one group per series. Label sets that map to the same series are merged."""
     rows = merge_rows(normalized, group_of_set, len(series))
     has_spans, has_traces = rows.spans.any(), rows.traces.any()
     groups = []

@@ -1,12 +1,11 @@
-"""Reasons for refusals: one code that is at once error code, metric label, inbox column and HTTP status.
+"""Rejection reasons. One code serves as error code, metric label and inbox column, and determines the HTTP status.
 
-A refusal the caller branches on is a :class:`Rejection` value, not an exception. Its reason decides the Connect code
-and the Connect code decides the HTTP status, so an error looks the same on every route. What each reason means to the
-person who meets it is written in ``docs/reasons.md``; a test keeps that page, these tables and the enum in step.
+A rejection that the caller handles is returned as a :class:`Rejection`, not raised. The reason determines the Connect
+code, and the Connect code the HTTP status, so an error looks the same on every route. ``docs/reasons.md`` explains each
+reason to users; a test checks that the page, these tables and the enum agree.
 
-The codes up to ``out_of_order`` are those of Pyroscope and Phlare, spelled alike so that dashboards and alerts carry
-over. Of theirs two are missing, because nothing here raises them: ``ingest_limit_reached`` and
-``dropped_by_sampling_rules``.
+The codes up to ``out_of_order`` are spelled as in Pyroscope and Phlare, so that dashboards and alerts carry over. Their
+``ingest_limit_reached`` and ``dropped_by_sampling_rules`` are omitted because they never occur here.
 """
 
 from __future__ import annotations
@@ -58,7 +57,7 @@ HTTP_STATUS: dict[ConnectCode, int] = {
 
 
 class Reason(StrEnum):
-    """Reason why a profile, a request or a query was refused or left out."""
+    """Why a profile, request or query was rejected or dropped."""
 
     UNKNOWN = "unknown"
     INVALID_LABELS = "invalid_labels"
@@ -107,8 +106,8 @@ class Reason(StrEnum):
     INTERNAL = "internal"
 
 
-#: Connect code of each reason. Permanent problems must be ``invalid_argument``: agents retry what ``internal``,
-#: ``unavailable``, ``unknown`` and ``resource_exhausted`` report, up to ten times.
+#: Connect code of each reason. Permanent errors must be ``invalid_argument``, because agents retry ``internal``,
+#: ``unavailable``, ``unknown`` and ``resource_exhausted`` up to ten times.
 CONNECT_CODE: dict[Reason, ConnectCode] = {
     Reason.UNKNOWN: ConnectCode.UNKNOWN,
     Reason.INVALID_LABELS: ConnectCode.INVALID_ARGUMENT,
@@ -158,20 +157,20 @@ CONNECT_CODE: dict[Reason, ConnectCode] = {
     Reason.INTERNAL: ConnectCode.INTERNAL,
 }
 
-#: Reasons whose HTTP status is not that of their Connect code: the protocol answers a wrong media type below its own
-#: errors.
+#: Reasons whose HTTP status differs from that of their Connect code. Connect reports a wrong media type as a plain HTTP
+#: error.
 _HTTP_STATUS_OVERRIDES: dict[Reason, int] = {Reason.UNSUPPORTED_MEDIA: 415}
 
 
 def http_status(reason: Reason) -> int:
-    """Return the HTTP status that reports ``reason`` on every route that has no convention of its own."""
+    """Return the HTTP status for ``reason``. Used by every route whose protocol does not prescribe its own."""
     override = _HTTP_STATUS_OVERRIDES.get(reason)
     return HTTP_STATUS[CONNECT_CODE[reason]] if override is None else override
 
 
 @dataclass(frozen=True, slots=True)
 class Rejection:
-    """A refusal: the reason, and one sentence for the person who has to act on it."""
+    """A rejection reason with a message for the user."""
 
     reason: Reason
     message: str

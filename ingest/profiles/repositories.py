@@ -1,7 +1,7 @@
-"""Finds the repository of a service: from its profiles, else from the tenant's settings.
+"""Finds the source repository of a service, from its profile labels or else from the tenant's rules.
 
-One rule a line: a selector, the address of the repository, and where profiles have its folder, if that is not known:
-``{service_name="shop"} https://github.com/acme/shop /srv/shop``. The first that matches a series counts for it.
+Each line is a rule with a selector, the repository URL and, optionally, the checkout folder on the profiled hosts:
+``{service_name="shop"} https://github.com/acme/shop /srv/shop``. The first matching rule applies.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from ingest.profiles.labels.selector import Matcher, parse_selector, select_labe
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.source_links import Repository, page_pattern
 
-#: Labels as Pyroscope's integration of GitHub names them.
+#: The label names of Pyroscope's GitHub integration.
 LABEL_REPOSITORY: Final = "service_repository"
 LABEL_REVISION: Final = "service_git_ref"
 LABEL_ROOT_PATH: Final = "service_root_path"
-#: Where the folder that ``service_root_path`` names is on the machine; phlareweb's own agent says so.
+#: Absolute path of ``service_root_path`` on the profiled host. Set by phlareweb's own agent.
 LABEL_FOLDER: Final = "service_source_folder"
 REPOSITORY_LABELS: Final = (LABEL_REPOSITORY, LABEL_REVISION, LABEL_ROOT_PATH, LABEL_FOLDER)
 
@@ -31,7 +31,7 @@ _RULE: Final = re.compile(r"(\{.*?\})\s+(https?://\S+)(?:\s+(\S.*))?")
 
 @dataclass(frozen=True, slots=True)
 class RepositoryRule:
-    """One rule."""
+    """Maps the series that match a selector to a repository."""
 
     matchers: tuple[Matcher, ...]
     address: str
@@ -55,7 +55,7 @@ def repository_of(labels: Labels, rules: Sequence[RepositoryRule]) -> Repository
 
 @lru_cache(maxsize=256)
 def parse_repositories(text: str) -> tuple[RepositoryRule, ...] | Rejection:
-    """Return the rules in their order. Every fault is a sentence that names the rule."""
+    """Parse the rules in order. A rejection names the invalid rule."""
     lines = [line.strip() for line in text.split("\n") if line.strip()]
     if len(lines) > MAX_RULES:
         return Rejection(Reason.BAD_REQUEST, f"There are {len(lines)} repositories, at most {MAX_RULES} are allowed.")
@@ -69,7 +69,7 @@ def parse_repositories(text: str) -> tuple[RepositoryRule, ...] | Rejection:
 
 
 def _parse_rule(line: str) -> RepositoryRule | str:
-    """Return the rule, or what is wrong with it."""
+    """Return the parsed rule, or an error message."""
     written = _RULE.fullmatch(line)
     if written is None:
         return 'write a selector and an address, such as {service_name="shop"} https://github.com/acme/shop'

@@ -1,9 +1,9 @@
-"""Retention rules: profiles that are kept for another time than the retention period of their tenant.
+"""Retention rules, which override a tenant's retention period for some series.
 
-One rule a line, a selector and a period: ``{env="staging"} 3d``. The first that matches a series counts for it. What no
-rule matches has the tenant's period. Compaction writes the series of each rule into blocks of their own, so that whole
-blocks expire; such a block names its rule by the selector, and the period is looked up when its age is judged. So a
-changed period holds for all blocks of the rule, and without the rule they have the tenant's period again.
+Each line is a rule with a selector and a period: ``{env="staging"} 3d``. The first matching rule applies; series that
+match none use the tenant's period. Compaction writes the series of each rule into separate blocks, so that blocks
+expire as a whole. Such a block stores only the selector, and the period is looked up when its age is checked. A changed
+period therefore applies to all blocks of the rule, and removing the rule restores the tenant's period.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import kept_duration, no_duration, parse_duration
 from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
-#: Profiles are kept for longer than anything else lasts.
+#: Retention periods may be longer than any other duration setting.
 MAX_RETENTION_NS = 3660 * NS_PER_DAY
-#: Each may be a block of every hour.
+#: Each rule can add one block per hour.
 MAX_RULES = 20
-#: Each block has a copy of the selector in the database.
+#: The selector is stored in the database row of every block.
 MAX_SELECTOR_CHARS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class RetentionRule:
-    """One rule."""
+    """A retention period for the series that match a selector."""
 
-    selector: str  #: in one spelling, however it was written: its name in blocks
+    selector: str  #: in canonical form; identifies the rule in blocks
     matchers: tuple[Matcher, ...]
-    period_ns: int  #: 0 = for ever
+    period_ns: int  #: 0 = unlimited
 
 
 @dataclass(frozen=True, slots=True)
 class Periods:
     """Retention periods of one tenant."""
 
-    otherwise_ns: int  #: what no rule matches; 0 = for ever, as everywhere here
+    otherwise_ns: int  #: for series that match no rule; 0 = unlimited, as throughout this module
     rules: tuple[RetentionRule, ...] = ()
 
     @property
@@ -49,21 +49,21 @@ class Periods:
         return 0 if 0 in every else max(every)
 
     def of(self, level: int, selector: str) -> int:
-        """Return the period of a block of this level whose rule has this selector, none being the empty text.
+        """Return the retention period of a block, given its level and its rule's selector (empty for no rule).
 
-        A block of an ingester, level 1, holds profiles of all rules and stays until the last may go.
+        Level 1 blocks come from ingesters and mix the profiles of all rules, so they get the longest period.
         """
         if level == 1:
             return self.longest_ns
         return next((rule.period_ns for rule in self.rules if rule.selector == selector), self.otherwise_ns)
 
     def selector_for(self, labels: Labels) -> str:
-        """Return the selector of the rule for a series, empty without one."""
+        """Return the selector of the first rule that matches a series, or an empty string."""
         return next((rule.selector for rule in self.rules if select_labels(rule.matchers, labels)), "")
 
 
 def periods_of(limits: Limits) -> Periods:
-    """Return the periods that a tenant's limits say. Raises ValueError for rules that could not have been saved."""
+    """Return the retention periods in a tenant's limits. Raises ValueError if the rules are invalid."""
     rules = parse_retention_rules(limits.compactor_retention_rules)
     if isinstance(rules, Rejection):
         raise ValueError(rules.message)
@@ -72,7 +72,7 @@ def periods_of(limits: Limits) -> Periods:
 
 @lru_cache(maxsize=256)
 def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
-    """Return the rules in their order. Every fault is a sentence that names the rule."""
+    """Parse the rules in order. A rejection names the invalid rule."""
     lines = [line.strip() for line in text.split("\n") if line.strip()]
     if len(lines) > MAX_RULES:
         return Rejection(
@@ -90,8 +90,9 @@ def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
 
 
 def unclear_period(text: str) -> str | None:
-    """Return the present spelling of a period that is written in an older way, or None: rules that are stored may
-    have a number of seconds.
+    """Return an error message for the first period in a legacy format, or None.
+
+    Stored rules may give a period as a bare number of seconds.
     """
     for number, line in enumerate(filter(None, map(str.strip, text.split("\n"))), start=1):
         period = line.rpartition(" ")[2]
@@ -101,16 +102,16 @@ def unclear_period(text: str) -> str | None:
 
 
 def rules_of_metrics(text: str) -> str:
-    """Return the rules that hold for metrics too: those whose selectors are about them."""
+    """Return the rules that also apply to metrics, which are those that select by metric name."""
     rules = parse_retention_rules(text)
     if isinstance(rules, Rejection):
-        return text  # whoever reads it says what is wrong
+        return text  # the error is reported when the result is parsed
     lines = [line for line in text.split("\n") if line.strip()]
     return "\n".join(line for line, rule in zip(lines, rules, strict=True) if names_metrics(rule.matchers))
 
 
 def _parse_rule(line: str) -> RetentionRule | str:
-    """Return the rule, or what is wrong with it."""
+    """Return the parsed rule, or an error message."""
     written, _, period = line.rpartition(" ")
     seconds = parse_duration(period)
     if seconds is None:
@@ -119,7 +120,7 @@ def _parse_rule(line: str) -> RetentionRule | str:
         return 'write a selector, a space and a period, such as {env="staging"} 3d'
     if seconds is None:
         return no_duration(period).removesuffix(".")
-    # Kept in microseconds, as the tenant's period is.
+    # Rounded to microseconds, like the tenant's period.
     period_ns = round(seconds * 1_000_000) * (NS_PER_SECOND // 1_000_000)
     if period_ns > MAX_RETENTION_NS:
         return f"the period must be at most {MAX_RETENTION_NS // NS_PER_DAY}d"

@@ -1,4 +1,4 @@
-"""The samples of a query's rows that count, and the part of their stacks that is kept."""
+"""Filters that select the samples of a query and trim their stacks."""
 
 from __future__ import annotations
 
@@ -21,57 +21,57 @@ class ExemplarKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Band:
-    """The values of an area of a heatmap, both ends inclusive."""
+    """A value range selected in a heatmap, both ends inclusive."""
 
     least: int
     most: int
-    counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: what has the values: profiles, or each span within a profile
+    counted: ExemplarKind = ExemplarKind.INDIVIDUAL  #: whether the range applies to profile or span totals
 
     def holds(self, values: NDArray[np.int64]) -> NDArray[np.bool_]:
-        """Return a mask of the values that lie in the band."""
+        """Return a mask of the values within the band."""
         return (values >= self.least) & (values <= self.most)
 
 
 @dataclass(frozen=True, slots=True)
 class SampleFilter:
-    """The choice; what is empty or 0 chooses nothing away. Travels inside read requests."""
+    """Selects samples. A field that is empty or 0 has no effect. Sent as part of read requests."""
 
-    profile_ids: tuple[bytes, ...] = ()  #: only profiles of these identities, 16 bytes each
+    profile_ids: tuple[bytes, ...] = ()  #: only profiles with these ids, 16 bytes each
     spans: tuple[int, ...] = ()  #: only samples of these spans, none of them 0
     traces: tuple[bytes, ...] = ()  #: only samples of these traces, 16 bytes each, none of them all zeros
     #: Only stacks whose first frames from the root are exactly these functions; inlined frames are frames.
     call_site: tuple[str, ...] = ()
-    keep_locations: int = 0  #: locations that are kept of a stack, those nearest to the leaf
-    aggregate_callees: bool = False  #: the line of the leaf does not matter
-    function: str = ""  #: stacks without this function are summed up at the root, which keeps totals and little else
-    #: In stacks by name, frames without a name keep what they can be named by later: their build ids.
+    keep_locations: int = 0  #: truncate each stack to this many locations nearest the leaf
+    aggregate_callees: bool = False  #: ignore the line number of the leaf
+    function: str = ""  #: stacks without this function are collapsed into the root, which preserves totals
+    #: When merging by name, preserve the build ids of unnamed frames so that they can be symbolized later.
     keep_places: bool = False
-    band: Band | None = None  #: merges have only profiles, or spans, with such a total; older versions ignore it
+    band: Band | None = None  #: merge only profiles or spans whose total is in this band; older versions ignore it
     frame_filter: FrameFilter | None = None  #: older versions ignore it
 
     @property
     def picks_stacks(self) -> bool:
-        """Return whether the choice depends on the stack of a sample."""
+        """Whether the filter depends on the stack of a sample."""
         return bool(self.call_site) or self.frame_filter is not None
 
     @property
     def span_band(self) -> Band | None:
-        """The band, if it is one of spans."""
+        """The band if it applies to spans, else None."""
         return self.band if self.band is not None and self.band.counted is ExemplarKind.SPAN else None
 
     @property
     def picks_spans(self) -> bool:
-        """Return whether the choice depends on the span of a sample."""
+        """Whether the filter depends on the span of a sample."""
         return bool(self.spans) or self.span_band is not None
 
     @property
     def picks_samples(self) -> bool:
-        """Return whether the choice may leave out some samples of a row and keep others."""
+        """Whether the filter may select only some of the samples of a row."""
         return bool(self.picks_spans or self.traces or self.picks_stacks)
 
     @property
     def changes_stacks(self) -> bool:
-        """Return whether the choice changes stacks."""
+        """Whether the filter modifies stacks."""
         return self.keep_locations > 0 or self.aggregate_callees
 
 

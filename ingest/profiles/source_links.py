@@ -1,7 +1,7 @@
-"""The address of a line of source code on the pages of its repository.
+"""Builds links from frames to source lines in a repository's web interface.
 
-A link is made where the file is known to be in the repository, and not where it would be a guess: libraries, generated
-code and folders that nobody named have none.
+A link is built only if the file is known to be in the repository. Libraries, generated code and files in unknown
+folders get none.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-#: Pages of a file by what the name of a host contains; the address of the repository comes before them.
+#: URL patterns of file pages, keyed by a substring of the host name. They are appended to the repository URL.
 _HOSTS: Final = {
     "github": "/blob/{revision}/{path}#L{line}",
     "gitlab": "/-/blob/{revision}/{path}#L{line}",
     "bitbucket": "/src/{revision}/{path}#lines-{line}",
     **dict.fromkeys(("gitea", "forgejo", "codeberg"), "/src/{commit_or_name}/{path}#L{line}"),
 }
-_PLACE: Final = re.compile(r"\{(path|line|revision|commit_or_name)\}")
+_PLACEHOLDER: Final = re.compile(r"\{(path|line|revision|commit_or_name)\}")
 _COMMIT: Final = re.compile(r"HEAD|[0-9a-f]{7,64}", re.ASCII)
 
-#: Where images of containers commonly have the repository, when nobody says.
+#: Common checkout folders in container images, used if no folder is configured.
 _USUAL_FOLDERS: Final = ("/usr/src/app", "/workspace", "/app", "/code")
 
 _GO_PACKAGES: Final = (
@@ -30,7 +30,7 @@ _GO_PACKAGES: Final = (
     "fmt|go|hash|html|image|index|internal|io|iter|log|maps|math|mime|net|os|path|plugin|reflect|regexp|runtime|slices|"
     "sort|strconv|strings|structs|sync|syscall|testing|text|time|unicode|unique|unsafe|weak"
 )
-#: Paths of installed packages and of what comes with a language.
+#: Paths of installed packages and standard libraries.
 _LIBRARY: Final = re.compile(
     rf"""(?:^|/)(?:(?:site|dist)-packages|node_modules|gems|\.cargo|\.rustup)/
     | (?:^|/)pkg/mod/ | @v\d                        # modules of Go
@@ -40,27 +40,27 @@ _LIBRARY: Final = re.compile(
     | ^/rustc/ | ^/usr/(?:include|lib)/""",
     re.ASCII | re.IGNORECASE | re.VERBOSE,
 )
-#: The JVM knows the names of files without their folders.
+#: The JVM reports file names without their folders.
 _WITHOUT_FOLDER: Final = re.compile(r"[^/]+\.(?:java|kt|scala|groovy|clj)", re.ASCII)
-#: Neither ``<string>`` nor ``[kernel]``, but ``pages/[id].tsx``.
+#: Matches ``pages/[id].tsx``, but not ``<string>`` or ``[kernel]``.
 _FILE: Final = re.compile(r"(?![<\[]).*\.\w+")
-_SCHEME: Final = re.compile(r"[A-Za-z][\w+.-]+:", re.ASCII)  #: longer than the letter of a drive
+_SCHEME: Final = re.compile(r"[A-Za-z][\w+.-]+:", re.ASCII)  #: at least two characters, to exclude drive letters
 _GIT_OVER_SSH: Final = re.compile(r"[\w.-]+@([\w.-]+):(?!/)(.+)", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """Repository with the source of a service."""
+    """The source repository of a service."""
 
-    #: As people and git write it, or a pattern of the pages of its files, with ``{path}``, ``{line}``, ``{revision}``.
+    #: A web or git URL, or a URL pattern for file pages with ``{path}``, ``{line}`` and ``{revision}``.
     address: str
-    revision: str = ""  #: commit, tag or branch; without one the default branch
-    root_path: str = ""  #: folder of the repository that paths of profiles begin in
-    folder: str = ""  #: where that folder is on the machines that are profiled
+    revision: str = ""  #: commit, tag or branch; empty for the default branch
+    root_path: str = ""  #: repository folder to which the paths in profiles are relative
+    folder: str = ""  #: path of that folder on the profiled hosts
 
 
 def source_address(repository: Repository, path: str, line: int) -> str | None:
-    """Return the address, http or https, of a line (0 = unknown) of a file that a profile names; None without one."""
+    """Return the HTTP(S) URL of a line (0 = unknown) in a file from a profile, or None if it cannot be linked."""
     pattern, file = page_pattern(repository.address), path_in_repository(repository, path)
     if pattern is None or file is None:
         return None
@@ -74,11 +74,11 @@ def source_address(repository: Repository, path: str, line: int) -> str | None:
         "revision": revision,
         "commit_or_name": f"commit/{revision}" if _COMMIT.fullmatch(revision) else revision,
     }
-    return _PLACE.sub(lambda place: values[place[1]], pattern)
+    return _PLACEHOLDER.sub(lambda placeholder: values[placeholder[1]], pattern)
 
 
 def page_pattern(address: str) -> str | None:
-    """Return the pattern of the pages of a repository's files; None where nobody knows it."""
+    """Return the URL pattern of a repository's file pages, or None if it is unknown."""
     if "{path}" not in address:
         page = web_address(address) or ""
         host = urlsplit(page).netloc
@@ -87,12 +87,12 @@ def page_pattern(address: str) -> str | None:
         parts = urlsplit(address)
     except ValueError:
         return None
-    # A path that chose the host could lead anywhere.
+    # A placeholder in the host would let a profile link to any site.
     return address if parts.scheme in ("http", "https") and parts.netloc and "{" not in parts.netloc else None
 
 
 def web_address(text: str) -> str | None:
-    """Return the address of a repository's page for any way git takes it, without credentials; None if it has none."""
+    """Convert any git remote URL to the repository's web URL, without credentials. Return None if it is invalid."""
     text = text.strip()
     if over_ssh := _GIT_OVER_SSH.fullmatch(text):
         text = f"ssh://{over_ssh[1]}/{over_ssh[2]}"
@@ -110,7 +110,7 @@ def web_address(text: str) -> str | None:
 
 
 def path_in_repository(repository: Repository, path: str) -> str | None:
-    """Return the path of a file in the repository; None if it is not there, or its place is unknown."""
+    """Return the path of a file relative to the repository root, or None if it is outside or cannot be determined."""
     path = path.removeprefix("file://").replace("\\", "/")
     if not _FILE.fullmatch(path) or _SCHEME.match(path) or _WITHOUT_FOLDER.fullmatch(path) or _LIBRARY.search(path):
         return None
@@ -122,7 +122,7 @@ def _found(repository: Repository, path: str) -> str | None:
     is_absolute = path.startswith("/") or path[1:2] == ":"
     name = "" if "{path}" in repository.address else (web_address(repository.address) or "").partition("://")[2]
     if name and f"{name}/" in path:
-        # Modules of Go are named by the address of their repository, from the second major version on with that.
+        # A Go module path is the repository URL, followed by the major version from v2 on.
         return re.sub(r"^v\d+/", "", path.split(f"{name}/", 1)[1])
     folders = (repository.folder,) if repository.folder else _USUAL_FOLDERS
     inside = next((rest for folder in folders if (rest := _below(folder, path))), None if is_absolute else path)
@@ -133,6 +133,6 @@ def _found(repository: Repository, path: str) -> str | None:
 
 
 def _below(folder: str, path: str) -> str:
-    """Return the rest of a path that is in a folder, else nothing."""
+    """Return ``path`` relative to ``folder``, or an empty string if it is outside."""
     folder = folder.replace("\\", "/").rstrip("/") + "/"
     return path[len(folder) :] if path.startswith(folder) else ""

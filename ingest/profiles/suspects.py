@@ -1,5 +1,7 @@
-"""Signs that a profile which breaks no rule is of no use to whoever sent it. Such a profile is stored; its sender is
-told, because the answer of a push cannot say it."""
+"""Detects profiles that are valid but probably useless to their sender.
+
+Such profiles are stored. The problem is reported separately, because a push response cannot carry a warning.
+"""
 
 from __future__ import annotations
 
@@ -13,25 +15,25 @@ from ingest.time_units import NS_PER_DAY, NS_PER_MINUTE
 class Suspect(StrEnum):
     """Reasons why a profile is suspicious."""
 
-    NO_SAMPLES = "no_samples"  #: it came without a sample
-    ALL_ZERO = "all_zero"  #: every sample that came counted nothing
-    NO_SYMBOLS = "no_symbols"  #: none of its frames has a function name
-    TIME_1970 = "time_1970"  #: its time is in 1970: seconds or milliseconds where nanoseconds belong
-    NO_DURATION = "no_duration"  #: it measures time and does not say over how long
-    CLOCK_SKEW = "clock_skew"  #: it is from the future, or long over
+    NO_SAMPLES = "no_samples"  #: the profile has no samples
+    ALL_ZERO = "all_zero"  #: all sample values are zero
+    NO_SYMBOLS = "no_symbols"  #: no frame has a function name
+    TIME_1970 = "time_1970"  #: the timestamp is in 1970, probably because it is not in nanoseconds
+    NO_DURATION = "no_duration"  #: the profile measures time but has no duration
+    CLOCK_SKEW = "clock_skew"  #: the timestamp is in the future or far in the past
 
 
-#: Clocks that are kept right differ by less. A profile comes after it has ended, so it may be older than new.
+#: Synchronised clocks differ by less than this. Profiles are sent after they end, so the past gets more tolerance.
 AHEAD_NS = NS_PER_MINUTE
 BEHIND_NS = 10 * NS_PER_MINUTE
-#: The client that pushes recordings of the last hour on purpose, by its user agent.
+#: User agent of the demo client, which deliberately pushes profiles backdated by up to an hour.
 DEMO_CLIENT = "phlareweb-demo"
 _YEAR_NS = 365 * NS_PER_DAY
 _TIME_UNITS = frozenset({"nanoseconds", "microseconds", "milliseconds", "seconds"})
 
 
 def suspect_time(time_ns: int, duration_ns: int, now_ns: int) -> Suspect | None:
-    """Return the oddity in the time that a profile came with, if any; 0 is no time."""
+    """Return what is suspicious about a profile's timestamp, or None. A timestamp of 0 means that there is none."""
     if time_ns <= 0:
         return None
     if time_ns < _YEAR_NS:
@@ -49,7 +51,7 @@ def suspect_content(
     sample_types: Sequence[SampleType],
     duration_ns: int,
 ) -> list[Suspect]:
-    """Return the oddities of a normalised profile; ``has_names``: whether any of its functions has one."""
+    """Return what is suspicious about a normalised profile. ``has_names`` is whether any function has a name."""
     if not sent_samples:
         return [Suspect.NO_SAMPLES]
     if not kept_samples:

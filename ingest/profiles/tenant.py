@@ -1,4 +1,4 @@
-"""Tenant ids: the only text from a request that becomes part of paths, object keys and queue names."""
+"""Validation of tenant ids, the only request input that becomes part of paths, object keys and queue names."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ingest.text.token_text import TOKEN
 #: Longest tenant id in bytes (all valid characters are ASCII).
 MAX_TENANT_BYTES = 150
 
-#: Most tenants one query may read together; they are read one after the other.
+#: Maximum tenants per query. They are queried sequentially.
 MAX_TENANTS = 32
 
 #: Tenant of every request while multi-tenancy is off.
@@ -20,12 +20,12 @@ _VALID = re.compile(r"[A-Za-z0-9!\-_.*'()]+")
 
 
 def validate_tenant(text: str) -> str | Rejection:
-    """Return the tenant id that the value of an ``X-Scope-OrgID`` header names.
+    """Parse the tenant id from an ``X-Scope-OrgID`` header value.
 
-    1 to 150 letters, digits or ``! - _ . * ' ( )``, but not ``.`` or ``..`` because an id is used as a folder name.
-    Metadata after a colon is cut off. Several ids joined by ``|`` are refused.
+    An id has 1 to 150 letters, digits or ``! - _ . * ' ( )``. It must not be ``.`` or ``..``, because it is used as a
+    folder name. Metadata after a colon is removed. Several ids joined by ``|`` are rejected.
 
-    Returns ``Rejection(missing_tenant)`` for an empty text and ``Rejection(bad_tenant)`` for an invalid one.
+    Returns ``Rejection(missing_tenant)`` for an empty value and ``Rejection(bad_tenant)`` for an invalid one.
     """
     if not text:
         return Rejection(Reason.MISSING_TENANT, "no tenant id: send the header X-Scope-OrgID")
@@ -49,9 +49,9 @@ def validate_tenant(text: str) -> str | Rejection:
 
 
 def validate_tenants(text: str) -> tuple[str, ...] | Rejection:
-    """Return the tenants that a header names for a read, joined by ``|``: sorted, each once, at most 32.
+    """Parse the ``|``-separated tenant ids of a query (at most 32). Return them sorted and deduplicated.
 
-    Rejections are those of :func:`validate_tenant`, for the first id that is not one.
+    Returns the rejection from :func:`validate_tenant` for the first invalid id.
     """
     named = text.split("|", MAX_TENANTS)
     if len(named) > MAX_TENANTS:

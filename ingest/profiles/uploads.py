@@ -1,6 +1,6 @@
-"""A single file that somebody wants to look at: what it holds, as one profile for each type of value in it.
+"""Reads a file uploaded for viewing into one profile per sample type.
 
-Nothing of it is stored among the profiles of a tenant, so its labels do not matter and neither does its time.
+The file is not stored with the tenant's profiles, so its labels and timestamps are ignored.
 """
 
 from __future__ import annotations
@@ -25,26 +25,27 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType, StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
 
-_NOBODY = "upload"
-_LABELS = ((LABEL_NAME, _NOBODY), (LABEL_SERVICE_NAME, _NOBODY))
-#: Label sets of one file at most: they end up as one.
+_PLACEHOLDER_NAME = "upload"
+_LABELS = ((LABEL_NAME, _PLACEHOLDER_NAME), (LABEL_SERVICE_NAME, _PLACEHOLDER_NAME))
+#: Maximum label sets per file. The limit is high because they are all merged.
 _MAX_LABEL_SETS = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class UploadedProfile:
-    """Profile of one type of value in a file."""
+    """The profile of one sample type in an uploaded file."""
 
-    profile_type: ProfileType  #: without a name
+    profile_type: ProfileType  #: its name is empty
     profile: StackProfile
 
 
 def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfile, ...] | Rejection:
-    """Return the profiles in a file, by its content: flamebearer JSON, or any format that can be uploaded; gzip or not.
+    """Return the profiles in a file, in the order of its sample types.
 
-    Types come in the order of the file. Returns the refusal of a file that is none of these, or breaks a limit.
+    The format is detected from the content: flamebearer JSON or any import format, optionally gzipped. Returns a
+    rejection if the format is unknown or a limit is exceeded.
     """
-    # What a file says of its time, and in how many parts its labels divide it, makes no difference to a look at it.
+    # The ingestion window and the label group limit are irrelevant for viewing a file.
     limits = replace(
         limits, reject_older_than_ns=0, reject_newer_than_ns=0, max_label_groups_per_profile=_MAX_LABEL_SETS
     )
@@ -52,8 +53,8 @@ def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfi
         text = utf8_file(read_text(data, limits))
         if is_flamebearer(text):
             return (UploadedProfile(*read_flamebearer(text, limits)),)
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
     imported = import_file(text, ImportHints(now_ns=now_ns), limits)
     return imported if isinstance(imported, Rejection) else _merged(imported.profiles, limits, now_ns)
 
@@ -61,10 +62,10 @@ def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfi
 def _merged(
     converted: Iterable[ConvertedProfile], limits: Limits, now_ns: int
 ) -> tuple[UploadedProfile, ...] | Rejection:
-    """Sum up by type of value all that a file was converted to."""
+    """Merge the converted profiles of a file by sample type."""
     found: dict[tuple[SampleType, SampleType], list[StackProfile]] = {}
     for one in converted:
-        prepared = prepare_profile(one.pprof, _NOBODY, _LABELS, limits, now_ns)
+        prepared = prepare_profile(one.pprof, _PLACEHOLDER_NAME, _LABELS, limits, now_ns)
         if isinstance(prepared, Rejection):
             return prepared
         for group in prepared.groups:

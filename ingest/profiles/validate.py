@@ -1,16 +1,22 @@
-"""The rules a pushed profile must keep, in the order in which they are judged.
+"""Validation of pushed profiles. The checks run in this order:
 
-1. it decodes and has a sample type; 2. its time lies within the ingestion window; 3. its size; 4. its number of
-samples; 5. (stacks that are too deep are cut later, which refuses nothing); 6. labels of each sample; 7. strings that
-are too long are cut to their last bytes, at a character; 8. no location and no function has id 0, and each sample has a
-value for each sample type; 9. the first string is empty and string indices are in range; 10. sample types can be told
-apart. Only the size is known before decoding, so it is judged first where it can be.
+1. The profile decodes and has a sample type.
+2. Its timestamp is within the ingestion window.
+3. Its size is within the limit. Where possible, this is checked before decoding.
+4. Its number of samples is within the limit.
+5. (Stacks that are too deep are not rejected; they are truncated later.)
+6. The number of labels of each sample is within the limit.
+7. Strings that are too long are truncated from the front, at a character boundary.
+8. No location or function has id 0, and each sample has one value per sample type.
+9. The first string is empty, and string indices are in range.
+10. The sample types are distinct.
 
-The rules and their order are Pyroscope's with these deviations, each kinder to the sender: the cut of a long string
-moves to the next character, where Pyroscope's leaves a damaged character that it then refuses; a string that is not
-UTF-8 gets U+FFFD for each mistake, where Pyroscope refuses the profile; a dash in a sample type is replaced (see
-:mod:`ingest.profiles.pprof.normalize`), where Pyroscope refuses; and functions that all have id 0, as early .NET
-profilers sent them, are numbered like the locations.
+The rules and their order are Pyroscope's, except that these profiles are repaired instead of rejected:
+
+* A long string is cut at a character boundary. Pyroscope may split a character and then reject the result.
+* Invalid UTF-8 is replaced with U+FFFD.
+* A dash in a sample type is replaced (see :mod:`ingest.profiles.pprof.normalize`).
+* If all functions have id 0, as in early .NET profilers, they get the ids of the locations.
 """
 
 from __future__ import annotations
@@ -35,19 +41,19 @@ MAX_SAMPLE_TYPES = 256
 
 @dataclass(frozen=True, slots=True)
 class ValidatedProfile:
-    """A decoded profile after validation, without its tables, which may have been mended in place."""
+    """The result of validating a decoded profile. Its tables may have been repaired in place."""
 
-    decoded: DecodedProfile  #: the profile, mended
-    time_ns: int  #: the profile's own time, or now when it has none
+    decoded: DecodedProfile  #: after repairs
+    time_ns: int  #: the profile's timestamp, or the current time if it has none
     string_digests: U64  #: uint64[S, 2]
     truncated_strings: int
-    repaired_strings: int  #: that were not UTF-8
-    repaired_text: str  #: the first of them, with U+FFFD where it was damaged
-    raw_bytes: int  #: of the message, uncompressed
+    repaired_strings: int  #: number of strings that were not valid UTF-8
+    repaired_text: str  #: the first of those strings, with U+FFFD for invalid bytes
+    raw_bytes: int  #: uncompressed size of the message
 
 
 def check_size(size_bytes: int, limits: Limits) -> Rejection | None:
-    """Judge the uncompressed size of a profile."""
+    """Check the uncompressed size of a profile."""
     if size_bytes <= limits.max_profile_size_bytes:
         return None
     return Rejection(
@@ -57,7 +63,7 @@ def check_size(size_bytes: int, limits: Limits) -> Rejection | None:
 
 
 def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> ValidatedProfile | Rejection:
-    """Judge a decoded profile; cuts long strings and mends function ids in its tables."""
+    """Validate a decoded profile. Truncates long strings and repairs function ids in place."""
     time_ns = int(decoded.header[wire.TIME_NANOS])
     if not 0 < decoded.type_count <= MAX_SAMPLE_TYPES:
         return _malformed(f"it has {decoded.type_count} sample types, 1 to {MAX_SAMPLE_TYPES} are allowed")
@@ -85,16 +91,18 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
     if status != check.OK:
         return _broken_rule(status, int(report[check.INDEX]), int(report[check.NUMBER]), decoded, limits)
     digests = np.empty((len(decoded.strings), 2), np.uint64)
-    size_bytes, mended, first = len(decoded.raw), 0, ""
+    size_bytes, repaired, first = len(decoded.raw), 0, ""
     if digest_strings(decoded.raw, decoded.strings, digests) >= 0:
-        decoded, mended, first = _with_valid_texts(decoded, limits)
+        decoded, repaired, first = _with_valid_texts(decoded, limits)
         digest_strings(decoded.raw, decoded.strings, digests)
     truncated = int(report[check.TRUNCATED_STRINGS])
-    return ValidatedProfile(decoded, time_ns if time_ns > 0 else now_ns, digests, truncated, mended, first, size_bytes)
+    return ValidatedProfile(
+        decoded, time_ns if time_ns > 0 else now_ns, digests, truncated, repaired, first, size_bytes
+    )
 
 
 def _with_valid_texts(decoded: DecodedProfile, limits: Limits) -> tuple[DecodedProfile, int, str]:
-    """Return a profile whose strings are all UTF-8, how many were not, and the first of these."""
+    """Repair invalid UTF-8. Return the profile, the number of repaired strings and the first of them."""
     report = np.zeros(2, np.int64)
     texts = np.zeros(repair_texts(decoded.raw, decoded.strings, np.zeros(0, np.uint8), report), np.uint8)
     repair_texts(decoded.raw, decoded.strings, texts, report)
@@ -102,12 +110,12 @@ def _with_valid_texts(decoded: DecodedProfile, limits: Limits) -> tuple[DecodedP
     raw.flags.writeable = False
     check.truncate_strings(raw, decoded.strings, limits.max_profile_symbol_value_length)
     count, first = report.tolist()
-    mended = replace(decoded, raw=raw)
-    return mended, count, mended.string(first)
+    repaired = replace(decoded, raw=raw)
+    return repaired, count, repaired.string(first)
 
 
 def check_window(time_ns: int, limits: Limits, now_ns: int) -> Rejection | None:
-    """Judge the time of a profile; both bounds are exclusive, a profile without a time is taken as of now."""
+    """Check that a timestamp is within the ingestion window. Both bounds are exclusive; a missing timestamp passes."""
     if time_ns <= 0:
         return None
     oldest = now_ns - limits.reject_older_than_ns if limits.reject_older_than_ns else -1
@@ -126,7 +134,6 @@ def check_window(time_ns: int, limits: Limits, now_ns: int) -> Rejection | None:
 
 
 def _check_sample_count(count: int, limits: Limits) -> Rejection | None:
-    """Judge the number of samples as sent."""
     if count <= limits.max_profile_stacktrace_samples:
         return None
     return Rejection(
@@ -137,7 +144,7 @@ def _check_sample_count(count: int, limits: Limits) -> Rejection | None:
 
 
 def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, limits: Limits) -> Rejection:
-    """Return the refusal for a rule that the tables break."""
+    """Convert an error status of ``check_records`` to a rejection."""
     if status == check.SAMPLE_LABELS:
         return Rejection(
             Reason.SAMPLE_LABELS_LIMIT,
@@ -159,5 +166,4 @@ def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, 
 
 
 def _malformed(why: str) -> Rejection:
-    """Return the refusal of a profile that breaks the format."""
     return Rejection(Reason.MALFORMED_PROFILE, f"malformed profile: {why}")

@@ -1,11 +1,12 @@
-"""Series labels: what a sender may attach, what the server adds, and the three forms labels are reduced to.
+"""Series labels: validation, the labels that the server adds, and derived forms.
 
-Labels arrive as pairs in any order, are prepared and checked here once, and are a sorted tuple of unique names from
-then on (:data:`ingest.profiles.stacks.columns.Labels`). Python compares text by code point, which is also the byte
-order of UTF-8.
+Labels arrive as pairs in any order and are prepared and validated once. From then on they are a tuple sorted by unique
+name (:data:`ingest.profiles.stacks.columns.Labels`). Python compares strings by code point, which matches UTF-8 byte
+order.
 
-The reductions: the *placement string*, hashed with the tenant to choose ingesters; the *fingerprint*, a 64-bit key of a
-series inside a store; and the *row labels*, the labels of one stored series, which is one per sample type.
+There are three derived forms. The *placement string* is hashed with the tenant to choose ingesters. The *fingerprint*
+is the 64-bit key of a series within a store. The *row labels* are the labels of a stored series, of which there is one
+per sample type.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ LABEL_PROFILE_TYPE = "__profile_type__"
 LABEL_DELTA = "__delta__"
 LABEL_ORDER = "__order__"
 LABEL_SESSION_ID = "__session_id__"
-#: Of gauge profiles: the names of the labels that came from samples and not from the process, joined by commas.
+#: Set on gauge profiles: the comma-separated names of the labels that came from samples rather than from the process.
 LABEL_SAMPLE_LABELS = "__sample_labels__"
 
 DEFAULT_SERVICE_NAME = "unknown_service"
@@ -45,16 +46,16 @@ ROW_LABELS = frozenset(
     {LABEL_PRIVATE_SERVICE_NAME, LABEL_TYPE, LABEL_UNIT, LABEL_PERIOD_TYPE, LABEL_PERIOD_UNIT, LABEL_PROFILE_TYPE}
 )
 
-#: What labels may be before a tenant's rules have mended them: bounds what the rules have to look at.
+#: Looser limits that apply before relabelling. They bound the input of a tenant's rules.
 _BEFORE_RULES = Limits(max_label_names_per_series=256, max_label_name_length=4096, max_label_value_length=1 << 16)
 
-#: How metrics end whose value is always 1, and how many labels they may have, as in Mimir.
+#: Suffix of info metrics, whose value is always 1, and their label limit, as in Mimir.
 _INFO_SERIES = "_info"
 _MOST_LABELS_OF_INFO = 80
-#: Bytes of a value of theirs: the command line of a Java program with its class path is one.
+#: Label value limit of info metrics. A value may be a Java command line including the class path.
 _LONGEST_VALUE_OF_INFO = 64 << 10
 
-# How much of a label set and of one text a message repeats: a refusal must not be larger than what it refuses.
+# Maximum length of a label set and of a string quoted in a message, so that a rejection stays smaller than its request.
 _MESSAGE_LABELS_CHARS = 1000
 _MESSAGE_TEXT_CHARS = 200
 
@@ -64,16 +65,17 @@ _GO_ESCAPES = {
 
 
 def sort_labels(pairs: Iterable[tuple[str, str]]) -> Labels:
-    """Return the pairs sorted by name; equal names keep their order and are not removed."""
+    """Return the pairs sorted by name. The sort is stable, and duplicates are not removed."""
     return tuple(sorted(pairs, key=lambda pair: pair[0]))
 
 
 def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> Labels | Rejection:
-    """Return the labels of a series from the pairs a sender attached, before relabelling.
+    """Return the series labels for the pairs that a client sent, before relabelling.
 
     A missing ``service_name`` becomes ``unknown_service``. ``__session_id__`` is folded if the tenant sets
-    ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are valid, unless the tenant
-    has relabelling rules, which may repair them: then they are text without repeats, and few enough to apply rules to.
+    ``max_sessions_per_series``; otherwise it is left for :func:`split_session`. The labels are fully validated unless
+    the tenant has relabelling rules, which may repair them. In that case they only need to be valid UTF-8, unique and
+    within looser size limits.
     """
     prepared: list[tuple[str, str]] = []
     session: Labels = ()
@@ -101,9 +103,10 @@ def prepare_series_labels(pairs: Iterable[tuple[str, str]], limits: Limits) -> L
 
 
 def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
-    """Separate an unfolded ``__session_id__`` from the other prepared labels, and return those first.
+    """Return the prepared labels without an unfolded ``__session_id__``, and that label separately.
 
-    Only gauge profiles store it, since processes with equal labels must add up there. Rules and limits do not see it.
+    Only gauge profiles store it, because their processes must add up even if they have equal labels. Relabelling rules
+    and limits do not see it.
     """
     session = label_value(labels, LABEL_SESSION_ID) if limits.max_sessions_per_series <= 0 else ""
     if not session:
@@ -112,22 +115,22 @@ def split_session(labels: Labels, limits: Limits) -> tuple[Labels, Labels]:
 
 
 def without_directives(labels: Labels) -> Labels:
-    """Return the labels that are stored: those that only instruct the server are left out."""
+    """Remove the labels that only instruct the server and are never stored."""
     return tuple([pair for pair in labels if pair[0] not in _DIRECTIVES])
 
 
 def validate_labels(labels: Labels, limits: Limits) -> Rejection | None:
-    """Return the first rule that sorted labels break, or None.
+    """Validate sorted labels. Return the first violation, or None.
 
-    Lengths are bytes of UTF-8. The message repeats the label set, shortened when it is very long.
+    Lengths are measured in UTF-8 bytes. The message quotes the label set, truncated if it is very long.
     """
     return _check_number(labels, limits) or _check_required(labels) or _check_each(labels, limits)
 
 
 def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
-    """Return the first rule that the sorted labels of a metric break, or None: it needs a name and no service.
+    """Validate the sorted labels of a metric, which needs a name but no service. Return the first violation, or None.
 
-    Series such as ``target_info`` are labels and nothing else, and may have more and longer ones.
+    Info metrics such as ``target_info`` exist only for their labels, so they may have more and longer ones.
     """
     unnamed = None
     name = label_value(labels, LABEL_NAME)
@@ -143,7 +146,7 @@ def validate_metric_labels(labels: Labels, limits: Limits) -> Rejection | None:
 
 
 def _check_number(labels: Labels, limits: Limits) -> Rejection | None:
-    """Return why there are too few or too many labels, or None."""
+    """Reject a series with no labels or too many."""
     if not labels:
         return Rejection(Reason.MISSING_LABELS, "the series has no labels")
     if len(labels) > limits.max_label_names_per_series:
@@ -156,7 +159,7 @@ def _check_number(labels: Labels, limits: Limits) -> Rejection | None:
 
 
 def _check_required(labels: Labels) -> Rejection | None:
-    """Return why ``__name__`` or ``service_name`` is not usable, or None."""
+    """Reject a series whose ``__name__`` or ``service_name`` is missing or invalid."""
     metric_name = label_value(labels, LABEL_NAME)
     if not metric_name or not _is_utf8(metric_name):
         return Rejection(
@@ -176,10 +179,10 @@ def _check_required(labels: Labels) -> Rejection | None:
 
 
 def _check_each(labels: Labels, limits: Limits) -> Rejection | None:
-    """Return the first length, UTF-8 or uniqueness rule a pair breaks, or None."""
+    """Check each label for length, valid UTF-8 and uniqueness. Return the first violation, or None."""
     previous: str | None = None
     for name, value in labels:
-        # A character is at most 4 bytes, so most texts need no encoding to be known as short enough.
+        # A character takes at most 4 bytes, so most strings pass without being encoded.
         name_bytes = byte_length(name) if 4 * len(name) > limits.max_label_name_length else 0
         if name_bytes > limits.max_label_name_length:
             return Rejection(
@@ -214,7 +217,7 @@ def _check_each(labels: Labels, limits: Limits) -> Rejection | None:
 
 
 def label_value(labels: Labels, name: str) -> str:
-    """Return the value of a label, or the empty text when the series does not have it."""
+    """Return the value of a label, or an empty string if it is missing."""
     for label_name, value in labels:
         if label_name == name:
             return value
@@ -222,7 +225,7 @@ def label_value(labels: Labels, name: str) -> str:
 
 
 def with_sample_labels(series: Labels, sample: Labels) -> Labels:
-    """Return the union of series and sample labels; where both have a name the series' value stands."""
+    """Return the union of series and sample labels. Series labels take precedence."""
     if not sample:
         return series
     merged = dict(sample)
@@ -231,10 +234,10 @@ def with_sample_labels(series: Labels, sample: Labels) -> Labels:
 
 
 def row_labels(group_labels: Labels, sample_type: str, sample_unit: str, period_type: str, period_unit: str) -> Labels:
-    """Return the labels of the stored series that holds one sample type of a profile.
+    """Return the labels of the stored series for one sample type of a profile.
 
-    Adds ``__type__``, ``__unit__``, ``__profile_type__`` and ``__service_name__``, and ``__period_type__`` and
-    ``__period_unit__`` when there is a period type. A sender's labels of these names are replaced.
+    Adds ``__type__``, ``__unit__``, ``__profile_type__`` and ``__service_name__``, and also ``__period_type__`` and
+    ``__period_unit__`` if there is a period type. Client labels with these names are replaced.
     """
     rows = {name: value for name, value in group_labels if name not in ROW_LABELS}
     metric_name = rows.get(LABEL_NAME, "")
@@ -264,7 +267,7 @@ def go_quote(text: str) -> str:
 
 
 def _go_escape(char: str) -> str:
-    """Return one character as it stands in a Go string literal."""
+    """Escape one character for a Go string literal."""
     escaped = _GO_ESCAPES.get(char)
     if escaped is not None:
         return escaped
@@ -279,7 +282,10 @@ def _go_escape(char: str) -> str:
 
 
 def fingerprint(labels: Labels) -> int:
-    """Return the unsigned 64-bit xxHash of sorted labels, each as ``name 0xff value 0xff`` (UTF-8 never holds 0xff)."""
+    """Return the unsigned 64-bit xxHash of sorted labels, each encoded as ``name 0xff value 0xff``.
+
+    The byte 0xff never occurs in UTF-8.
+    """
     parts: list[bytes] = []
     for name, value in labels:
         parts += (name.encode(), b"\xff", value.encode(), b"\xff")
@@ -287,7 +293,7 @@ def fingerprint(labels: Labels) -> int:
 
 
 def describe_labels(labels: Labels) -> str:
-    """Return labels for a message: ``{a="b", c="d"}``, cut after 1000 characters."""
+    """Format labels for a message as ``{a="b", c="d"}``, truncated to 1000 characters."""
     shown: list[str] = []
     size = 0
     for name, value in labels:
@@ -301,17 +307,17 @@ def describe_labels(labels: Labels) -> str:
     return "{" + text + "}"
 
 
-#: Before the labels in a refusal that names them.
+#: Precedes the labels in a rejection message.
 SERIES_IS = "; the series is "
 
 
 def about_series(why: Rejection, labels: Labels) -> Rejection:
-    """Return a refusal that names the series it is about: a request may hold thousands."""
+    """Append the series to a rejection message, since a request may contain thousands of series."""
     return Rejection(why.reason, f"{why.message.rstrip('.')}{SERIES_IS}{describe_labels(labels)}.")
 
 
 def _session_digest(value: str) -> str:
-    """Return a session id as it is if it has the usual 16 hexadecimal digits, and otherwise a hash of that length."""
+    """Return a session id unchanged if it is 16 hexadecimal digits, and otherwise a hash of that form."""
     is_usual = len(value) == 16 and set(value) <= set(string.hexdigits)
     return value if is_usual else xxhash.xxh64_hexdigest(value.encode("utf-8", "surrogatepass"))
 
@@ -319,8 +325,8 @@ def _session_digest(value: str) -> str:
 def _fold_session_id(value: str, max_sessions: int) -> str | None:
     """Return the session id to store, or None to drop the label.
 
-    A session id is 16 hexadecimal digits of a little-endian 64-bit number; with sessions allowed it is stored modulo
-    their number, so that restarts reuse a bounded set of series.
+    A session id is a little-endian 64-bit number in 16 hexadecimal digits. It is stored modulo ``max_sessions``, so
+    that restarts reuse a bounded set of series.
     """
     if len(value) != 16:
         return None
@@ -346,11 +352,11 @@ def _is_utf8(text: str) -> bool:
 
 
 def byte_length(text: str) -> int:
-    """Return the bytes of UTF-8 of a text, counting a lone surrogate as three."""
+    """Return the length of a string in UTF-8 bytes. A lone surrogate counts as three."""
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))
 
 
 def _clip(text: str) -> str:
-    """Return a text for a message: shortened, and encodable whatever it holds."""
+    """Truncate a string for a message, and escape any lone surrogates."""
     shown = text if len(text) <= _MESSAGE_TEXT_CHARS else text[:_MESSAGE_TEXT_CHARS] + "..."
     return shown if _is_utf8(shown) else shown.encode("utf-8", "backslashreplace").decode()

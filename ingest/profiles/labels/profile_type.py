@@ -1,8 +1,8 @@
-"""Profile types: the five names that say what the values of a profile count.
+"""Profile types, which describe what the values of a profile measure.
 
-The id ``<name>:<sample type>:<sample unit>:<period type>:<period unit>`` is the value of the label
-``__profile_type__`` and what a query names. The two period parts are empty when the pprof has no period type. The id
-is a plain concatenation, so a part must not contain a colon.
+The id ``<name>:<sample type>:<sample unit>:<period type>:<period unit>`` is the value of the ``__profile_type__`` label
+and is used in queries. The two period parts are empty if the pprof has no period type. Nothing is escaped, so a part
+must not contain a colon.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ SEPARATOR = ":"
 #: Sample types that are gauges: their values are an amount at one time, such as memory in use, goroutines or threads.
 #: They are averaged over time and added over processes (:mod:`ingest.profiles.gauges`). All other types are summed.
 _GAUGES = frozenset({"heap_space", "live", "objects", "space", "thread", "threadcreate", "threads"})
-#: Their first words, as in ``inuse_space``, ``goroutines`` and ``heap_live_size``.
+#: Prefixes of gauge sample types, as in ``inuse_space``, ``goroutines`` and ``heap_live_size``.
 _GAUGE_PREFIXES = ("goroutine", "heap_live", "in_use", "inuse", "live_")
 
-#: Longest id a query may name: five parts as long as label values may be, with their colons.
+#: Maximum id length in a query: five label values of maximum length, plus separators.
 MAX_ID_BYTES = 5 * 2048 + 5
 
 
@@ -35,12 +35,12 @@ class ProfileType:
 
     @property
     def is_cpu_time(self) -> bool:
-        """Return whether the values are CPU time, whatever profiler they are from."""
+        """Whether the values are CPU time, regardless of the profiler."""
         return (self.sample_type, self.sample_unit) == ("cpu", "nanoseconds")
 
     @property
     def is_gauge(self) -> bool:
-        """Return whether a profile measures an amount at its time, such as memory in use."""
+        """Whether the values are a snapshot at one point in time, such as memory in use."""
         return is_gauge_type(self.sample_type)
 
     @property
@@ -67,12 +67,10 @@ def profile_type_id(name: str, sample_type: str, sample_unit: str, period_type: 
 
 
 def parse_profile_type(text: str) -> ProfileType | Rejection:
-    """Return the profile type that an id names.
+    """Parse a profile type id. Return ``Rejection(bad_request)`` if it is invalid.
 
-    Five parts are expected; a sixth, a leftover of old Phlare clients that said ``delta``, is ignored. The name, the
-    sample type and the sample unit must not be empty, since no stored profile could match.
-
-    Returns ``Rejection(bad_request)`` for anything else.
+    An id has five parts; a sixth (``delta``, sent by old Phlare clients) is ignored. The name, sample type and sample
+    unit must not be empty, since no stored profile could match.
     """
     if not text:
         return Rejection(Reason.BAD_REQUEST, "profile type is missing")

@@ -1,13 +1,13 @@
-"""Relabelling: rules in the order given rewrite the labels of a series, or drop it.
+"""Relabelling: an ordered list of rules that rewrite the labels of a series or drop it.
 
-Rules are those of Prometheus (``relabel_config``): ``replace``, ``keep``, ``drop``, ``keepequal``, ``dropequal``,
-``hashmod``, ``labelmap``, ``labeldrop``, ``labelkeep``, ``lowercase`` and ``uppercase``. A rule looks at the values of
-its source labels, joined by its separator; a label that is not there counts as empty, and one that becomes empty is
-removed. Regular expressions are RE2, match the whole value, and a dot matches a newline too. In a replacement ``$1``,
-``${1}`` and ``${name}`` are groups and ``$$`` is a dollar sign.
+The rules are those of Prometheus (``relabel_config``): ``replace``, ``keep``, ``drop``, ``keepequal``, ``dropequal``,
+``hashmod``, ``labelmap``, ``labeldrop``, ``labelkeep``, ``lowercase`` and ``uppercase``. A rule operates on the values
+of its source labels, joined by its separator. A missing label counts as empty, and a label that becomes empty is
+removed. Regular expressions are RE2 and fully anchored, and a dot also matches a newline. In a replacement, ``$1``,
+``${1}`` and ``${name}`` refer to groups and ``$$`` is a dollar sign.
 
-Rules are the operator's, labels come from outside: a value that rules make longer and longer is cut at
-:data:`MAX_VALUE_CHARS`, far above what any limit lets through, and RE2 matches in time linear in the value.
+Rules come from the operator, but labels are untrusted. Values that rules produce are truncated to
+:data:`MAX_VALUE_CHARS`, far above the label limits, and RE2 matches in linear time.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from typing import Any
 
 import re2
 
-#: As in :mod:`ingest.profiles.stacks.columns`, which would bring numpy into every process that reads the settings.
+#: Duplicated from :mod:`ingest.profiles.stacks.columns`, which would import numpy in every process that reads settings.
 Labels = tuple[tuple[str, str], ...]
 
-#: Longest value a rule may make.
+#: Maximum length of a value that a rule produces.
 MAX_VALUE_CHARS = 1 << 16
 MAX_REGEX_CHARS = 4096
 _MAX_REGEX_MEMORY_BYTES = 1 << 20
@@ -33,14 +33,12 @@ DEFAULT_SEPARATOR = ";"
 DEFAULT_REGEX = "(.*)"
 DEFAULT_REPLACEMENT = "$1"
 
-#: What an expression begins with before anything special.
+#: Matches the literal prefix of a regular expression.
 _PLAIN = re.compile(r"[^\\.+*?()\[\]{}^$|]*")
 _REFERENCE = re.compile(r"\$(?:(\$)|\{(\w+)\}|(\w+))")
 
 
 class RelabelAction(StrEnum):
-    """Action of a rule."""
-
     REPLACE = "replace"
     KEEP = "keep"
     DROP = "drop"
@@ -63,7 +61,7 @@ class DefaultRulesPosition(StrEnum):
 
 
 def _compiled(text: str) -> Any:
-    """Return a compiled expression. Raises ``ValueError``."""
+    """Compile a regular expression. Raises ``ValueError`` if it is invalid or too long."""
     if len(text) > MAX_REGEX_CHARS:
         raise ValueError(f"regular expression has {len(text)} characters, at most {MAX_REGEX_CHARS} are allowed")
     options = re2.Options()
@@ -79,7 +77,7 @@ def _compiled(text: str) -> Any:
 
 
 def _prefix(regex: str) -> str:
-    """Return a text that every match begins with: most series are told apart by it, and RE2 is not asked."""
+    """Return a literal prefix of every match. It rules out most series without calling RE2."""
     if "|" in regex or "(?" in regex:
         return ""
     found = _PLAIN.match(regex)
@@ -88,7 +86,7 @@ def _prefix(regex: str) -> str:
 
 
 def _template(text: str, names: dict[str, int]) -> tuple[str | int, ...]:
-    """Return text and group numbers in turn; a group that is not there is the empty text."""
+    """Split a replacement into literal strings and group numbers. Unknown groups expand to nothing."""
     parts: list[str | int] = []
     end = 0
     for found in _REFERENCE.finditer(text):
@@ -108,7 +106,7 @@ def _template(text: str, names: dict[str, int]) -> tuple[str | int, ...]:
 
 @dataclass(frozen=True, slots=True)
 class RelabelRule:
-    """One rule. Raises ``ValueError`` for an expression that RE2 refuses."""
+    """A relabelling rule. Raises ``ValueError`` if the regular expression is invalid."""
 
     action: RelabelAction = RelabelAction.REPLACE
     source_labels: tuple[str, ...] = ()
@@ -118,7 +116,7 @@ class RelabelRule:
     replacement: str = DEFAULT_REPLACEMENT
     modulus: int = 0
     _pattern: Any = field(init=False, repr=False, compare=False)
-    _prefix: str = field(init=False, repr=False, compare=False)  #: of every text that matches
+    _prefix: str = field(init=False, repr=False, compare=False)  #: literal prefix of every match
     _target: tuple[str | int, ...] = field(init=False, repr=False, compare=False)
     _value: tuple[str | int, ...] = field(init=False, repr=False, compare=False)
 
@@ -130,7 +128,7 @@ class RelabelRule:
         object.__setattr__(self, "_value", _template(self.replacement, pattern.groupindex))
 
     def apply(self, labels: dict[str, str]) -> bool:
-        """Change the labels in place; return whether the series is kept."""
+        """Modify the labels in place. Return False if the series is dropped."""
         if self.action is RelabelAction.REPLACE:
             found = self._match(self._source_value(labels))
             if found is not None and (name := _expanded(self._target, found)):
@@ -163,7 +161,8 @@ class RelabelRule:
             case RelabelAction.UPPERCASE:
                 _set(labels, self.target_label, value.upper())
             case RelabelAction.HASHMOD:
-                # The last 8 bytes of MD5, as Prometheus takes them, so that shares of a fleet stay where they are.
+                # Use the last 8 bytes of the MD5 hash, like Prometheus, so that existing shard assignments stay the
+                # same.
                 digest = hashlib.md5(value.encode(), usedforsecurity=False).digest()
                 _set(labels, self.target_label, str(int.from_bytes(digest[8:], "big") % self.modulus))
         return True
@@ -183,9 +182,9 @@ class RelabelRule:
 
 Rules = tuple[RelabelRule, ...]
 
-#: What every tenant has unless it is switched off. The first three give profiles of Go's delta profiler the name of the
-#: profiles they are, and say that they are deltas. The last one is Pyroscope's and takes effect only for senders that
-#: set ``__type__`` themselves, because the server adds that label later, when a profile is divided by sample type.
+#: Rules that apply to every tenant unless disabled. The first three rename profiles from Go's delta profiler to their
+#: standard names and set ``__delta__``. The last is from Pyroscope. It affects only clients that set ``__type__``
+#: themselves, because the server adds that label later, when it splits a profile by sample type.
 DEFAULT_RULES: Rules = (
     RelabelRule(
         source_labels=("__name__",), regex="godeltaprof_.+", target_label="__name_replaced__", replacement="$0"
@@ -206,12 +205,12 @@ class RelabelStep:
     """Labels of a series after one rule."""
 
     rule: RelabelRule
-    labels: Labels | None  #: after the rule; None when it dropped the series, and then it is the last step
+    labels: Labels | None  #: None if the rule dropped the series, which makes this the last step
     is_changed: bool
 
 
 def rules_in_order(own: Rules, position: DefaultRulesPosition) -> Rules:
-    """Return the rules of a tenant with the default ones at their place."""
+    """Combine a tenant's rules with the default rules according to ``position``."""
     match position:
         case DefaultRulesPosition.FIRST:
             return DEFAULT_RULES + own
@@ -221,7 +220,7 @@ def rules_in_order(own: Rules, position: DefaultRulesPosition) -> Rules:
 
 
 def relabel(rules: Sequence[RelabelRule], labels: Labels) -> Labels | None:
-    """Return the labels after all rules, or None when one dropped the series. Labels are valid UTF-8."""
+    """Apply all rules to labels that are valid UTF-8. Return None if a rule drops the series."""
     current = dict(labels)
     for rule in rules:
         if not rule.apply(current):
@@ -230,7 +229,7 @@ def relabel(rules: Sequence[RelabelRule], labels: Labels) -> Labels | None:
 
 
 def explain(rules: Sequence[RelabelRule], labels: Labels) -> tuple[RelabelStep, ...]:
-    """Return the effect of each rule on a series, for whoever writes rules."""
+    """Return the effect of each rule on a series, for debugging rules."""
     steps: list[RelabelStep] = []
     current = dict(labels)
     for rule in rules:

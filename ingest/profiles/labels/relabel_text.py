@@ -1,6 +1,6 @@
-"""Relabelling rules as operators write them: a YAML or JSON list of Prometheus' ``relabel_config`` objects.
+"""Parses relabelling rules from a YAML or JSON list of Prometheus ``relabel_config`` objects.
 
-Every fault is one sentence that names the rule.
+Every error message names the invalid rule.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ MAX_SOURCE_LABELS = 64
 
 #: Longest separator, name or replacement.
 _MAX_PART_CHARS = 1024
-#: Sums of MD5 are taken modulo 64 bits.
+#: ``hashmod`` uses 64 bits of the MD5 hash.
 _MAX_MODULUS = (1 << 64) - 1
 
 _KEYS = frozenset({"action", "source_labels", "separator", "regex", "target_label", "replacement", "modulus"})
 _LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_.]*")
-#: A reference takes all of its name (``++``): what else could be text would be tried in every combination.
+#: The possessive ``++`` prevents exponential backtracking between a reference and the text after it.
 _LABEL_TEMPLATE = re.compile(r"(?:[a-zA-Z_]|\$(?:\{\w+\}|\w++))(?:[a-zA-Z0-9_.]|\$(?:\{\w+\}|\w++))*")
 
 _NEEDS_TARGET = frozenset(
@@ -40,7 +40,7 @@ _NEEDS_TARGET = frozenset(
         RelabelAction.DROP_EQUAL,
     }
 )
-#: Keys that an action may come with beside ``action``; others take all.
+#: The keys that these actions allow besides ``action``. Other actions allow all keys.
 _ONLY_KEYS = {
     RelabelAction.LABELDROP: frozenset({"regex"}),
     RelabelAction.LABELKEEP: frozenset({"regex"}),
@@ -52,17 +52,17 @@ _SAMPLE_TYPE_ACTIONS = frozenset({RelabelAction.KEEP, RelabelAction.DROP})
 
 @dataclass(frozen=True, slots=True)
 class Relabeling:
-    """The rules of one tenant in force."""
+    """The effective relabelling rules of one tenant."""
 
-    rules: Rules  #: on the labels of each series, the default ones at their place
+    rules: Rules  #: for series labels, including the default rules
     sample_types: Rules
 
 
 def relabeling_of(limits: Limits) -> Relabeling | Rejection:
-    """Return the rules that a tenant's limits hold; texts are read once.
+    """Return the parsed rules in a tenant's limits. The result is cached.
 
-    A text is checked when it is saved. One that is bad all the same refuses the tenant's profiles: what its rules were
-    to drop must not be stored.
+    Rules are validated when they are saved. If they are invalid anyway, the tenant's profiles are rejected, so that
+    data that the rules were meant to drop is never stored.
     """
     return _relabeling(
         limits.ingestion_relabeling_rules,
@@ -73,48 +73,48 @@ def relabeling_of(limits: Limits) -> Relabeling | Rejection:
 
 @lru_cache(maxsize=256)
 def _relabeling(own_text: str, position: str, sample_types_text: str) -> Relabeling | Rejection:
-    place = parse_position(position)
+    parsed_position = parse_position(position)
     own, sample_types = parse_rules(own_text), parse_sample_type_rules(sample_types_text)
-    if isinstance(place, Rejection):
-        return _unreadable(place)
+    if isinstance(parsed_position, Rejection):
+        return _unreadable(parsed_position)
     if isinstance(own, Rejection):
         return _unreadable(own)
     if isinstance(sample_types, Rejection):
         return _unreadable(sample_types)
-    return Relabeling(rules_in_order(own, place), sample_types)
+    return Relabeling(rules_in_order(own, parsed_position), sample_types)
 
 
 def parse_rules(text: str) -> Rules | Rejection:
-    """Return the rules of a text; none for an empty one."""
+    """Parse a list of rules. Empty text gives no rules."""
     found = _entries(text)
     if isinstance(found, str):
-        return _refused(found)
+        return _bad_request(found)
     rules: list[RelabelRule] = []
     for number, entry in enumerate(found, 1):
         rule = _rule(entry)
         if isinstance(rule, str):
-            return _refused(f"Rule {number}: {rule}")
+            return _bad_request(f"Rule {number}: {rule}")
         rules.append(rule)
     return tuple(rules)
 
 
 def parse_sample_type_rules(text: str) -> Rules | Rejection:
-    """Return rules that see a series with ``__type__`` and ``__unit__``, and can only keep or drop."""
+    """Parse sample type rules, whose action must be ``keep`` or ``drop``."""
     rules = parse_rules(text)
     if isinstance(rules, Rejection):
         return rules
     for number, rule in enumerate(rules, 1):
         if rule.action not in _SAMPLE_TYPE_ACTIONS:
-            return _refused(f"Rule {number}: a rule for sample types can keep or drop, not {rule.action}.")
+            return _bad_request(f"Rule {number}: a rule for sample types can keep or drop, not {rule.action}.")
     return rules
 
 
 def parse_position(text: str) -> DefaultRulesPosition | Rejection:
-    """Return the position of the default rules."""
+    """Parse the position of the default rules."""
     try:
         return DefaultRulesPosition(text)
     except ValueError:
-        return _refused(
+        return _bad_request(
             f"{text[:100]!r} is not a position of the default rules; choose from {', '.join(DefaultRulesPosition)}."
         )
 
@@ -160,7 +160,7 @@ def _rule(entry: Any) -> RelabelRule | str:
 
 
 def _values(entry: dict[str, Any]) -> dict[str, Any] | str:
-    """Return the fields of a rule besides its action."""
+    """Return the fields of a rule other than its action, or an error message."""
     values: dict[str, Any] = {}
     for key in ("separator", "regex", "target_label", "replacement"):
         if key in entry:
@@ -187,7 +187,7 @@ def _values(entry: dict[str, Any]) -> dict[str, Any] | str:
 
 
 def _incomplete(rule: RelabelRule) -> str:
-    """Return the missing part of a rule, or nothing."""
+    """Return an error message if a field that the action needs is missing or invalid, else an empty string."""
     if rule.action in _NEEDS_TARGET and not rule.target_label:
         return f"{rule.action} needs a target_label."
     if rule.action is RelabelAction.REPLACE and not _LABEL_TEMPLATE.fullmatch(rule.target_label):
@@ -209,5 +209,5 @@ def _unreadable(why: Rejection) -> Rejection:
     return Rejection(Reason.INTERNAL, f"the relabelling rules of the tenant cannot be read: {why.message}")
 
 
-def _refused(message: str) -> Rejection:
+def _bad_request(message: str) -> Rejection:
     return Rejection(Reason.BAD_REQUEST, message)

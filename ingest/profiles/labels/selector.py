@@ -1,15 +1,14 @@
-"""Selectors: which series a query means, in the syntax of a PromQL vector selector without range and offset.
+"""Series selectors, in the syntax of a PromQL vector selector without range and offset.
 
 ``process_cpu{service_name="web", region!="eu", pod=~"web-.*", "k8s.node"!~"a|b"}``
 
-* a metric name before the brace, or a quoted one alone inside it, is an equality on ``__name__``; ``{}`` selects
-everything;
-* label names are identifiers or quoted strings; strings take double, single or back quotes, the last without escapes;
-* regular expressions are RE2, match the whole value, and a dot matches a newline too;
-* a label that a series does not have counts as empty, so ``x=""`` selects the series without ``x``.
+* A metric name before the braces, or quoted on its own inside them, matches ``__name__``. ``{}`` selects everything.
+* Label names are identifiers or quoted strings. Strings use double quotes, single quotes or (raw) backticks.
+* Regular expressions are RE2 and fully anchored, and a dot also matches a newline.
+* A missing label counts as empty, so ``x=""`` selects the series without ``x``.
 
-The text comes from outside, so its length, the number of matchers and the memory of a regular expression are bounded,
-and RE2 matches in time linear in the value. Refusals are values that name the position (counted from 1) and what was
+Selectors are untrusted input, so their length, the number of matchers and the memory of a regular expression are
+limited, and RE2 matches in linear time. Errors are returned as rejections that give the 1-based position and what was
 expected.
 """
 
@@ -28,18 +27,18 @@ from ingest.profiles.reasons import Reason, Rejection
 
 MAX_SELECTOR_CHARS = 131_072
 MAX_MATCHERS = 64
-#: A variable of Grafana with some two thousand pods.
+#: Enough for a Grafana variable with about two thousand pods.
 MAX_REGEX_CHARS = 65_536
 MAX_REGEX_MEMORY_BYTES = 8 << 20
 
 METRIC_NAME_LABEL = "__name__"
 
-#: Operators, longest first where one begins like another.
+#: Ordered so that no operator comes after its own prefix.
 OPERATORS = ("=~", "!~", "!=", "=")
 
 _QUOTES = ('"', "'", "`")
 _IDENTIFIER = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
-#: Most likely the name of a service, where it is no selector.
+#: A bare word that is not a valid selector is most likely a service name.
 _WORD = re.compile(r"[\w./-]+")
 _METRIC_NAME = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _SPACE = re.compile(r"[ \t\r\n]*")
@@ -50,10 +49,10 @@ _HEX_ESCAPES = {"x": 2, "u": 4, "U": 8}
 
 @dataclass(frozen=True, slots=True)
 class Matcher:
-    """One condition on one label. ``op`` is one of ``=``, ``!=``, ``=~`` and ``!~``.
+    """A condition on one label. ``op`` is one of ``=``, ``!=``, ``=~`` and ``!~``.
 
-    Raises ``ValueError`` for another operator or an expression RE2 refuses; :func:`make_matcher` returns that as a
-    value.
+    Raises ``ValueError`` for an invalid operator or regular expression; :func:`make_matcher` returns a rejection
+    instead.
     """
 
     name: str
@@ -65,7 +64,7 @@ class Matcher:
         object.__setattr__(self, "_test", _compile(self.op, self.value))
 
     def matches(self, value: str) -> bool:
-        """Return whether a series whose label has this value is selected; a missing label has the empty value."""
+        """Return whether a label value matches. A missing label is passed as an empty string."""
         return self._test(value)
 
     @property
@@ -89,17 +88,18 @@ def select_labels(matchers: Iterable[Matcher], labels: Labels) -> bool:
 
 
 def names_metrics(matchers: Iterable[Matcher]) -> bool:
-    """Return whether deletions and retention rules with these matchers hold for metrics too: if they ask for a name.
+    """Return whether the matchers select by metric name.
 
-    What somebody writes about services has to leave the metrics of these alone.
+    Deletions and retention rules apply to metrics only if they do, so that a selector meant for a service's profiles
+    does not affect its metrics.
     """
     return any(one.name == METRIC_NAME_LABEL and one.op in ("=", "=~") for one in matchers)
 
 
 def parse_selector(text: str) -> tuple[Matcher, ...] | Rejection:
-    """Return the matchers of a selector in the order they are written, or ``Rejection(bad_selector)``.
+    """Parse a selector into its matchers, in source order, or return ``Rejection(bad_selector)``.
 
-    The empty text is not a selector; ``{}`` is one, without matchers.
+    An empty string is invalid. ``{}`` is valid and has no matchers.
     """
     if len(text) > MAX_SELECTOR_CHARS:
         return Rejection(
@@ -113,7 +113,7 @@ def parse_selector(text: str) -> tuple[Matcher, ...] | Rejection:
 
 
 def selector_text(matchers: Iterable[Matcher]) -> str:
-    """Return a selector with these matchers, in one spelling whatever their order."""
+    """Format matchers as a selector in canonical form, independent of their order."""
     conditions = {f"{_quoted_name(one.name)}{one.op}{json.dumps(one.value, ensure_ascii=False)}" for one in matchers}
     return "{" + ", ".join(sorted(conditions)) + "}"
 
@@ -123,12 +123,12 @@ def _quoted_name(name: str) -> str:
 
 
 def matchers_to_json(matchers: Sequence[Matcher]) -> str:
-    """Return matchers as the JSON text ``[[name, op, value], ...]`` for a message between processes."""
+    """Serialise matchers as JSON, ``[[name, op, value], ...]``, for messages between processes."""
     return json.dumps([[matcher.name, matcher.op, matcher.value] for matcher in matchers])
 
 
 def matchers_from_json(text: str) -> tuple[Matcher, ...]:
-    """Return the matchers of :func:`matchers_to_json`. Raises ``ValueError`` for anything else."""
+    """Decode the result of :func:`matchers_to_json`. Raises ``ValueError`` for invalid input."""
     rows = json.loads(text)
     if not isinstance(rows, list) or len(rows) > MAX_MATCHERS + 1:
         raise ValueError(f"matchers must be a list of at most {MAX_MATCHERS + 1}")
@@ -141,7 +141,7 @@ def matchers_from_json(text: str) -> tuple[Matcher, ...]:
 
 
 def _compile(op: str, value: str) -> Callable[[str], bool]:
-    """Return the test of an operator and its operand. Raises ``ValueError``."""
+    """Return the predicate for an operator and its operand. Raises ``ValueError`` if either is invalid."""
     if op == "=":
         return value.__eq__
     if op == "!=":
@@ -153,7 +153,7 @@ def _compile(op: str, value: str) -> Callable[[str], bool]:
 
 
 def _compile_regex(pattern: str) -> Callable[[str], bool]:
-    """Return a test for a whole value. Raises ``ValueError`` when RE2 refuses the expression."""
+    """Return a predicate that matches a whole value. Raises ``ValueError`` if the expression is invalid."""
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(f"regular expression has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are allowed")
     if _REGEX_SPECIAL.search(pattern) is None:
@@ -173,7 +173,7 @@ def _compile_regex(pattern: str) -> Callable[[str], bool]:
 
 
 class _SyntaxError(Exception):
-    """The text is not a selector from position ``at`` on."""
+    """A syntax error at position ``at`` of a selector."""
 
     def __init__(self, at: int, message: str) -> None:
         super().__init__(message)
@@ -181,13 +181,13 @@ class _SyntaxError(Exception):
 
 
 class _Parser:
-    """A recursive-descent parser over one text; ``at`` is the next character to read."""
+    """A recursive-descent selector parser. ``at`` is the position of the next character."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.at = 0
         self.matchers: list[Matcher] = []
-        self.has_metric_name = False  # named without an operator, so that no matcher may name it again
+        self.has_metric_name = False  # set by a bare metric name, after which no matcher may use __name__
 
     def selector(self) -> tuple[Matcher, ...]:
         """Parse ``[metric name] [{ matcher, ... }]`` up to the end of the text."""
@@ -210,7 +210,7 @@ class _Parser:
         return tuple(self.matchers)
 
     def _braces(self) -> None:
-        """Parse what follows an opening brace, up to and with the closing one."""
+        """Parse the matchers after an opening brace, and the closing brace."""
         while True:
             self._skip_space()
             if self._peek() == "}":
@@ -261,7 +261,7 @@ class _Parser:
         return found.group()
 
     def _string(self) -> str:
-        """Parse a string in any of the three quotes; ``at`` is on the opening one."""
+        """Parse a string in any of the three quoting styles. ``at`` is on the opening quote."""
         start = self.at
         quote = self.text[start]
         self.at += 1
@@ -283,7 +283,7 @@ class _Parser:
             parts += self._escape(quote) if char == "\\" else char.encode("utf-8", "surrogatepass")
 
     def _escape(self, quote: str) -> bytes:
-        """Parse the rest of an escape sequence, as Go has them; ``at`` is behind the backslash."""
+        """Parse a Go-style escape sequence. ``at`` is just after the backslash."""
         start = self.at - 1
         char = self._peek()
         self.at += 1
@@ -318,14 +318,14 @@ class _Parser:
         return int(digits, base)
 
     def _utf8(self, start: int, raw: bytes) -> str:
-        """Return the text of a string; bytes come from ``\\x`` and octal escapes and may not be UTF-8."""
+        r"""Decode a string literal. ``\x`` and octal escapes can produce invalid UTF-8, which is a syntax error."""
         try:
             return raw.decode()
         except UnicodeDecodeError:
             raise _SyntaxError(start, "the string is not valid UTF-8") from None
 
     def _peek(self) -> str:
-        """Return the next character, or the empty text at the end."""
+        """Return the next character, or an empty string at the end."""
         return self.text[self.at : self.at + 1]
 
     def _skip_space(self) -> None:
@@ -333,6 +333,6 @@ class _Parser:
         self.at = found.end() if found is not None else self.at
 
     def _expected(self, what: str) -> _SyntaxError:
-        """Return the error that something else stands here."""
+        """Return an "expected ..., found ..." error for the current position."""
         char = self._peek()
         return _SyntaxError(self.at, f"expected {what}, found {char!r}" if char else f"expected {what}, found the end")

@@ -1,4 +1,4 @@
-"""A series that a person writes down, as a selector names it: ``process_cpu{service_name="web", pod="web-1"}``."""
+"""Parses one series written in selector syntax: ``process_cpu{service_name="web", pod="web-1"}``."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from ingest.profiles.stacks.columns import Labels
 
 
 def parse_series(text: str, limits: Limits) -> Labels | Rejection:
-    """Return the labels a series is placed by, as they are once a tenant's rules have been applied.
+    """Parse the labels that determine a series' placement on the ring. The text gives them as they are after
+    relabelling.
 
-    Every label has to be named with its value, for all of them decide where a series lies. Labels that only the server
-    adds to a stored series, such as ``__profile_type__``, are left out: a series may be pasted as it was listed.
+    Every label must be given with its exact value, because all of them affect placement. Labels that the server adds,
+    such as ``__profile_type__``, are removed, so a series can be pasted from a listing.
     """
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):

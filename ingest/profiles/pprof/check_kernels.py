@@ -1,7 +1,7 @@
-"""The kernel that holds a decoded profile against the rules a sender must keep.
+"""The kernel that validates a decoded profile.
 
-It checks rule by rule in the order of the wire format's reference (see :mod:`ingest.profiles.validate`), so that a
-profile with several faults is always refused for the same one.
+It checks one rule at a time in a fixed order (see :mod:`ingest.profiles.validate`), so that a profile with several
+errors is always rejected for the same one.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import numpy as np
 from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Statuses; ``report[0]`` is then the index of the record at fault and ``report[1]`` its offending number.
+#: Status codes. On error, ``report[0]`` is the index of the invalid record and ``report[1]`` the offending number.
 (
     OK,
     SAMPLE_LABELS,
@@ -25,13 +25,15 @@ from ingest.profiles.stacks.columns import I64, U8
     FUNCTION_STRING,
 ) = range(10)
 
-#: Positions in the report.
+#: Indices into the report.
 INDEX, NUMBER, TRUNCATED_STRINGS = range(3)
 
 
 @checked_kernel
 def truncate_strings(raw: U8, strings: I64, limit: int) -> int:
-    """Cut long strings down to at most their last ``limit`` bytes, starting at a character; return how many."""
+    """Truncate strings to at most their last ``limit`` bytes, at a character boundary. Return how many were
+    truncated.
+    """
     cut = 0
     for index in range(len(strings)):
         excess = strings[index, 1] - limit
@@ -58,9 +60,9 @@ def _first_zero_id(records: I64) -> int:
 
 @checked_kernel
 def _ids_by_position(functions: I64, locations: I64, location_count: int) -> None:
-    """Give functions the ids of the locations at their positions, when all functions lack an id.
+    """If all function ids are 0, give each function the id of the location at the same index.
 
-    Early .NET profilers sent function ids of 0 and numbered functions as locations.
+    Early .NET profilers sent function ids of 0 and numbered functions like locations.
     """
     if len(functions) != location_count:
         return
@@ -97,9 +99,9 @@ def check_records(
     max_string_bytes: int,
     report: I64,
 ) -> int:
-    """Return the first rule the tables break; shapes as in :mod:`ingest.profiles.pprof.wire_kernels`.
+    """Return the status of the first violated rule, or OK. Shapes are as in :mod:`ingest.profiles.pprof.wire_kernels`.
 
-    Cuts long strings in place and mends the function ids of early .NET profilers. ``report``: int64[3].
+    Truncates long strings and repairs the function ids of early .NET profilers in place. ``report``: int64[3].
     """
     for index in range(len(samples) - 1):
         report[INDEX] = index
@@ -135,7 +137,7 @@ def check_records(
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     raw = np.frombuffer(b"\x0a\x00", np.uint8)
     table = np.zeros((1, 7), np.int64)
     truncate_strings(raw, table, 1)

@@ -1,4 +1,4 @@
-"""Decode pprof bytes into columns, with nothing judged yet but the bytes themselves."""
+"""Decodes pprof bytes into columns. Only the wire format is validated here."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from ingest.profiles.pprof import wire_kernels as wire
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Bytes of columns that a byte of a message may make. A profile full of references makes eight; records with nothing in
-#: them, which no profiler writes, make up to 28, and take seconds to read.
+#: Maximum size of the columns per byte of input. A profile that consists of location references needs 8. Empty records,
+#: which no profiler writes, need up to 28 and take seconds to read.
 MAX_BYTES_PER_RAW_BYTE = 12
-#: Columns that may be as large as they like.
+#: Columns up to this total size are exempt from the ratio.
 FREE_BYTES = 1 << 20
 
-#: Of the tables in the order in which their records are counted.
+#: Number of columns in each table, in the order of the record counts in the header.
 COLUMNS = (
     wire.TYPE_COLUMNS,
     wire.SAMPLE_COLUMNS,
@@ -30,7 +30,7 @@ COLUMNS = (
     wire.FUNCTION_COLUMNS,
     wire.STRING_COLUMNS,
 )
-#: Positions are packed into 32 bits of one number while reading.
+#: The reader packs byte positions into 32 bits.
 _MAX_RAW_BYTES = (1 << 31) - 1
 
 _MESSAGES = {
@@ -43,10 +43,10 @@ _MESSAGES = {
 
 @dataclass(frozen=True, slots=True)
 class DecodedProfile:
-    """The tables of one profile as sent: ids and string indices are the sender's and unchecked.
+    """The tables of a profile as received. Ids and string indices are the sender's and have not been validated.
 
-    All int64 but ``raw``; columns as at :mod:`ingest.profiles.pprof.wire_kernels`. Checks and normalisation may change
-    the tables in place, so a decoded profile is used once.
+    All arrays except ``raw`` are int64, with the columns described in :mod:`ingest.profiles.pprof.wire_kernels`.
+    Validation and normalisation modify the tables in place, so a decoded profile can be used only once.
     """
 
     raw: U8  #: uint8[n], read-only view of the message
@@ -73,7 +73,9 @@ class DecodedProfile:
         return len(self.samples) - 1
 
     def string(self, index: int) -> str:
-        """Return a string of the table; one out of range is empty, damaged UTF-8 becomes U+FFFD."""
+        """Return a string by index, with invalid UTF-8 replaced by U+FFFD. An index out of range gives an
+        empty string.
+        """
         if not 0 <= index < len(self.strings):
             return ""
         offset, size = self.strings[index].tolist()
@@ -81,8 +83,9 @@ class DecodedProfile:
 
 
 def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
-    """Decode an uncompressed pprof message; columns take at most MAX_BYTES_PER_RAW_BYTE times its size, or
-    FREE_BYTES.
+    """Decode an uncompressed pprof message.
+
+    It is rejected if its columns would exceed both ``FREE_BYTES`` and ``MAX_BYTES_PER_RAW_BYTE`` times its size.
     """
     if len(data) > _MAX_RAW_BYTES:
         return Rejection(Reason.PROFILE_SIZE_LIMIT, f"a profile of {len(data)} bytes is above what can be read")
@@ -132,7 +135,7 @@ def _column_bytes(counts: list[int]) -> int:
 
 
 def _malformed(status: int, header: I64) -> Rejection:
-    """Return the refusal of bytes that are no profile, with the position of the field at fault."""
+    """Return the rejection for a wire format error, with the position of the invalid field."""
     position = int(header[wire.ERROR_POSITION])
     return Rejection(
         Reason.MALFORMED_PROFILE, f"not a pprof message: {_MESSAGES[status]} (in the field at byte {position})"

@@ -1,8 +1,8 @@
-"""Content digests of two independent 64-bit lanes: of the strings of a profile, and of what is built from them.
+"""128-bit content digests of a profile's strings and of the records built from them, as two independent 64-bit lanes.
 
-Equal content has equal digests whatever ids and positions a sender gave it, so digests serve as keys of interning
-within one profile and, summed over its samples, as its identity. They are no defence against a sender who looks for
-collisions: those would only confuse the sender's own profile.
+Equal content has equal digests, regardless of the ids and order that the sender used. Digests are the keys for
+interning within a profile, and their sum over the samples identifies the profile. They are not collision resistant, but
+a crafted collision would only affect the sender's own profile.
 """
 
 from __future__ import annotations
@@ -32,21 +32,21 @@ SEED_LO = np.uint64(0x13198A2E03707344)
 
 @inlined_kernel
 def absorb_hi(state: Any, word: Any) -> Any:
-    """Return the state of the first lane after one more word; both uint64."""
+    """Mix a word into the state of the first lane. Both are uint64."""
     mixed = (state ^ word) * _FIRST
     return mixed ^ (mixed >> _S29)
 
 
 @inlined_kernel
 def absorb_lo(state: Any, word: Any) -> Any:
-    """Return the state of the second lane after one more word; both uint64."""
+    """Mix a word into the state of the second lane. Both are uint64."""
     mixed = (state + word) * _SECOND
     return mixed ^ (mixed >> _S32)
 
 
 @inlined_kernel
 def finish(state: Any) -> Any:
-    """Spread every bit of a state over all bits, so that sums and table slots may be taken of it."""
+    """Apply the final avalanche step, so that the result can be summed or used as a table slot."""
     state = (state ^ (state >> _S33)) * _FINISH_A
     state = (state ^ (state >> _S33)) * _FINISH_B
     return state ^ (state >> _S33)
@@ -54,13 +54,13 @@ def finish(state: Any) -> Any:
 
 @inlined_kernel
 def digest_code(hi: Any, lo: Any, seed: Any) -> Any:
-    """Return the hash that tables of :mod:`ingest.profiles.stacks.hash_kernels` have for a digest."""
+    """Return the hash code of a digest for the tables of :mod:`ingest.profiles.stacks.hash_kernels`."""
     return finish((hi ^ seed) * SEED_HI ^ lo) >> _S32
 
 
 @inlined_kernel
 def seek_digest(slots: U64, digests: U64, hi: Any, lo: Any, code: Any) -> Any:
-    """Return the slot of the row with this digest, or an empty one for it."""
+    """Return the slot that contains this digest, or the empty slot where it belongs."""
     slot = seek(slots, code, code)
     while slots[slot] != _ZERO and (digests[row_at(slots, slot), 0] != hi or digests[row_at(slots, slot), 1] != lo):
         slot = seek(slots, code, slot + _ONE)
@@ -70,9 +70,9 @@ def seek_digest(slots: U64, digests: U64, hi: Any, lo: Any, code: Any) -> Any:
 @leaf
 @kernel
 def digest_strings(raw: U8, strings: I64, digests: U64) -> int:
-    """Digest every string and check that it is UTF-8; return the index of the first that is not, or -1.
+    """Digest every string and validate its UTF-8. Return the index of the first invalid string, or -1.
 
-    raw: uint8[n], read-only. strings: int64[S, 2] of offset and length, known to lie in ``raw``. digests: uint64[S, 2].
+    raw: uint8[n], read-only. strings: int64[S, 2], offsets and lengths within ``raw``. digests: uint64[S, 2].
     """
     for index in range(len(strings)):
         position = strings[index, 0]
@@ -100,5 +100,5 @@ def digest_strings(raw: U8, strings: I64, digests: U64) -> int:
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     digest_strings(np.frombuffer(b"\xc3\xa4", np.uint8), np.array([[0, 2]]), np.zeros((1, 2), np.uint64))

@@ -1,4 +1,4 @@
-"""Encode columns as an uncompressed pprof message: the answer of a query, or profiles for tests and clients."""
+"""Encodes columns as an uncompressed pprof message, for query results, clients and tests."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.pprof import encode_kernels as kernels
 from ingest.profiles.stacks.columns import I64, U8, U32, U64, SampleType, StackProfile, Symbols
 
-#: Tags of the fields of a profile that are messages, and of its scalars.
+#: Protobuf tags of a profile's message fields and scalar fields.
 _SAMPLE_TYPE, _MAPPING, _FUNCTION, _SCALARS = 0x0A, 0x1A, 0x2A, (0x48, 0x50, 0x60)
 _PERIOD_TYPE = 0x5A
 
-#: Most bytes of a varint of 64 and of 32 bits, and of a tag with a length.
+#: Maximum size in bytes of a 64-bit varint, a 32-bit varint, and a tag plus length.
 _WIDE, _NARROW, _FRAME = 10, 5, 11
 
 
 def encode_pprof(
     profile: StackProfile, profile_type: ProfileType, time_ns: int, duration_ns: int, period: int
 ) -> bytes:
-    """Return a google.v1.Profile with one sample for each node that has a value of its own.
+    """Return a google.v1.Profile with one sample per node that has a self value.
 
-    All of the profile's symbols are written, so prune it before when it shares them with others.
+    All symbols are written, so prune the profile first if it shares its symbols with other profiles.
     """
     nodes = np.flatnonzero(profile.node_self).astype(np.uint32)
     return _encode(
@@ -42,7 +42,7 @@ def _encode(
     nodes: U32,
     values: I64,
 ) -> bytes:
-    """Write everything into one buffer of the largest size it can take."""
+    """Encode the message into one buffer that is allocated for the worst-case size."""
     offsets, data, types, period = with_type_strings(
         symbols.string_offsets, symbols.string_bytes, sample_types, period_type
     )
@@ -85,7 +85,7 @@ def _encode(
 def with_type_strings(
     string_offsets: I64, string_bytes: U8, sample_types: tuple[SampleType, ...], period_type: SampleType
 ) -> tuple[I64, U8, U64, U64]:
-    """Return the string table with the names of the types behind it, and the records of the types."""
+    """Append the names and units of the types to a string table. Return the new table and the type records."""
     texts: dict[str, int] = {"": 0}
     records = [
         [texts.setdefault(text, len(string_offsets) - 2 + len(texts)) for text in (kind.name, kind.unit)]
@@ -125,13 +125,13 @@ def function_fields(name: U32, system_name: U32, filename: U32, start_line: I64)
 
 
 def scalar_fields(time_ns: int, duration_ns: int, period: int) -> bytes:
-    """Return the varint fields of the profile itself; zeros are left out."""
+    """Encode the top-level varint fields of a profile. Zeros are omitted."""
     pairs = zip(_SCALARS, (time_ns, duration_ns, period), strict=True)
     return b"".join(_scalar(tag, value) for tag, value in pairs if value)
 
 
 def _mapping_records(symbols: Symbols) -> U64:
-    """Return the records of each mapping but the unknown one."""
+    """Return the records of all mappings except mapping 0, the unknown mapping."""
     return mapping_fields(
         symbols.mapping_start[1:],
         symbols.mapping_limit[1:],
@@ -143,7 +143,7 @@ def _mapping_records(symbols: Symbols) -> U64:
 
 
 def _scalar(tag: int, value: int) -> bytes:
-    """Return a varint field of the profile itself."""
+    """Encode one top-level varint field."""
     value &= (1 << 64) - 1
     encoded = bytearray([tag])
     while value >= 128:

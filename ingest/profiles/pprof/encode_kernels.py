@@ -1,7 +1,7 @@
-"""The kernel that writes columns as the protobuf bytes of a pprof profile.
+"""Kernels that write columns as pprof protobuf bytes.
 
-A message is written after its length, so every length is computed before: by :func:`_size` of its numbers. The buffer
-is allocated by the caller for the longest the numbers can get; nothing here checks an index.
+A message is prefixed by its length, so each length is computed first with :func:`_size`. The caller allocates the
+buffer for the worst case; these kernels do no bounds checks.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ingest.profiles.stacks.columns import I64, U8, U32, U64
 
 @kernel
 def _size(value: Any) -> int:
-    """Return the bytes of a varint of a uint64."""
+    """Return the size in bytes of a uint64 encoded as a varint."""
     size = 1
     while value >= np.uint64(128):
         value >>= np.uint64(7)
@@ -26,7 +26,7 @@ def _size(value: Any) -> int:
 
 @kernel
 def _put(out: U8, position: int, value: Any) -> int:
-    """Write a varint of a uint64; return the position after it."""
+    """Write a uint64 as a varint. Return the position after it."""
     while value >= np.uint64(128):
         out[position] = np.uint8(value & np.uint64(127)) | np.uint8(128)
         value >>= np.uint64(7)
@@ -37,7 +37,7 @@ def _put(out: U8, position: int, value: Any) -> int:
 
 @kernel
 def _put_message(out: U8, position: int, tag: int, fields: U64, count: int) -> int:
-    """Write a message of the varint fields 1 to ``count`` behind its tag and length; zeros are left out."""
+    """Write a tag, a length and a message with the varint fields 1 to ``count``. Zeros are omitted."""
     size = 0
     for index in range(count):
         if fields[index] != 0:
@@ -97,7 +97,7 @@ def write_message_samples(
     label_key: U32,
     label_str: U32,
 ) -> int:
-    """Write a sample for each row from its own locations and labels; return the position after the last.
+    """Write one sample per row, with explicit location and label lists. Return the position after the last.
 
     location_offsets, label_offsets: int64[n + 1]. values: int64[K, n]. Location ids are 1 + location index.
     """
@@ -206,7 +206,7 @@ def write_strings(out: U8, position: int, offsets: I64, data: U8) -> int:
 
 @kernel
 def reference_count(nodes: U32, node_parent: U32) -> int:
-    """Return the number of locations in the stacks of these nodes together."""
+    """Return the total depth of the stacks that end at ``nodes``."""
     count = 0
     for row in range(len(nodes)):
         node = np.int64(nodes[row])
@@ -217,7 +217,7 @@ def reference_count(nodes: U32, node_parent: U32) -> int:
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     out = np.zeros(64, np.uint8)
     u32, i64 = np.zeros(1, np.uint32), np.zeros(1, np.int64)
     reference_count(u32, u32)

@@ -1,16 +1,17 @@
-"""Fix-ups for profiles of Go programs, between the checks and normalisation. The rules are Pyroscope's.
+"""Fix-ups for Go profiles, applied between validation and normalisation. The rules are Pyroscope's.
 
-**Type parameters.** The compiler makes one body of a generic function for each shape of its type arguments and names it
-``f[go.shape.int]``. The bracket is taken out of the name, whatever is nested in it, so that the bodies count as one
-function.
+**Type parameters.** The compiler instantiates a generic function once per shape of its type arguments and names it
+``f[go.shape.int]``. The brackets and their content are removed, so that all instantiations count as one function.
 
-**Truncated stacks.** Go cuts the stacks of CPU profiles at 64 frames and, before 1.23, those of heap profiles at 32,
-at the root. Where that may have happened the frames that are missing are looked for in the other stacks of the profile:
-stacks of more than 24 frames are grouped by the 24 nearest the root; each group has eight windows of 16 frames, at 1 to
-8 frames from the root; a group whose own 16 frames at the root are a window of another group lacks the frames between
-that window and the root. This is followed from group to group, at most 56 times. A window that lies equally far from
-the root in several groups which end differently would be a guess, and repairs nothing; so do groups that refer to
-each other in a circle. The result depends on the content of the stacks alone, and a repaired profile stays as it is.
+**Truncated stacks.** Go truncates stacks at the root end: at 64 frames in CPU profiles and, before Go 1.23, at 32 in
+heap profiles. If that may have happened, the missing frames are recovered from the other stacks of the profile.
+
+Stacks of more than 24 frames are grouped by the 24 frames nearest the root. Each group has eight windows of 16 frames,
+starting 1 to 8 frames from the root. If the 16 root frames of a group equal a window of another group, it is missing
+the frames between that window and the root. Such links are followed from group to group, at most 56 times.
+
+Nothing is repaired if the links form a cycle, or if a window is ambiguous because it occurs at the same depth in groups
+with different root frames. The result depends only on the content of the stacks, and repairing is idempotent.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _BRACKET = b"[go.shape."
 
 
 def without_type_parameters(decoded: DecodedProfile, string_digests: U64) -> tuple[DecodedProfile, U64]:
-    """Return a checked profile whose function names have no instantiation brackets, and the digests of its strings."""
+    """Remove type parameters from the function names of a validated profile. Return it and its string digests."""
     if decoded.raw.tobytes().find(_BRACKET) < 0:
         return decoded, string_digests
     data, rows = kernels.without_type_parameters(decoded.raw, decoded.strings, decoded.functions)
@@ -39,15 +40,15 @@ def without_type_parameters(decoded: DecodedProfile, string_digests: U64) -> tup
     raw.flags.writeable = False
     digests = np.empty((len(rows), 2), np.uint64)
     digest_strings(raw, rows, digests)
-    mended = replace(decoded, raw=raw, strings=np.concatenate((decoded.strings, rows)))
-    return mended, np.concatenate((string_digests, digests))
+    repaired = replace(decoded, raw=raw, strings=np.concatenate((decoded.strings, rows)))
+    return repaired, np.concatenate((string_digests, digests))
 
 
-def with_whole_stacks(decoded: DecodedProfile, kept: I64, string_digests: U64, seed: np.uint64) -> DecodedProfile:
-    """Return a profile that has been through ``select_samples`` with the cut stacks of its kept samples repaired."""
-    if not kernels.may_be_cut(decoded.raw, decoded.strings, decoded.types, kept, decoded.samples):
+def with_whole_stacks(decoded: DecodedProfile, selected: I64, string_digests: U64, seed: np.uint64) -> DecodedProfile:
+    """Repair the truncated stacks of the selected samples. ``select_samples`` must have run on the profile."""
+    if not kernels.may_be_cut(decoded.raw, decoded.strings, decoded.types, selected, decoded.samples):
         return decoded
     locations = location_digests(decoded.mappings, decoded.locations, decoded.lines, decoded.functions, string_digests)
-    refs, offsets = kernels.repair_stacks(kept, decoded.samples, decoded.refs, locations, seed)
+    refs, offsets = kernels.repair_stacks(selected, decoded.samples, decoded.refs, locations, seed)
     decoded.samples[:, 0] = offsets
     return replace(decoded, refs=refs)

@@ -1,8 +1,8 @@
-"""Kernels that mend what Go's own profiler does to stacks and names.
+"""Kernels that repair the function names and stacks of Go profiles.
 
-:func:`without_type_parameters` takes the instantiation brackets out of function names; :func:`repair_stacks` gives
-stacks that the runtime has cut the frames at the root that others of the same profile still have. The rules are
-Pyroscope's, see :mod:`ingest.profiles.pprof.go`.
+:func:`without_type_parameters` removes instantiation brackets from function names. :func:`repair_stacks` restores the
+root frames of truncated stacks from other stacks of the same profile. The rules are Pyroscope's, see
+:mod:`ingest.profiles.pprof.go`.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from ingest.profiles.pprof.digest_kernels import (
 from ingest.profiles.stacks.columns import I64, U8, U64
 from ingest.profiles.stacks.hash_kernels import empty_table, entry, row_at
 
-#: Stacks that agree in so many frames at the root are one group; only taller ones are looked at.
+#: Stacks that share this many root frames form a group. Only deeper stacks are considered.
 GROUP_FRAMES = 24
-#: Frames of a window, and how many of them a group has: at 1 to 8 frames from the root.
+#: Frames per window, and windows per group. The windows start 1 to 8 frames from the root.
 WINDOW_FRAMES = 16
 WINDOWS = GROUP_FRAMES - WINDOW_FRAMES
-#: Groups followed from one that was cut to one that was not.
+#: Maximum number of links followed from a truncated group to a complete one.
 MAX_HOPS = 56
 
-#: Depths of the deepest stack between which stacks of the heap may have been cut, and from which on those of the CPU.
+#: Stacks may be truncated if the deepest one is within this range (heap) or at least this deep (CPU).
 HEAP_DEPTHS = (28, 32)
 CPU_DEPTH = 60
 
@@ -57,7 +57,7 @@ def _begins(raw: U8, position: int, end: int) -> bool:
 @leaf
 @kernel
 def _behind_bracket(raw: U8, position: int, end: int) -> int:
-    """Return the position behind the bracket that opens at ``position``, or -1 when it is not closed."""
+    """Return the position after the bracket pair that opens at ``position``, or -1 if it is not closed."""
     depth = 0
     for index in range(position, end):
         if raw[index] == _OPEN:
@@ -71,8 +71,10 @@ def _behind_bracket(raw: U8, position: int, end: int) -> int:
 
 @kernel
 def _copy_without(raw: U8, position: int, end: int, out: U8, target: int) -> int:
-    """Copy a name without its brackets to ``out[target:]``; return where it ends. From one that is not closed on the
-    name stays as it is, so no byte is looked at more than a few times."""
+    """Copy a name to ``out[target:]`` without its instantiation brackets. Return the end position.
+
+    After an unclosed bracket the rest is copied unchanged, so that the running time stays linear.
+    """
     while position < end:
         behind = -1
         if raw[position] == _OPEN and _begins(raw, position, end):
@@ -95,9 +97,9 @@ def _copy_without(raw: U8, position: int, end: int, out: U8, target: int) -> int
 @leaf
 @kernel
 def _may_have_brackets(raw: U8) -> Any:
-    """Return whether any two bytes are those that an instantiation bracket begins with.
+    """Return whether ``raw`` contains ``[g``, the start of an instantiation bracket.
 
-    Most profiles have none. Unsigned and without a way out, the loop runs in vector registers.
+    Most profiles do not. The loop uses unsigned indices and has no early exit, so that it is vectorised.
     """
     count = 0
     for index in range(np.uint64(1), np.uint64(len(raw))):
@@ -107,14 +109,14 @@ def _may_have_brackets(raw: U8) -> Any:
 
 @kernel
 def without_type_parameters(raw: U8, strings: I64, functions: I64) -> Any:
-    """Point names and system names of functions at names without brackets, in place.
+    """Update the names and system names of functions in place to refer to new strings without brackets.
 
-    Returns (bytes of the new names uint8, rows of the string table for them int64[n, 2]): both go behind what there is.
+    Returns the bytes of the new strings (uint8) and their string table rows (int64[n, 2]), both to be appended.
     """
     if not _may_have_brackets(raw):
         return np.empty(0, np.uint8), np.empty((0, 2), np.int64)
-    renamed = np.zeros(len(strings), np.int64)  # number of the new name + 1
-    room = 0
+    renamed = np.zeros(len(strings), np.int64)  # 1 + index of the new name
+    capacity = 0
     count = 0
     for row in range(len(functions)):
         for column in range(1, 3):
@@ -126,9 +128,9 @@ def without_type_parameters(raw: U8, strings: I64, functions: I64) -> Any:
                     if raw[position] == _OPEN and _begins(raw, position, end):
                         count += 1
                         renamed[name] = count
-                        room += end - start
+                        capacity += end - start
                         break
-    out = np.empty(room, np.uint8)
+    out = np.empty(capacity, np.uint8)
     added = np.empty((count, 2), np.int64)
     target = 0
     for name in range(len(strings)):
@@ -149,7 +151,7 @@ def without_type_parameters(raw: U8, strings: I64, functions: I64) -> Any:
 @leaf
 @kernel
 def _begins_with(raw: U8, text: I64, prefix: Any) -> Any:
-    """Return whether a text, a row of offset and length, begins with ``prefix``."""
+    """Return whether a string, given as offset and length, starts with ``prefix``."""
     index = 0
     while index < min(len(prefix), text[1]) and raw[text[0] + index] == prefix[index]:
         index += 1
@@ -157,11 +159,11 @@ def _begins_with(raw: U8, text: I64, prefix: Any) -> Any:
 
 
 @kernel
-def may_be_cut(raw: U8, strings: I64, types: I64, kept: I64, samples: I64) -> Any:
-    """Return whether the runtime may have cut stacks of a profile with these types and this deepest stack."""
+def may_be_cut(raw: U8, strings: I64, types: I64, selected: I64, samples: I64) -> Any:
+    """Return whether the Go runtime may have truncated stacks, judging by the sample types and the deepest stack."""
     deepest = 0
-    for position in range(len(kept)):
-        deepest = max(deepest, samples[kept[position] + 1, 0] - samples[kept[position], 0])
+    for position in range(len(selected)):
+        deepest = max(deepest, samples[selected[position] + 1, 0] - samples[selected[position], 0])
     is_cpu = False
     for row in range(len(types)):
         name = strings[types[row, 0]]
@@ -174,7 +176,7 @@ def may_be_cut(raw: U8, strings: I64, types: I64, kept: I64, samples: I64) -> An
 @leaf
 @kernel
 def _digest_frames(refs: I64, first: int, last: int, locations: U64) -> Any:
-    """Return both lanes of the digest of some frames."""
+    """Return both digest lanes of the frames ``refs[first:last]``."""
     hi, lo = SEED_HI, SEED_LO
     for index in range(first, last):
         hi = absorb_hi(hi, locations[refs[index], 0])
@@ -183,15 +185,19 @@ def _digest_frames(refs: I64, first: int, last: int, locations: U64) -> Any:
 
 
 @kernel
-def _root_groups(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
-    """Return (group of each kept stack int64[n], -1 for low ones; where a stack of each group ends int64[G])."""
-    groups = np.full(len(kept), -1, np.int64)
-    ends = np.empty(len(kept), np.int64)
-    lanes = np.empty((len(kept), 2), np.uint64)
-    table = empty_table(len(kept))
+def _root_groups(selected: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
+    """Group the selected stacks by their root frames.
+
+    Returns the group of each stack (int64[n], -1 for shallow stacks) and the end offset of one stack per group
+    (int64[G]).
+    """
+    groups = np.full(len(selected), -1, np.int64)
+    ends = np.empty(len(selected), np.int64)
+    lanes = np.empty((len(selected), 2), np.uint64)
+    table = empty_table(len(selected))
     used = 0
-    for position in range(len(kept)):
-        first, last = samples[kept[position], 0], samples[kept[position] + 1, 0]
+    for position in range(len(selected)):
+        first, last = samples[selected[position], 0], samples[selected[position] + 1, 0]
         if last - first <= GROUP_FRAMES:
             continue
         hi, lo = _digest_frames(refs, last - GROUP_FRAMES, last, locations)
@@ -210,7 +216,7 @@ def _root_groups(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any) 
 @leaf
 @kernel
 def _same_frames(refs: I64, one: int, other: int, count: int, locations: U64) -> bool:
-    """Return whether two stacks that end at these places of ``refs`` agree in so many frames at the root."""
+    """Return whether the stacks that end at offsets ``one`` and ``other`` of ``refs`` share ``count`` root frames."""
     for back in range(1, count + 1):
         for lane in range(2):
             if locations[refs[one - back], lane] != locations[refs[other - back], lane]:
@@ -220,10 +226,10 @@ def _same_frames(refs: I64, one: int, other: int, count: int, locations: U64) ->
 
 @kernel
 def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
-    """Return (group that each group lacks frames of, -1 for none; how many) int64[G] each.
+    """Return for each group the group that has its missing frames (-1 for none), and their number. Both are int64[G].
 
-    A window stands for the group where it lies farthest from the root; one that lies as far in groups that end in
-    different frames tells nothing.
+    A window maps to the group in which it is farthest from the root. It is ambiguous, and ignored, if it is equally far
+    in groups with different root frames.
     """
     count = len(ends)
     table = empty_table(count * WINDOWS)
@@ -233,8 +239,8 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
     is_clear = np.empty(count * WINDOWS, np.uint8)
     used = 0
     for group in range(count):
-        for away in range(1, WINDOWS + 1):
-            last = ends[group] - away
+        for depth in range(1, WINDOWS + 1):
+            last = ends[group] - depth
             hi, lo = _digest_frames(refs, last - WINDOW_FRAMES, last, locations)
             code = digest_code(hi, lo, seed)
             slot = seek_digest(table, lanes, hi, lo, code)
@@ -245,15 +251,15 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
                 lanes[used, 1] = lo
                 table[slot] = entry(code, used)
                 used += 1
-            elif distance[window] == away and not _same_frames(
-                refs, ends[group], ends[holder[window]], away, locations
+            elif distance[window] == depth and not _same_frames(
+                refs, ends[group], ends[holder[window]], depth, locations
             ):
                 is_clear[window] = 0
                 continue
-            elif distance[window] >= away:
+            elif distance[window] >= depth:
                 continue
             holder[window] = group
-            distance[window] = away
+            distance[window] = depth
             is_clear[window] = 1
     above = np.full(count, -1, np.int64)
     missing = np.zeros(count, np.int64)
@@ -263,7 +269,7 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
         window = row_at(table, slot)
         if window < 0 or not is_clear[window]:
             continue
-        # A group that ends in the same frames knows no more of the root.
+        # A group with the same root frames has no additional frames to offer.
         if not _same_frames(refs, ends[group], ends[holder[window]], WINDOW_FRAMES, locations):
             above[group] = holder[window]
             missing[group] = distance[window]
@@ -271,13 +277,13 @@ def _dependencies(ends: I64, refs: I64, locations: U64, seed: Any) -> Any:
 
 
 @kernel
-def repair_stacks(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
-    """Return (refs int64[R], offsets int64[n + 1]) of all samples with the frames added that cut ones lack.
+def repair_stacks(selected: I64, samples: I64, refs: I64, locations: U64, seed: Any) -> Any:
+    """Return (refs int64[R], offsets int64[n + 1]) for all samples, with the missing frames added to truncated stacks.
 
-    ``refs`` are rows of locations, whose digests ``locations`` are uint64[L, 2]; ``offsets`` replaces the first column
-    of ``samples``. A stack gains at most ``MAX_HOPS * WINDOWS`` frames.
+    ``refs`` are location rows, and ``locations`` (uint64[L, 2]) their digests. ``offsets`` replaces the first column of
+    ``samples``. A stack gains at most ``MAX_HOPS * WINDOWS`` frames.
     """
-    groups, ends = _root_groups(kept, samples, refs, locations, seed)
+    groups, ends = _root_groups(selected, samples, refs, locations, seed)
     above, missing = _dependencies(ends, refs, locations, seed)
     added = np.zeros(len(ends), np.int64)
     for group in range(len(ends)):
@@ -292,7 +298,7 @@ def repair_stacks(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any)
     gained = 0
     position = 0
     for sample in range(len(samples) - 1):
-        if position < len(kept) and kept[position] == sample:
+        if position < len(selected) and selected[position] == sample:
             if groups[position] >= 0:
                 gained += added[groups[position]]
             position += 1
@@ -304,7 +310,7 @@ def repair_stacks(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any)
         for index in range(samples[sample, 0], samples[sample + 1, 0]):
             longer[target] = refs[index]
             target += 1
-        if position < len(kept) and kept[position] == sample:
+        if position < len(selected) and selected[position] == sample:
             at = groups[position]
             while target < offsets[sample + 1]:
                 last = ends[above[at]]
@@ -317,10 +323,10 @@ def repair_stacks(kept: I64, samples: I64, refs: I64, locations: U64, seed: Any)
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     raw = np.frombuffer(b"f[go.shape.int]", np.uint8)
     without_type_parameters(raw, np.array([[0, 15]]), np.zeros((1, 5), np.int64))
-    kept, refs = np.zeros(1, np.int64), np.zeros(30, np.int64)
+    selected, refs = np.zeros(1, np.int64), np.zeros(30, np.int64)
     samples = np.array([[0, 0, 0], [30, 1, 0]])
-    may_be_cut(raw, np.array([[0, 15]]), np.zeros((1, 2), np.int64), kept, samples)
-    repair_stacks(kept, samples, refs, np.zeros((1, 2), np.uint64), np.uint64(1))
+    may_be_cut(raw, np.array([[0, 15]]), np.zeros((1, 2), np.int64), selected, samples)
+    repair_stacks(selected, samples, refs, np.zeros((1, 2), np.uint64), np.uint64(1))

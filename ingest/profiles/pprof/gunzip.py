@@ -14,20 +14,21 @@ _INFLATE_ERRORS: tuple[type[Exception], ...] = (zlib.error, cast(Any, isal_zlib.
 _MAGIC = b"\x1f\x8b"
 #: 16 + 15: a gzip header and trailer around the largest window.
 _GZIP_WINDOW = 31
-#: Larger content is first measured in pieces of this size and discarded, so rejecting a bomb takes little memory.
+#: Larger content is first decompressed in chunks of this size only to measure it, so rejecting a bomb takes little
+#: memory.
 _PIECE_BYTES = 16 << 20
 #: A gzip member has at least a header of 10 bytes, a block of 2 and a trailer of 8.
 _MIN_MEMBER_BYTES = 20
-#: Concatenated members are rare; each costs a decompressor, so a body may not consist of nothing else.
+#: Concatenated members are rare, and each needs a new decompressor, so their number is limited.
 _MAX_MEMBERS = 1024
 _MAX_DEFLATE_RATIO = 1032
 
 
 def gunzip_bounded(data: bytes, max_bytes: int, max_ratio: int = 256) -> bytes | Rejection:
-    """Return ``data`` decompressed if it is gzip (any number of members), else as it is.
+    """Decompress ``data`` if it is gzip (possibly with several members), else return it unchanged.
 
-    Returns ``decompressed_too_large`` above a limit, and ``bad_gzip`` for damaged or truncated data and for bytes after
-    the last member.
+    Returns a ``decompressed_too_large`` rejection above a limit, and ``bad_gzip`` for corrupt or truncated data or
+    trailing bytes.
     """
     if data[:2] == _MAGIC:
         return decompress(data, _decode, max_bytes, max_ratio)
@@ -41,8 +42,8 @@ def _decode(data: bytes, bound: int) -> tuple[int, bytes | Rejection]:
     return size, content
 
 
-def _inflate(data: bytes, bound: int, keep_bytes: int) -> tuple[int, bytes | Rejection]:
-    """Return the size of the content, up to one byte beyond ``bound``, and the content if within ``keep_bytes``."""
+def _inflate(data: bytes, bound: int, buffer_bytes: int) -> tuple[int, bytes | Rejection]:
+    """Return the size of the content (at most ``bound + 1``), and the content itself if it fits in ``buffer_bytes``."""
     parts: list[bytes] = []
     size = members = 0
     rest = data
@@ -52,11 +53,11 @@ def _inflate(data: bytes, bound: int, keep_bytes: int) -> tuple[int, bytes | Rej
         members += 1
         inflater = isal_zlib.decompressobj(wbits=_GZIP_WINDOW)
         while not inflater.eof:
-            wanted = min(bound - size, keep_bytes) + 1
+            wanted = min(bound - size, buffer_bytes) + 1
             try:
                 parts.append(inflater.decompress(rest, wanted))
             except _INFLATE_ERRORS as error:
-                # The output is lost with the error, so count as much as there can have been.
+                # The partial output is lost with the error, so charge its largest possible size.
                 size += min(wanted - 1, _MAX_DEFLATE_RATIO * len(rest))
                 return size, Rejection(Reason.BAD_GZIP, f"damaged gzip data: {error}")
             size += len(parts[-1])
@@ -64,16 +65,17 @@ def _inflate(data: bytes, bound: int, keep_bytes: int) -> tuple[int, bytes | Rej
                 return size, b""
             if not inflater.eof and len(parts[-1]) < wanted:
                 return size, Rejection(Reason.BAD_GZIP, "the gzip data is cut off")
-            if size > keep_bytes:
+            if size > buffer_bytes:
                 parts.clear()
             rest = inflater.unused_data if inflater.eof else inflater.unconsumed_tail
     return size, b"".join(parts)
 
 
 def claimed_bytes(data: bytes) -> int:
-    """Return the decompressed size that ``data`` claims: by the trailer of its last gzip member, or its own size.
+    """Return the decompressed size according to the gzip trailer, or the size of ``data`` if it is not gzip.
 
-    A stream of one member is rejected when that is not true; one of several members is larger.
+    A single-member stream with a wrong trailer is rejected later. The trailer of a multi-member stream covers only the
+    last member.
     """
     if data[:2] != _MAGIC or len(data) < _MIN_MEMBER_BYTES:
         return len(data)

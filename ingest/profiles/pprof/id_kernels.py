@@ -1,7 +1,7 @@
-"""Kernels that replace the ids of a sender by row numbers, and random addresses by places in files.
+"""Kernels that replace the sender's ids with row numbers, and randomised (ASLR) addresses with stable ones.
 
-They change the tables of one :class:`~ingest.profiles.pprof.decode.DecodedProfile` in place. Hash tables are those of
-:mod:`ingest.profiles.pprof.normalize_kernels`.
+They modify the tables of a :class:`~ingest.profiles.pprof.decode.DecodedProfile` in place. The hash tables are seeded
+as described in :mod:`ingest.profiles.pprof.normalize_kernels`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,9 @@ _SHIFT32 = np.uint64(32)
 
 @kernel
 def _id_table(records: I64, count: int, seed: Any) -> Any:
-    """Return a table from id to row, of no slots when ids are just 1, 2, 3 and so on. Of equal ids the last holds."""
+    """Return a hash table from id to row, which is empty if the ids are 1, 2, 3 and so on. The last
+    duplicate id wins.
+    """
     dense = True
     for row in range(count):
         if records[row, 0] != row + 1:
@@ -39,7 +41,7 @@ def _id_table(records: I64, count: int, seed: Any) -> Any:
 
 @inlined_kernel
 def _slot(table: Any, records: I64, ident: int, code: Any) -> Any:
-    """Return the slot of the row with this id, or an empty one for it."""
+    """Return the slot that contains this id, or the empty slot where it belongs."""
     slot = seek(table, code, code)
     while table[slot] != 0 and records[row_at(table, slot), 0] != ident:
         slot = seek(table, code, slot + np.uint64(1))
@@ -57,7 +59,7 @@ def _find(table: Any, records: I64, count: int, ident: int, seed: Any) -> int:
 
 @kernel
 def _without_unknown_functions(locations: I64, lines: I64) -> None:
-    """Take lines of functions that the profile does not have out of their locations."""
+    """Remove the lines that refer to missing functions from their locations."""
     used = 0
     for row in range(len(locations) - 1):
         first = locations[row, 4]
@@ -71,11 +73,11 @@ def _without_unknown_functions(locations: I64, lines: I64) -> None:
 
 @kernel
 def _mapping_shifts(mappings: I64) -> I64:
-    """Return by how much addresses in each mapping move to be the same in every process: int64[M].
+    """Return the offset (int64[M]) to add to each mapping's addresses so that they are equal across processes.
 
-    Loaders put libraries and most programs at random addresses. Left there, each process would bring frames of its own,
-    and symbols to store. So files are taken to begin where the range of random addresses does. A mapping with function
-    names loses its own place; the few addresses that are kept of it count from the beginning of the file.
+    Loaders put libraries and most programs at random addresses, so each process would otherwise add its own frames and
+    symbols to storage. Files are rebased to the start of the randomised range. Mappings with function names are rebased
+    to 0, so their few remaining addresses are file offsets.
     """
     shifts = np.zeros(len(mappings), np.int64)
     for row in range(len(mappings)):
@@ -89,17 +91,17 @@ def _mapping_shifts(mappings: I64) -> I64:
 @leaf
 @kernel
 def _is_inside(mapping: I64, address: int) -> Any:
-    """Return whether an address lies in a mapping; one without an end has none."""
-    place = np.uint64(address)
-    return np.uint64(mapping[1]) <= place and (mapping[2] == 0 or place < np.uint64(mapping[2]))
+    """Return whether an address is within a mapping. A limit of 0 means that the mapping is unbounded."""
+    unsigned = np.uint64(address)
+    return np.uint64(mapping[1]) <= unsigned and (mapping[2] == 0 or unsigned < np.uint64(mapping[2]))
 
 
 @kernel
 def resolve_ids(refs: I64, mappings: I64, locations: I64, lines: I64, functions: I64, seed: Any) -> None:
-    """Replace location, mapping and function ids by rows.
+    """Replace location, mapping and function ids with row numbers.
 
-    A reference to a location that is not there becomes -1. A mapping that is not there is no mapping, row -1, and a
-    function that is not there is no line: what was measured at the location counts all the same.
+    References to missing locations and mappings become -1, and lines of missing functions are removed. A location with
+    a missing mapping or function still counts in its samples.
     """
     function_table = _id_table(functions, len(functions), seed)
     unknown = False
@@ -116,8 +118,8 @@ def resolve_ids(refs: I64, mappings: I64, locations: I64, lines: I64, functions:
         if locations[row, 1] != 0:
             mapping = _find(mapping_table, mappings, len(mappings), locations[row, 1], seed)
         locations[row, 1] = mapping
-        # A mapping with function names makes addresses void, which lets equal frames merge; a frame that has no
-        # name nevertheless keeps its address, all that tells it from others.
+        # In a mapping with function names, addresses are cleared so that equal frames merge. A frame without a name
+        # retains its address, since nothing else distinguishes it.
         if mapping < 0:
             continue
         if mappings[mapping, 6] & 1 and locations[row + 1, 4] > locations[row, 4]:
@@ -140,6 +142,6 @@ def resolve_ids(refs: I64, mappings: I64, locations: I64, lines: I64, functions:
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     mappings, locations, lines, functions = (np.zeros((2, width), np.int64) for width in (7, 5, 2, 5))
     resolve_ids(np.zeros(1, np.int64), mappings, locations, lines, functions, np.uint64(1))

@@ -1,7 +1,7 @@
-"""Finds the language of a profile: named by the agent that sent it, else guessed from its strings.
+"""Determines the language of a profile from the agent's label, or else guesses it from the profile's strings.
 
-The agents' names are Pyroscope's. What strings look like: file names end, and names begin, in a way of their language;
-the one with the most such strings wins, so that a few foreign files decide nothing and neither does their order.
+The agent names are Pyroscope's. The guess counts strings with language-specific file extensions and name prefixes. The
+language with the most matches wins, so neither a few foreign files nor the order of strings affects the result.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ LABEL_SPY = "pyroscope_spy"
 
 
 class Language(StrEnum):
-    """A language whose profiles are told apart; of two equally likely the first here is taken."""
+    """A language that can be detected. In a tie, the one listed first wins."""
 
     GO = "go"
     PYTHON = "python"
@@ -46,7 +46,7 @@ _OF_SPY = {
     "pyroscope-rs": Language.RUST,
 }
 
-#: What file names of a language end in, and what its names begin with.
+#: File extensions and function name prefixes of each language.
 _SUFFIXES = {
     Language.GO: (b".go",),
     Language.PYTHON: (b".py",),
@@ -66,25 +66,25 @@ _PREFIXES = {
 
 
 def _table(marks: Mapping[Language, tuple[bytes, ...]]) -> tuple[U8, I64, I64]:
-    """Return the marks in one, where each begins, and the number of the language of each."""
+    """Flatten suffixes or prefixes for the kernel. Return their bytes, their offsets and the language index of each."""
     flat = [(language, mark) for language, of_language in marks.items() for mark in of_language]
     offsets = np.array([0, *accumulate(len(mark) for _, mark in flat)], np.int64)
     texts = np.frombuffer(b"".join(mark for _, mark in flat), np.uint8).copy()
     return texts, offsets, np.array([LANGUAGES.index(language) for language, _ in flat], np.int64)
 
 
-#: By number; the last one is unknown, so -1 is its number too.
+#: Languages by index. UNKNOWN is last, so index -1 also maps to it.
 LANGUAGES = tuple(Language)
-#: What :func:`likely_language` looks for.
+#: The suffix and prefix arguments of :func:`likely_language`.
 MARKS = (*_table(_SUFFIXES), *_table(_PREFIXES))
 
 
 def declared_language(series_labels: Labels) -> Language | None:
-    """Return the language that the agent says, None when it says none that is known."""
+    """Return the language that the agent declares, or None if it is missing or unknown."""
     return _OF_SPY.get(label_value(series_labels, LABEL_SPY))
 
 
 def language_of(decoded: DecodedProfile, series_labels: Labels) -> Language:
-    """Return the language of a checked profile."""
-    told = declared_language(series_labels)
-    return LANGUAGES[likely_language(decoded.raw, decoded.strings, *MARKS)] if told is None else told
+    """Return the language of a validated profile."""
+    declared = declared_language(series_labels)
+    return LANGUAGES[likely_language(decoded.raw, decoded.strings, *MARKS)] if declared is None else declared

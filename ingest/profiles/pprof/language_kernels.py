@@ -1,4 +1,4 @@
-"""The kernel that tells which language the strings of a profile look like."""
+"""The kernel that guesses the language of a profile from its strings."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _DOT = 0x2E
 @leaf
 @kernel
 def _count_matches(raw: U8, start: int, size: int, marks: U8, offsets: I64, at_end: bool, counts: I64) -> None:
-    """Add to ``counts[m]`` 1 for each mark that ``raw[start:start + size]`` begins or ends with."""
+    """Increment ``counts[m]`` for each mark m that is a prefix (with ``at_end``, a suffix) of the given string."""
     for mark in range(len(counts)):
         first = offsets[mark]
         length = offsets[mark + 1] - first
@@ -39,11 +39,11 @@ def likely_language(
     prefix_offsets: I64,
     prefix_languages: I64,
 ) -> int:
-    """Return the language with the most strings that end with its suffixes or begin with its prefixes, -1 without any.
+    """Return the language whose suffixes and prefixes match the most strings, or -1 if none match.
 
-    strings: int64[S, 2] of offset and length in ``raw``. Suffix ``m`` is ``suffixes[suffix_offsets[m]:
-    suffix_offsets[m + 1]]``, begins with a dot and is at most 6 bytes long; prefixes likewise, without the dot. Of
-    equally likely languages the one with the lowest number is taken.
+    strings: int64[S, 2], offsets and lengths in ``raw``. Suffix ``m`` is ``suffixes[suffix_offsets[m]:suffix_offsets[m
+    + 1]]``; it starts with a dot and has at most 6 bytes. Prefixes are laid out the same way. In a tie, the lowest
+    language index wins.
     """
     suffix_counts = np.zeros(len(suffix_languages), np.int64)
     prefix_counts = np.zeros(len(prefix_languages), np.int64)
@@ -70,7 +70,7 @@ def likely_language(
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     raw = np.frombuffer(b"a.go", np.uint8)
     marks, offsets, languages = raw.copy(), np.array([0, 4]), np.zeros(1, np.int64)
     likely_language(raw, np.array([[0, 4]]), marks, offsets, languages, marks, offsets, languages)

@@ -1,8 +1,8 @@
-"""A pprof message as columns, for converters: what another format holds is put into these and encoded at once.
+"""A pprof message as columns. Format converters fill these columns and encode them in one call.
 
-The columns are those of the wire (https://github.com/google/pprof/blob/main/proto/profile.proto) with indexes in place
-of ids: record ``i`` of a table gets the id ``i + 1``. Nothing is judged here; what a converter makes meets the same
-checks as every pprof that is pushed.
+The columns mirror the wire format (https://github.com/google/pprof/blob/main/proto/profile.proto), with indexes instead
+of ids: record ``i`` of a table gets the id ``i + 1``. The content is not validated here, because a converter's output
+goes through the same validation as any pushed pprof.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ingest.profiles.stacks.columns import I64, U8, U32, U64, SampleType
 
 _SAMPLE_TYPE, _MAPPING, _FUNCTION, _PERIOD_TYPE = 0x0A, 0x1A, 0x2A, 0x5A
 
-#: Most bytes of a varint of 64 and of 32 bits, and of a tag with a length.
+#: Maximum size in bytes of a 64-bit varint, a 32-bit varint, and a tag plus length.
 _WIDE, _NARROW, _FRAME = 10, 5, 11
 
 
@@ -36,14 +36,14 @@ def _one_offset() -> I64:
 
 @dataclass(frozen=True, slots=True)
 class StringTable:
-    """Strings one after the other; the first is empty."""
+    """Concatenated strings with their offsets. The first string is empty."""
 
     offsets: I64  #: int64[S+1], offsets into ``data``; first is 0
     data: U8  #: uint8[total], UTF-8
 
     @staticmethod
     def of(texts: Sequence[str]) -> StringTable:
-        """Return the table of ``texts``, whose first is ``""``; halves of surrogate pairs become question marks."""
+        """Build a table from ``texts``, which must start with ``""``. Lone surrogates are replaced with ``?``."""
         encoded = [text.encode("utf-8", "replace") for text in texts]
         offsets = np.zeros(len(encoded) + 1, np.int64)
         np.cumsum([len(one) for one in encoded], out=offsets[1:])
@@ -52,7 +52,7 @@ class StringTable:
 
 @dataclass(frozen=True, slots=True)
 class FunctionColumns:
-    """F functions."""
+    """The columns of F functions."""
 
     name: U32  #: uint32[F], string index
     system_name: U32  #: uint32[F], string index
@@ -62,7 +62,7 @@ class FunctionColumns:
 
 @dataclass(frozen=True, slots=True)
 class MappingColumns:
-    """M mappings."""
+    """The columns of M mappings."""
 
     start: U64 = field(default_factory=_empty_u64)  #: uint64[M]
     limit: U64 = field(default_factory=_empty_u64)  #: uint64[M]
@@ -74,7 +74,7 @@ class MappingColumns:
 
 @dataclass(frozen=True, slots=True)
 class LocationColumns:
-    """L locations with K lines in all, the innermost inlined callee first."""
+    """The columns of L locations with K lines in total. The innermost inlined callee comes first."""
 
     mapping: U32  #: uint32[L], 1 + mapping index; 0 = none
     address: U64  #: uint64[L]
@@ -85,7 +85,7 @@ class LocationColumns:
 
 @dataclass(frozen=True, slots=True)
 class SampleColumns:
-    """N samples of T values each, with R locations and P labels in all."""
+    """The columns of N samples with T values each, and R locations and P labels in total."""
 
     location_offsets: I64  #: int64[N+1], offsets into ``location``; first is 0
     location: U32  #: uint32[R], location index, leaf first
@@ -112,9 +112,9 @@ class PprofMessage:
 
 
 def encode_message(message: PprofMessage) -> bytes:
-    """Return the uncompressed google.v1.Profile; ValueError when the lengths of the columns contradict each other.
+    """Encode an uncompressed google.v1.Profile. Raises ValueError if the column lengths are inconsistent.
 
-    An index out of its table makes a message that the decoder's checks refuse or mend, never a read beyond an array.
+    An index out of range never causes an out-of-bounds read. It produces a message that validation rejects or repairs.
     """
     samples, locations = _consistent_samples(message), _consistent_locations(message.locations)
     offsets, data, types, period = with_type_strings(
@@ -164,7 +164,7 @@ def encode_message(message: PprofMessage) -> bytes:
 
 
 def _consistent_samples(message: PprofMessage) -> SampleColumns:
-    """Return the samples contiguous and with label offsets for each; ValueError when columns do not fit together."""
+    """Return the samples with contiguous values and full label offsets. Raises ValueError for inconsistent columns."""
     samples = message.samples
     values = np.ascontiguousarray(samples.values)
     types, count = values.shape
@@ -183,7 +183,7 @@ def _consistent_samples(message: PprofMessage) -> SampleColumns:
 
 
 def _consistent_locations(locations: LocationColumns) -> LocationColumns:
-    """Return the locations; ValueError when columns do not fit together."""
+    """Return the locations unchanged. Raises ValueError for inconsistent columns."""
     _check_offsets(locations.line_offsets, len(locations.mapping), len(locations.line_function), "lines of locations")
     if len(locations.address) != len(locations.mapping) or len(locations.line_number) != len(locations.line_function):
         raise ValueError("columns of locations or lines differ in length")
@@ -191,7 +191,7 @@ def _consistent_locations(locations: LocationColumns) -> LocationColumns:
 
 
 def _check_offsets(offsets: I64, rows: int, items: int, what: str) -> None:
-    """Raise ValueError unless ``offsets`` divide ``items`` among ``rows``."""
+    """Raise ValueError unless ``offsets`` partitions ``items`` entries into ``rows`` ranges."""
     fits = (
         len(offsets) == rows + 1
         and offsets[0] == 0

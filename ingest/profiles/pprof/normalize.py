@@ -1,18 +1,22 @@
-"""Reduce a checked profile to what is stored: symbols by content, and one group of rows for each set of sample labels.
+"""Normalises a validated profile for storage: deduplicated symbols, and one group of rows per sample label set.
 
-The rules are Pyroscope's: numeric labels are dropped; samples without a value above zero, or with an unknown location,
-are dropped; equal stacks are summed; what only dropped samples used is dropped; addresses of mappings with function
-names are void. ``span_id`` (or ``profile_id``, its older name) and ``trace_id`` stay with the sample, and all other
-string labels divide the samples into groups. Of a stack that is too deep the root side is kept.
+The rules are Pyroscope's:
 
-Deviations, which lose nothing:
+* Numeric labels are dropped, as are samples with no positive value or with an unknown location.
+* Equal stacks are merged, and symbols that only dropped samples used are removed.
+* Addresses in mappings with function names are cleared.
+* ``span_id`` (formerly ``profile_id``) and ``trace_id`` stay on the sample. All other string labels split the samples
+  into groups.
+* Stacks that are too deep are truncated at the leaf end.
 
-* A negative value costs only itself, not the other values of its sample.
-* A location keeps its samples although the profile lacks its mapping or its function, or it has neither lines nor
-  address; one without lines keeps its address in any mapping.
-* Addresses that a loader chose at random count from where their file begins.
-* A dash in a sample type becomes ``_`` as it must not occur in names of profile types, and so does a colon in any type
-  or unit, which separates the parts of those names; a sample type without a unit has the unit ``count``.
+These deviations from Pyroscope lose no data:
+
+* A negative value is set to 0 without dropping the other values of its sample.
+* Samples are not dropped because a location lacks its mapping or function, or has neither lines nor an address. A
+  location without lines retains its address in any mapping.
+* Randomised (ASLR) addresses are made relative to the start of their file.
+* Characters that are not allowed in a profile type become ``_``: a dash in a sample type, and a colon in any type or
+  unit. A sample type without a unit gets the unit ``count``.
 """
 
 from __future__ import annotations
@@ -36,18 +40,18 @@ from ingest.profiles.pprof.tree_kernels import build_tree, emit_symbols
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U32, U64, SampleType, Symbols, no_traces
 
-#: Unit of a sample type that comes without: a profile type with an empty part could not be queried.
+#: Default unit of a sample type. A profile type with an empty part could not be queried.
 _NO_UNIT = "count"
 
-#: Decides only about slots of hash tables, never about a result; see normalize_kernels.
+#: Affects only the layout of hash tables, never a result; see normalize_kernels.
 SLOT_SEED = np.uint64(secrets.randbits(64))
 
 
 @cache
 def reserved_labels() -> U64:
-    """Return the digests of the labels that are not part of a label set, in the order the kernel wants.
+    """Return the digests of the label names that are excluded from label sets, in the order that the kernel expects.
 
-    Not made while the module is loaded: the first call of a kernel starts the compiler, which commands do without.
+    Computed lazily, because the first kernel call loads the compiler, which CLI commands do not need.
     """
     raw = np.frombuffer(b"span_idprofile_idtrace_id", np.uint8)
     digests = np.empty((3, 2), np.uint64)
@@ -57,33 +61,33 @@ def reserved_labels() -> U64:
 
 @dataclass(frozen=True, slots=True)
 class NormalizedProfile:
-    """A profile by content, its samples not yet summed: that needs to know which label sets end up as one."""
+    """A profile with deduplicated symbols. Its samples are merged later, once the series of each label set is known."""
 
     symbols: Symbols
     sample_types: tuple[SampleType, ...]
     period_type: SampleType
     period: int
     duration_ns: int
-    dropped: dict[str, int]  #: how many samples and parts were left out, by why; zero counts are not in it
+    dropped: dict[str, int]  #: non-zero counts of dropped samples and values, by reason
     label_sets: tuple[tuple[tuple[str, str], ...], ...]  #: string labels of each set
     decoded: DecodedProfile
-    kept: I64  #: int64[n], rows of the kept samples
-    leaves: I64  #: int64[n], node of each
+    kept: I64  #: int64[n], rows of the selected samples
+    leaves: I64  #: int64[n], leaf node of each selected sample
     node_digests: U64  #: uint64[N, 2]
-    sample_sets: I64  #: int64[n], label set of each
+    sample_sets: I64  #: int64[n], label set of each selected sample
     spans: U64  #: uint64[n]
     traces: U64  #: uint64[n, 2]; or uint64[0, 2] when no sample has one
 
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """The summed rows of all groups, group after group, each ordered by node."""
+    """The merged rows of all groups, sorted by group and then by node."""
 
-    offsets: list[int]  #: first row of each group, and the end
+    offsets: list[int]  #: first row of each group, followed by the total row count
     nodes: U32
     spans: U64
     traces: U64  #: uint64[r, 2]; or uint64[0, 2] when no sample has one
-    values: I64  #: flat; a group's block holds one sample type after the other
+    values: I64  #: flat; one block per group, ordered by sample type and then by row
     digests: list[list[int]]  #: two 64-bit lanes for each group
     type_count: int
 
@@ -101,12 +105,12 @@ def normalize(
     *,
     is_go: bool = False,
 ) -> NormalizedProfile | Rejection:
-    """Normalise a profile that has passed its checks; its tables are used up.
+    """Normalise a validated profile. Its tables are modified and must not be reused.
 
-    ``sample_types`` are those of :func:`sample_types_of`. ``is_go``: whether stacks that Go has cut are repaired.
+    ``sample_types`` comes from :func:`sample_types_of`. With ``is_go``, truncated Go stacks are repaired.
     """
     counts = np.zeros(kernels.COUNTERS, np.int64)
-    kept = kernels.select_samples(
+    selected = kernels.select_samples(
         decoded.samples,
         decoded.refs,
         decoded.values,
@@ -126,9 +130,9 @@ def normalize(
             "add up to more than 64 bits",
         )
     if is_go:
-        decoded = with_whole_stacks(decoded, kept, string_digests, SLOT_SEED)
-    symbols, leaves, node_digests = _symbols(decoded, string_digests, kept, limits, counts)
-    sample_sets, spans, traces, label_sets = _label_sets(decoded, string_digests, kept)
+        decoded = with_whole_stacks(decoded, selected, string_digests, SLOT_SEED)
+    symbols, leaves, node_digests = _symbols(decoded, string_digests, selected, limits, counts)
+    sample_sets, spans, traces, label_sets = _label_sets(decoded, string_digests, selected)
     period_type, period_unit = decoded.header[wire.PERIOD_TYPE : wire.PERIOD_UNIT + 1].tolist()
     return NormalizedProfile(
         symbols=symbols,
@@ -139,7 +143,7 @@ def normalize(
         dropped=dropped_of(counts.tolist()),
         label_sets=label_sets,
         decoded=decoded,
-        kept=kept,
+        kept=selected,
         leaves=leaves,
         node_digests=node_digests,
         sample_sets=sample_sets,
@@ -173,12 +177,12 @@ def merge_rows(normalized: NormalizedProfile, group_of_set: list[int], group_cou
 
 
 def sample_types_of(decoded: DecodedProfile) -> tuple[SampleType, ...] | Rejection:
-    """Return the sample types of a profile as :func:`repaired_types` does."""
+    """Return the sample types of a profile, repaired by :func:`repaired_types`."""
     return repaired_types([(decoded.string(name), decoded.string(unit)) for name, unit in decoded.types.tolist()])
 
 
 def repaired_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] | Rejection:
-    """Return sample types with their names mended, or the refusal of two that are the same."""
+    """Return sample types with sanitised names and units. Reject a type that has no name or occurs twice."""
     types = tuple([SampleType(_plain(name).replace("-", "_"), _plain(unit) or _NO_UNIT) for name, unit in named])
     if not all(kind.name for kind in types):
         return Rejection(Reason.MALFORMED_PROFILE, "malformed profile: a sample type has no name")
@@ -191,21 +195,21 @@ def repaired_types(named: Iterable[tuple[str, str]]) -> tuple[SampleType, ...] |
 
 
 def plain_type(name: str, unit: str) -> SampleType:
-    """Return a period type as it is stored."""
+    """Return a period type with a sanitised name and unit."""
     return SampleType(_plain(name), _plain(unit))
 
 
 def _plain(text: str) -> str:
-    """Return a type or unit without the character that separates the parts of a profile type."""
+    """Replace colons in a type or unit, because they separate the parts of a profile type."""
     return text.replace(":", "_")
 
 
 def _symbols(
-    decoded: DecodedProfile, string_digests: U64, kept: I64, limits: Limits, counts: I64
+    decoded: DecodedProfile, string_digests: U64, selected: I64, limits: Limits, counts: I64
 ) -> tuple[Symbols, I64, U64]:
-    """Return the symbols of the kept samples, the leaf node of each sample, and the digest of each node."""
+    """Return the symbols of the selected samples, the leaf node of each sample, and the digest of each node."""
     leaves, parents, node_locations, node_digests, sources, function_digests, mapping_digests = build_tree(
-        kept,
+        selected,
         decoded.samples,
         decoded.refs,
         decoded.mappings,
@@ -235,15 +239,15 @@ def _symbols(
 
 
 def _label_sets(
-    decoded: DecodedProfile, string_digests: U64, kept: I64
+    decoded: DecodedProfile, string_digests: U64, selected: I64
 ) -> tuple[I64, U64, U64, tuple[tuple[tuple[str, str], ...], ...]]:
-    """Return the label set, span id and trace id of each kept sample, and the labels of each set."""
+    """Return the label set, span id and trace id of each selected sample, and the labels of each set."""
     if not len(decoded.labels):
-        no_sets = np.zeros(len(kept), np.int64)
-        return no_sets, np.zeros(len(kept), np.uint64), no_traces(), ((),) if len(kept) else ()
+        no_sets = np.zeros(len(selected), np.int64)
+        return no_sets, np.zeros(len(selected), np.uint64), no_traces(), ((),) if len(selected) else ()
     sets, spans, traces, members = kernels.group_samples(
         decoded.raw,
-        kept,
+        selected,
         decoded.samples,
         decoded.labels,
         decoded.strings,
@@ -255,7 +259,7 @@ def _label_sets(
 
 
 def _labels_of(decoded: DecodedProfile, sample: int) -> tuple[tuple[str, str], ...]:
-    """Return the string labels of a sample that are part of its set, sorted."""
+    """Return the sorted string labels of a sample, without span and trace ids."""
     first, last = decoded.samples[sample : sample + 2, 2].tolist()
     if first == last:
         return ()
@@ -266,7 +270,7 @@ def _labels_of(decoded: DecodedProfile, sample: int) -> tuple[tuple[str, str], .
 
 
 def dropped_of(counts: Sequence[int]) -> dict[str, int]:
-    """Return the numbers of things left out, by reason; ``counts`` are the counters that the kernels wrote."""
+    """Convert the kernels' counters to counts of dropped items by reason."""
     if not any(counts[kernels.NEGATIVE :]):
         return {}
     named = {
@@ -286,16 +290,17 @@ def with_head(
     period: int,
     duration_ns: int,
 ) -> list[list[int]]:
-    """Return the digests of samples, two lanes of 64 bits each, mixed with all that tells equal samples apart."""
-    head = f"{_told_types(tuple(sample_types), period_type)}{period}, {duration_ns}))"
+    """Mix the types, period and duration of a profile into the sample digests (two 64-bit lanes each)."""
+    head = f"{_types_prefix(tuple(sample_types), period_type)}{period}, {duration_ns}))"
     hi, lo = divmod(xxhash.xxh3_128_intdigest(head.encode()), 1 << 64)
     return [[(a + hi) % (1 << 64), (b + lo) % (1 << 64)] for a, b in digests]
 
 
 @lru_cache(maxsize=256)
-def _told_types(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
-    """Return the beginning of a head: it is written as Python writes tuples, because stored identities are made of
-    that.
+def _types_prefix(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
+    """Return the types part of the string that :func:`with_head` hashes.
+
+    It must stay formatted like a Python tuple, because stored profile ids depend on it.
     """
     types = [(kind.name, kind.unit) for kind in sample_types]
     return f"({types!r}, ({period_type.name!r}, {period_type.unit!r}, "

@@ -1,12 +1,11 @@
-"""Kernels that turn the tables of a sender into symbols, a stack tree and rows.
+"""Kernels that turn the tables of a decoded profile into label groups and rows.
 
-:func:`select_samples` replaces ids by row numbers and decides which samples stay; :func:`build_symbols` interns what
-they use by content and makes the tree; :func:`group_samples` finds label sets, span and trace ids;
-:func:`merge_rows` sums equal stacks and digests each group. They run in this order on the tables of one
-:class:`~ingest.profiles.pprof.decode.DecodedProfile`, which they change in place.
+:func:`select_samples` replaces ids with row numbers and selects the samples to store. ``build_tree`` (in
+:mod:`ingest.profiles.pprof.tree_kernels`) interns their symbols and builds the stack tree. :func:`group_samples` finds
+label sets, span ids and trace ids. :func:`merge_rows` merges equal stacks and digests each group. They run in this
+order on the tables of one :class:`~ingest.profiles.pprof.decode.DecodedProfile`, which they modify in place.
 
-``seed`` is random in each process and decides only about the slots of hash tables, so that nobody can prepare ids or
-strings that all fall into one; results do not depend on it.
+``seed`` is random per process, to prevent hash flooding. It affects only the layout of hash tables, not the results.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from ingest.profiles.pprof.id_kernels import resolve_ids
 from ingest.profiles.stacks.columns import I64, U8, U64
 from ingest.profiles.stacks.hash_kernels import empty_table, entry, row_at, seek
 
-#: Counters of one profile, written by the kernels into ``counts``.
+#: Indices of the per-profile counters that the kernels write to ``counts``.
 KEPT, NEGATIVE, ZERO, UNKNOWN_LOCATION, TRUNCATED_STACKS, OVERFLOW_TYPE, NEGATIVE_VALUES, COUNTERS = range(8)
 
 _SPAN_DIGITS = 16
@@ -38,7 +37,7 @@ _SHIFT32 = np.uint64(32)
 
 @kernel
 def _without_negative(values: I64) -> Any:
-    """Set negative values to 0; return a number that is 0 when nothing else is left."""
+    """Set negative values to 0. Return the bitwise OR of the results, which is 0 if no positive value remains."""
     bits = np.int64(0)
     for index in range(len(values)):
         values[index] = max(values[index], np.int64(0))
@@ -59,14 +58,14 @@ def select_samples(
     seed: Any,
     counts: I64,
 ) -> I64:
-    """Return the rows of the samples that stay, ascending; ids in the tables become rows.
+    """Replace ids with row numbers, and return the rows of the samples to store in ascending order.
 
-    Negative values become 0: the difference of two heap profiles has them beside good ones. Dropped are samples with
-    nothing else, with only zeros, or with an unknown location. ``counts[OVERFLOW_TYPE]`` is 1 + the first sample type
-    whose values do not fit int64 together, or 0.
+    Negative values become 0; the difference of two heap profiles has them next to valid ones. Samples with no positive
+    value or with an unknown location are dropped. ``counts[OVERFLOW_TYPE]`` is set to 1 + the index of the first sample
+    type whose total overflows int64, or stays 0.
     """
     resolve_ids(refs, mappings, locations, lines, functions, seed)
-    kept = np.empty(len(samples) - 1, np.int64)
+    selected = np.empty(len(samples) - 1, np.int64)
     totals = np.zeros(type_count, np.int64)
     used = 0
     for sample in range(len(samples) - 1):
@@ -95,36 +94,37 @@ def select_samples(
             totals[column] += values[first + column]
             if totals[column] < 0 and counts[OVERFLOW_TYPE] == 0:
                 counts[OVERFLOW_TYPE] = column + 1
-        kept[used] = sample
+        selected[used] = sample
         used += 1
     counts[KEPT] = used
-    return kept[:used]
+    return selected[:used]
 
 
 @kernel
 def group_samples(
-    raw: U8, kept: I64, samples: I64, labels: I64, strings: I64, digests: U64, reserved: U64, seed: Any
+    raw: U8, selected: I64, samples: I64, labels: I64, strings: I64, digests: U64, reserved: U64, seed: Any
 ) -> Any:
-    """Return (group of each kept sample int64[n], its span id uint64[n], its trace id uint64[n, 2], a sample of each
-    group int64[G]).
+    """Group the selected samples by their string labels.
 
-    Samples with the same set of string labels are a group; groups are numbered as they are met. ``reserved``:
-    uint64[3, 2], digests of ``span_id``, ``profile_id`` and ``trace_id``, which are not part of the set. The span id is
-    a value of 16 hexadecimal digits read as one number, 0 when there is none; the trace id is one of 32 digits, read as
-    two. Without any trace id there are no rows of them.
+    Returns each sample's group (int64[n]), span id (uint64[n]) and trace id (uint64[n, 2]), and one sample per group
+    (int64[G]). Groups are numbered in order of first appearance. ``reserved`` (uint64[3, 2]) has the digests of
+    ``span_id``, ``profile_id`` and ``trace_id``, which do not affect grouping.
+
+    A span id is parsed from 16 hexadecimal digits and is 0 if absent. A trace id is parsed from 32 digits into two
+    numbers. If no sample has a trace id, that array has no rows.
     """
-    groups = np.zeros(len(kept), np.int64)
-    spans = np.zeros(len(kept), np.uint64)
-    traces = np.zeros((len(kept), 2), np.uint64)
+    groups = np.zeros(len(selected), np.int64)
+    spans = np.zeros(len(selected), np.uint64)
+    traces = np.zeros((len(selected), 2), np.uint64)
     traced = 0
-    members = np.empty(len(kept), np.int64)
-    lanes = np.empty((len(kept), 2), np.uint64)
-    table = empty_table(len(kept))
+    members = np.empty(len(selected), np.int64)
+    lanes = np.empty((len(selected), 2), np.uint64)
+    table = empty_table(len(selected))
     used = 0
-    for position in range(len(kept)):
+    for position in range(len(selected)):
         hi = SEED_HI
         lo = SEED_LO
-        for row in range(samples[kept[position], 2], samples[kept[position] + 1, 2]):
+        for row in range(samples[selected[position], 2], samples[selected[position] + 1, 2]):
             key, value = labels[row, 0], labels[row, 1]
             if value == 0:
                 continue
@@ -149,7 +149,7 @@ def group_samples(
         if table[slot] == 0:
             lanes[used, 0] = hi
             lanes[used, 1] = lo
-            members[used] = kept[position]
+            members[used] = selected[position]
             table[slot] = entry(code, used)
             used += 1
         groups[position] = row_at(table, slot)
@@ -158,7 +158,7 @@ def group_samples(
 
 @kernel
 def _is_hex(raw: U8, start: int, size: int, digits: int) -> Any:
-    """Return whether a text is so many hexadecimal digits."""
+    """Return whether a string consists of exactly ``digits`` hexadecimal digits."""
     if size != digits:
         return False
     for index in range(start, start + size):
@@ -170,7 +170,7 @@ def _is_hex(raw: U8, start: int, size: int, digits: int) -> Any:
 
 @kernel
 def _hex_number(raw: U8, start: int) -> Any:
-    """Return the 16 hexadecimal digits from ``start`` on as a number."""
+    """Parse the 16 hexadecimal digits at ``start``."""
     number = np.uint64(0)
     for index in range(start, start + _SPAN_DIGITS):
         byte = raw[index]
@@ -181,7 +181,7 @@ def _hex_number(raw: U8, start: int) -> Any:
 
 @kernel
 def merge_rows(
-    kept: I64,
+    selected: I64,
     samples: I64,
     values: I64,
     type_count: int,
@@ -193,14 +193,14 @@ def merge_rows(
     group_count: int,
     seed: Any,
 ) -> Any:
-    """Sum samples of one group, node, span and trace, and order them by group and node.
+    """Sum the samples that share a group, node, span and trace, and sort the rows by group and node.
 
-    ``nodes`` and ``groups``: int64[n] by kept sample; a group of -1 is left out. Returns (first row of each group
-    int64[G + 1], node uint32[r], span uint64[r], trace uint64[r, 2] (no rows when ``traces`` has none), values
-    int64[r * T], digests uint64[G, 2]). The values of a group are one block, one sample type after the other. The
-    digest of a group is the same for any order of its samples.
+    ``nodes`` and ``groups`` are int64[n], one entry per selected sample; samples of group -1 are skipped. Returns
+    (first row of each group int64[G + 1], node uint32[r], span uint64[r], trace uint64[r, 2] (no rows if ``traces`` has
+    none), values int64[r * T], digests uint64[G, 2]). The values of a group are one block, ordered by sample type. The
+    digest of a group does not depend on the order of its samples.
     """
-    count = len(kept)
+    count = len(selected)
     table = empty_table(count)
     firsts = np.empty(count, np.int64)  # position of the first sample of each row
     row_of = np.empty(count, np.int64)
@@ -240,14 +240,16 @@ def merge_rows(
     targets = _ordered(firsts[:used], nodes, groups, np.cumsum(node_starts), np.cumsum(offsets))
     offsets = np.cumsum(offsets)
     return _summed(
-        kept, samples, values, type_count, nodes, node_digests, groups, spans, traces, offsets, firsts[:used], row_of,
-        targets,
+        selected, samples, values, type_count, nodes, node_digests, groups, spans, traces, offsets, firsts[:used],
+        row_of, targets,
     )  # fmt: skip
 
 
 @kernel
 def _ordered(firsts: I64, nodes: I64, groups: I64, node_starts: I64, offsets: I64) -> I64:
-    """Return the place of each row when ordered by group and node; two counting sorts, the starts are used up."""
+    """Return the index of each row when sorted by group and node. Two counting sorts that overwrite the
+    start offsets.
+    """
     by_node = np.empty(len(firsts), np.int64)
     for row in range(len(firsts)):
         node = nodes[firsts[row]]
@@ -263,7 +265,7 @@ def _ordered(firsts: I64, nodes: I64, groups: I64, node_starts: I64, offsets: I6
 
 @kernel
 def _summed(
-    kept: I64,
+    selected: I64,
     samples: I64,
     values: I64,
     type_count: int,
@@ -277,18 +279,18 @@ def _summed(
     row_of: I64,
     targets: I64,
 ) -> Any:
-    """Fill the rows in their places and digest them; see :func:`merge_rows`."""
+    """Write the rows in sorted order and digest them; see :func:`merge_rows`."""
     rows = len(firsts)
     row_nodes = np.empty(rows, np.uint32)
     row_spans = np.empty(rows, np.uint64)
     row_traces = np.empty((rows if len(traces) > 0 else 0, 2), np.uint64)
     sums = np.zeros(rows * type_count, np.int64)
-    for position in range(len(kept)):
+    for position in range(len(selected)):
         if row_of[position] >= 0:
             group = groups[position]
             width = offsets[group + 1] - offsets[group]
             target = offsets[group] * type_count + targets[row_of[position]] - offsets[group]
-            first = samples[kept[position], 1]
+            first = samples[selected[position], 1]
             for column in range(type_count):
                 sums[target + column * width] += values[first + column]
     digests = np.zeros((len(offsets) - 1, 2), np.uint64)
@@ -303,7 +305,7 @@ def _summed(
         lo = absorb_lo(node_digests[node, 1], row_spans[target])
         if len(traces) > 0:
             row_traces[target] = traces[firsts[row]]
-            # A sample without a trace has the digest that it had before there were trace ids.
+            # Skipping a zero trace id preserves the digests from before trace ids were supported.
             if row_traces[target, 0] != 0 or row_traces[target, 1] != 0:
                 hi = absorb_hi(hi, row_traces[target, 0])
                 lo = absorb_lo(lo, row_traces[target, 1])
@@ -317,14 +319,14 @@ def _summed(
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     samples = np.array([[0, 0, 0], [1, 1, 0]])
     refs, values = np.ones(1, np.int64), np.ones(1, np.int64)
     table = np.zeros((1, 7), np.int64)
     seed = np.uint64(1)
-    kept = select_samples(samples, refs, values, table, table, table, table, 1, seed, np.zeros(COUNTERS, np.int64))
+    selected = select_samples(samples, refs, values, table, table, table, table, 1, seed, np.zeros(COUNTERS, np.int64))
     digests = np.zeros((3, 2), np.uint64)
     raw = np.frombuffer(b"\x0a\x00", np.uint8)
     pairs = np.zeros((1, 2), np.int64)
-    groups, spans, traces, _ = group_samples(raw, kept, samples, pairs, pairs, digests, digests, seed)
-    merge_rows(kept, samples, values, 1, groups, digests, groups, spans, traces, 1, seed)
+    groups, spans, traces, _ = group_samples(raw, selected, samples, pairs, pairs, digests, digests, seed)
+    merge_rows(selected, samples, values, 1, groups, digests, groups, spans, traces, 1, seed)

@@ -1,4 +1,4 @@
-"""Small changes to a pprof message that leave the rest of its bytes as they came."""
+"""Small edits to an encoded pprof message that leave its other bytes unchanged."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from ingest.profiles.stacks.columns import U8, SampleType
 
 _FUNCTION_FIELD, _FUNCTION_TAG = 5, 0x2A
 _SAMPLE_TYPE_TAG, _PERIOD_TYPE_TAG = 0x0A, 0x5A
-#: Fields with the samples of a message, and what says what they count.
+#: Field numbers of the sample types, samples, period type and period.
 _SAMPLE_FIELDS = (1, 2, 11, 12)
 _NAME, _FILENAME = 1, 3
-#: Most bytes of a string's tag and length, and of a function: its tag and length and five numbers with their tags.
+#: Maximum size in bytes of a string's tag and length, and of a function record (tag, length and five tagged numbers).
 _STRING_FRAME, _FUNCTION_BYTES = 11, 6 * 11
 
 
 def with_time(data: bytes, time_ns: int) -> bytes:
-    """Return the message with another time: of a field that comes twice the last one holds."""
+    """Return the message with a new timestamp. It is appended, since the last occurrence of a protobuf field wins."""
     return data + scalar_fields(time_ns, 0, 0)
 
 
@@ -32,9 +32,9 @@ def has_field(raw: U8, number: int) -> bool:
 
 
 def with_function_names(data: bytes, decoded: DecodedProfile, rename: Callable[[str, str], str]) -> bytes:
-    """Return the message with ``rename(name, filename)`` as the name of each function.
+    """Return the message with each function renamed to ``rename(name, filename)``.
 
-    ``decoded`` is what ``data`` decodes to. New names are put behind the string table.
+    ``decoded`` must be the decoded form of ``data``. New names are appended to the string table.
     """
     functions = decoded.functions.copy()
     fresh: dict[str, int] = {}
@@ -71,10 +71,10 @@ def with_samples(
     samples: SampleColumns,
     texts: Sequence[str],
 ) -> bytes:
-    """Return what :func:`without_samples` left, with these samples.
+    """Add samples to a message returned by :func:`without_samples`.
 
-    ``string_count`` is the number of strings in ``data``, behind which ``texts`` are put: labels refer to both. Index
-    ``i`` of a location stands for the id ``i + 1``.
+    ``texts`` are appended to the ``string_count`` strings in ``data``, and labels may refer to both. Location index
+    ``i`` is written as id ``i + 1``.
     """
     names = [text for kind in (*sample_types, period_type) for text in (kind.name, kind.unit)]
     first = string_count + len(texts)
@@ -100,7 +100,7 @@ def with_samples(
 
 
 def _strings(texts: Sequence[str]) -> bytes:
-    """Return strings as they follow those of a message."""
+    """Encode strings as string table entries to append to a message."""
     encoded = [text.encode("utf-8", "replace") for text in texts]
     offsets = np.zeros(len(encoded) + 1, np.int64)
     np.cumsum([len(text) for text in encoded], out=offsets[1:])

@@ -11,9 +11,9 @@ from ingest.profiles.stacks.columns import U8
 
 @checked_kernel
 def copy_without(raw: U8, field_number: int, out: U8) -> int:
-    """Copy every field of ``raw`` but ``field_number`` to ``out``, of the same size; return the bytes written.
+    """Copy all fields of ``raw`` except ``field_number`` to ``out``, which has the same size. Return the bytes written.
 
-    Stops at the first damage: the message has been decoded before, so there is none.
+    Stops at the first malformed field. Callers have already decoded the message, so there is none.
     """
     position, written = 0, 0
     while position < len(raw):
@@ -32,6 +32,6 @@ def copy_without(raw: U8, field_number: int, out: U8) -> int:
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     raw = np.frombuffer(b"\x08\x01", np.uint8)
     copy_without(raw, 2, np.zeros(2, np.uint8))

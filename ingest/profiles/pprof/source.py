@@ -1,8 +1,8 @@
-"""Place of a program's source, kept with the mappings of its profiles.
+"""Stores a program's source repository in the mappings of its profiles.
 
-Pyroscope's source view takes the repository from the build id of a mapping: where a series carries any of the labels
-``service_repository``, ``service_git_ref`` and ``service_root_path``, each build id becomes a JSON object with the keys
-``repository``, ``git_ref``, ``build_id`` and ``root_path``. The labels stay.
+Pyroscope's source view reads the repository from the build id of a mapping. If a series has any of the labels
+``service_repository``, ``service_git_ref`` and ``service_root_path``, each build id is replaced with a JSON object with
+the keys ``repository``, ``git_ref``, ``build_id`` and ``root_path``. The labels are not removed.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from ingest.profiles.stacks.columns import U64, Labels
 _REPOSITORY, _GIT_REF, _ROOT_PATH = "service_repository", "service_git_ref", "service_root_path"
 _BUILD_ID_COLUMN = 5
 
-#: Different build ids of a profile beyond which they are left as they are: a program maps some hundred files at most.
+#: Profiles with more distinct build ids are left unchanged. A program maps a few hundred files at most.
 MAX_BUILD_IDS = 1024
 
 
 def with_source(decoded: DecodedProfile, string_digests: U64, series_labels: Labels) -> tuple[DecodedProfile, U64]:
-    """Return a checked profile whose build ids say where the source is, and the digests of its strings."""
+    """Add the source repository to the build ids of a validated profile. Return the profile and its string digests."""
     source = _source_of(series_labels)
     if not source or not len(decoded.mappings):
         return decoded, string_digests
-    build_ids, places = np.unique(decoded.mappings[:, _BUILD_ID_COLUMN], return_inverse=True)
+    build_ids, inverse = np.unique(decoded.mappings[:, _BUILD_ID_COLUMN], return_inverse=True)
     if len(build_ids) > MAX_BUILD_IDS:
         return decoded, string_digests
     documents = [_document(source, decoded.string(index)) for index in build_ids.tolist()]
@@ -36,17 +36,17 @@ def with_source(decoded: DecodedProfile, string_digests: U64, series_labels: Lab
     raw = np.concatenate((decoded.raw, np.frombuffer(b"".join(documents), np.uint8)))
     raw.flags.writeable = False
     rows = np.column_stack((len(decoded.raw) + np.cumsum(sizes) - sizes, sizes))
-    decoded.mappings[:, _BUILD_ID_COLUMN] = len(decoded.strings) + places
+    decoded.mappings[:, _BUILD_ID_COLUMN] = len(decoded.strings) + inverse
     digests = np.empty((len(rows), 2), np.uint64)
     digest_strings(raw, rows, digests)
-    told = replace(decoded, raw=raw, strings=np.concatenate((decoded.strings, rows)))
-    return told, np.concatenate((string_digests, digests))
+    updated = replace(decoded, raw=raw, strings=np.concatenate((decoded.strings, rows)))
+    return updated, np.concatenate((string_digests, digests))
 
 
 def around_build_id(series_labels: Labels) -> tuple[bytes, bytes]:
-    """Return the texts around a build id in the documents of a series; nothing when it has none."""
+    """Return the JSON before and after the build id for a series. Both are empty if it has no source labels."""
     source = _source_of(series_labels)
-    # The quotes of a text are written in another way, so only the key itself looks like this.
+    # Quotes inside JSON strings are escaped, so only the key itself can match.
     before, key, after = _document(source, "").partition(b'"build_id":"')
     return (before + key, after) if source else (b"", b"")
 

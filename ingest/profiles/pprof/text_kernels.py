@@ -1,4 +1,4 @@
-"""Kernels for texts that are not UTF-8 although the format demands it: latin-1 names, cut characters, raw bytes."""
+"""Kernels that detect and repair invalid UTF-8, such as Latin-1 names, split characters and raw bytes."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _MARK = (0xEF, 0xBF, 0xBD)
 @leaf
 @kernel
 def character(raw: U8, position: int, end: int) -> int:
-    """Return the bytes of the character at ``position``, negative when they are only the beginning of one.
+    """Return the length in bytes of the character at ``position``, or the negated length of an ill-formed sequence.
 
-    Well-formed is what table 3-7 of Unicode 15 lists. Of damaged text the longest beginning of a character is one
-    mistake, which is how every decoder with a replacement character counts.
+    Well-formed sequences are those in table 3-7 of Unicode 15. The maximal subpart of an ill-formed sequence counts as
+    one error, as in other decoders that substitute U+FFFD.
     """
     lead = raw[position]
     if lead < 0x80:
@@ -62,11 +62,12 @@ def valid_utf8(raw: U8, position: int, end: int) -> bool:
 
 
 @checked_kernel
-def repair_texts(raw: U8, strings: I64, mended: U8, report: I64) -> Any:
-    """Write each string that is not UTF-8 to ``mended`` with U+FFFD for every mistake; return the bytes written.
+def repair_texts(raw: U8, strings: I64, repaired: U8, report: I64) -> Any:
+    """Write each invalid string to ``repaired``, with U+FFFD for every error. Return the number of bytes needed.
 
-    raw: uint8[n]. strings: int64[S, 2] of offset and length; a mended one gets its place behind ``raw``. With no room
-    in ``mended`` nothing is written or moved, only counted. report: int64[2], how many strings, and the first.
+    raw: uint8[n]. strings: int64[S, 2], offsets and lengths; those of repaired strings are updated as if ``repaired``
+    were appended to ``raw``. If ``repaired`` is empty, the bytes are only counted. report: int64[2], set to the number
+    of invalid strings and the index of the first.
     """
     used = 0
     report[:] = 0
@@ -81,18 +82,18 @@ def repair_texts(raw: U8, strings: I64, mended: U8, report: I64) -> Any:
         while position < end:
             size = character(raw, position, end)
             for offset in range(size if size > 0 else len(_MARK)):
-                if len(mended) > 0:
-                    mended[used] = raw[position + offset] if size > 0 else _MARK[offset]
+                if len(repaired) > 0:
+                    repaired[used] = raw[position + offset] if size > 0 else _MARK[offset]
                 used += 1
             position += abs(size)
-        if len(mended) > 0:
+        if len(repaired) > 0:
             strings[index, 0] = len(raw) + start
             strings[index, 1] = used - start
     return used
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     raw, strings = np.frombuffer(b"a\xe4", np.uint8), np.array([[0, 2]])
     valid_utf8(raw, 0, 2)
     character(raw, 0, 2)

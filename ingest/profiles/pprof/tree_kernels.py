@@ -1,7 +1,7 @@
-"""The kernel that interns by content what the samples of a profile use, and makes the stack tree of them.
+"""Kernels that intern the symbols used by a profile's samples and build its stack tree.
 
-Everything is keyed by its digest (:mod:`ingest.profiles.pprof.digest_kernels`): two functions are one when their names,
-file and start line are equal, two locations when their mappings, addresses and lines are, whatever ids they had.
+Everything is keyed by its digest (:mod:`ingest.profiles.pprof.digest_kernels`), not by its id. Two functions are equal
+if their names, file and start line are, and two locations if their mapping, address and lines are.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from ingest.profiles.stacks.hash_kernels import empty_table, entry, rehash, row_
 
 _SHIFT32 = np.uint64(32)
 
-_FIRST_NODES = 512  # that the table has room for
+_FIRST_NODES = 512  # initial capacity of the node table
 
 
 @kernel
 def _intern(digests: U64, wanted: U8, rows: I64, sources: I64, seed: Any) -> int:
-    """Number the distinct contents among the wanted records as they are met; return how many there are.
+    """Number the distinct wanted records in order of first appearance. Return how many there are.
 
-    digests: uint64[n, 2]. wanted: uint8[n]. ``rows[n]`` gets the number of each wanted record, ``sources[n]`` the first
-    record of each number.
+    digests: uint64[n, 2]. wanted: uint8[n]. ``rows`` receives the number of each wanted record, and ``sources`` the
+    first record with each number.
     """
     count = 0
     for index in range(len(wanted)):
@@ -61,7 +61,7 @@ def _intern(digests: U64, wanted: U8, rows: I64, sources: I64, seed: Any) -> int
 
 @kernel
 def _digest_records(records: I64, count: int, first_text: int, last_text: int, strings: U64) -> U64:
-    """Digest each record over its columns from 1 on; those from ``first_text`` to ``last_text`` count as strings."""
+    """Digest each record, skipping its id. Columns ``first_text`` to ``last_text`` are string indices."""
     digests = np.empty((count, 2), np.uint64)
     for row in range(count):
         hi, lo = SEED_HI, SEED_LO
@@ -79,7 +79,7 @@ def _digest_records(records: I64, count: int, first_text: int, last_text: int, s
 
 @kernel
 def _digest_locations(locations: I64, lines: I64, mappings: U64, functions: U64) -> U64:
-    """Digest each location over its mapping, address, folded flag and lines; lines of unknown functions are void."""
+    """Digest the mapping, address, folded flag and lines of each location. Lines of unknown functions are skipped."""
     count = len(locations) - 1
     digests = np.empty((count, 2), np.uint64)
     for row in range(count):
@@ -103,30 +103,30 @@ def _digest_locations(locations: I64, lines: I64, mappings: U64, functions: U64)
 
 @kernel
 def location_digests(mappings: I64, locations: I64, lines: I64, functions: I64, strings: U64) -> U64:
-    """Digest each location by content, uint64[L, 2]; the tables have been through ``select_samples``."""
+    """Return the content digest of each location, uint64[L, 2]. ``select_samples`` must have run on the tables."""
     function_digests = _digest_records(functions, len(functions), 1, 3, strings)
     mapping_digests = _digest_records(mappings, len(mappings), 4, 5, strings)
     return _digest_locations(locations, lines, mapping_digests, function_digests)
 
 
 @kernel
-def _stack_nodes(kept: I64, samples: I64, refs: I64, rows: I64, max_depth: int, seed: Any, counts: I64) -> Any:
-    """Return (leaf node of each kept sample int64[n], parent and location of each node uint32[N]).
+def _stack_nodes(selected: I64, samples: I64, refs: I64, rows: I64, max_depth: int, seed: Any, counts: I64) -> Any:
+    """Build the stack tree. Return each sample's leaf (int64[n]), and each node's parent and location (uint32[N]).
 
-    Of stacks deeper than ``max_depth`` the root side is kept. Parents come first by construction.
+    Stacks deeper than ``max_depth`` are truncated at the leaf end. Parents always precede their children.
     """
     most = 1
-    for position in range(len(kept)):
-        most += min(samples[kept[position] + 1, 0] - samples[kept[position], 0], max_depth)
+    for position in range(len(selected)):
+        most += min(samples[selected[position] + 1, 0] - samples[selected[position], 0], max_depth)
     parents = np.empty(most, np.uint32)
     node_locations = np.empty(most, np.uint32)
     parents[0] = 0
     node_locations[0] = 0
-    leaves = np.empty(len(kept), np.int64)
+    leaves = np.empty(len(selected), np.int64)
     table = empty_table(_FIRST_NODES)
     count = 1
-    for position in range(len(kept)):
-        first, last = samples[kept[position], 0], samples[kept[position] + 1, 0]
+    for position in range(len(selected)):
+        first, last = samples[selected[position], 0], samples[selected[position] + 1, 0]
         if last - first > max_depth:
             first = last - max_depth
             counts[TRUNCATED_STACKS] += 1
@@ -153,7 +153,7 @@ def _stack_nodes(kept: I64, samples: I64, refs: I64, rows: I64, max_depth: int, 
 
 @kernel
 def _digest_nodes(parents: Any, node_locations: Any, sources: Any, locations: U64) -> U64:
-    """Digest each node over the stack from the root to it."""
+    """Return the digest of the stack from the root to each node."""
     digests = np.empty((len(parents), 2), np.uint64)
     digests[0, 0] = SEED_HI
     digests[0, 1] = SEED_LO
@@ -166,7 +166,7 @@ def _digest_nodes(parents: Any, node_locations: Any, sources: Any, locations: U6
 
 @kernel
 def _copied_strings(raw: U8, strings: I64, sources: Any) -> Any:
-    """Return (offsets int64[n + 1], bytes uint8) of the strings with these rows."""
+    """Copy the strings in rows ``sources``. Return (offsets int64[n + 1], bytes uint8)."""
     offsets = np.empty(len(sources) + 1, np.int64)
     offsets[0] = 0
     for index in range(len(sources)):
@@ -179,7 +179,7 @@ def _copied_strings(raw: U8, strings: I64, sources: Any) -> Any:
 
 @kernel
 def _mark_texts(records: I64, sources: I64, first: int, last: int, wanted: U8) -> None:
-    """Mark the strings in columns ``first`` to ``last`` of the records with these rows as wanted."""
+    """Mark as wanted the strings that columns ``first`` to ``last`` of the rows ``sources`` refer to."""
     for source in sources:
         for column in range(first, last + 1):
             wanted[records[source, column]] = 1
@@ -187,7 +187,7 @@ def _mark_texts(records: I64, sources: I64, first: int, last: int, wanted: U8) -
 
 @kernel
 def _numbers(records: I64, sources: Any, column: int) -> I64:
-    """Return one column of the records with these rows."""
+    """Return one column of the rows ``sources``."""
     result = np.empty(len(sources), np.int64)
     for index in range(len(sources)):
         result[index] = records[sources[index], column]
@@ -196,7 +196,7 @@ def _numbers(records: I64, sources: Any, column: int) -> I64:
 
 @kernel
 def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -> Any:
-    """Return a column of string indices of the records with these rows, renumbered, behind so many zeros."""
+    """Return a column of string indices of the rows ``sources``, renumbered and preceded by ``sentinels`` zeros."""
     result = np.zeros(sentinels + len(sources), np.uint32)
     for index in range(len(sources)):
         result[sentinels + index] = rows[records[sources[index], column]]
@@ -205,7 +205,7 @@ def _texts(records: I64, sources: Any, column: int, rows: I64, sentinels: int) -
 
 @kernel
 def _addresses(mappings: I64, sources: Any, column: int) -> U64:
-    """Return one column of the mappings with these rows, behind the unknown mapping."""
+    """Return one column of the mappings ``sources``, preceded by a zero for the unknown mapping."""
     result = np.zeros(1 + len(sources), np.uint64)
     for index in range(len(sources)):
         result[1 + index] = mappings[sources[index], column]
@@ -214,14 +214,14 @@ def _addresses(mappings: I64, sources: Any, column: int) -> U64:
 
 @kernel
 def _used_rows(digests: U64, wanted: U8, rows: I64, seed: Any) -> I64:
-    """Number the distinct contents among the wanted records into ``rows``; return the record of each number."""
+    """Intern the wanted records, writing their new numbers to ``rows``. Return the first record with each number."""
     sources = np.empty(len(wanted), np.int64)
     return sources[: _intern(digests, wanted, rows, sources, seed)]
 
 
 @kernel
 def build_tree(
-    kept: I64,
+    selected: I64,
     samples: I64,
     refs: I64,
     mappings: I64,
@@ -233,22 +233,23 @@ def build_tree(
     seed: Any,
     counts: I64,
 ) -> Any:
-    """Intern locations and make the tree; the tables have been through ``select_samples``, ``strings`` are digests.
+    """Intern locations and build the stack tree. ``select_samples`` must have run, and ``strings`` are digests.
 
-    Returns (leaf of each kept sample int64[n], parent uint32[N], location uint32[N] and digest uint64[N, 2] of each
-    node, row of each location in use int64[L], digests of functions and of mappings uint64[F, 2] and uint64[M, 2]).
+    Returns the leaf of each selected sample (int64[n]); the parent (uint32[N]), location (uint32[N]) and digest
+    (uint64[N, 2]) of each node; the row of each used location (int64[L]); and the digests of the functions (uint64[F,
+    2]) and mappings (uint64[M, 2]).
     """
     function_digests = _digest_records(functions, len(functions), 1, 3, strings)
     mapping_digests = _digest_records(mappings, len(mappings), 4, 5, strings)
     digests = _digest_locations(locations, lines, mapping_digests, function_digests)
     wanted = np.zeros(len(digests), np.uint8)
-    for position in range(len(kept)):
-        first, last = samples[kept[position], 0], samples[kept[position] + 1, 0]
+    for position in range(len(selected)):
+        first, last = samples[selected[position], 0], samples[selected[position] + 1, 0]
         for index in range(max(first, last - max_depth), last):
             wanted[refs[index]] = 1
     rows = np.empty(len(wanted), np.int64)
     sources = _used_rows(digests, wanted, rows, seed)
-    leaves, parents, node_locations = _stack_nodes(kept, samples, refs, rows, max_depth, seed, counts)
+    leaves, parents, node_locations = _stack_nodes(selected, samples, refs, rows, max_depth, seed, counts)
     node_digests = _digest_nodes(parents, node_locations, sources, digests)
     return leaves, parents, node_locations, node_digests, sources, function_digests, mapping_digests
 
@@ -267,9 +268,9 @@ def emit_symbols(
     sources: I64,
     seed: Any,
 ) -> Any:
-    """Return the columns of :class:`~ingest.profiles.stacks.columns.Symbols` up to those of the nodes, in their order.
+    """Return the columns of :class:`~ingest.profiles.stacks.columns.Symbols` in field order, except the node columns.
 
-    ``sources`` are the rows of the locations in use; only what these use is in the result.
+    ``sources`` are the rows of the used locations. Only symbols that they refer to are included.
     """
     wanted_functions = np.zeros(len(functions), np.uint8)
     wanted_mappings = np.zeros(len(mappings), np.uint8)
@@ -286,7 +287,7 @@ def emit_symbols(
     mapping_rows = np.empty(len(mappings), np.int64)
     mapping_sources = _used_rows(mapping_digests, wanted_mappings, mapping_rows, seed)
     wanted_strings = np.zeros(len(strings), np.uint8)
-    wanted_strings[0] = 1  # met first, so it gets number 0
+    wanted_strings[0] = 1  # interned first, so it gets index 0
     _mark_texts(functions, function_sources, 1, 3, wanted_strings)
     _mark_texts(mappings, mapping_sources, 4, 5, wanted_strings)
     string_rows = np.empty(len(strings), np.int64)
@@ -321,8 +322,7 @@ def emit_symbols(
 def _location_columns(
     locations: I64, lines: I64, sources: I64, line_offsets: I64, mapping_rows: I64, function_rows: I64
 ) -> Any:
-    """Return mapping, address and folded flag of the locations with these rows, then function and line of their
-    lines."""
+    """Return the mapping, address and folded columns of the locations ``sources``, and their two line columns."""
     mapping = np.zeros(len(sources), np.uint32)
     address = np.empty(len(sources), np.uint64)
     folded = np.empty(len(sources), np.uint8)
@@ -343,13 +343,13 @@ def _location_columns(
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
-    kept, refs = np.zeros(1, np.int64), np.zeros(1, np.int64)
+    """Compile the kernels for the dtypes used in production."""
+    selected, refs = np.zeros(1, np.int64), np.zeros(1, np.int64)
     samples = np.array([[0, 0, 0], [1, 1, 0]])
     mappings, locations, lines, functions, strings = (np.zeros((2, width), np.int64) for width in (7, 5, 2, 5, 2))
     digests, seed = np.zeros((2, 2), np.uint64), np.uint64(1)
     counts = np.zeros(8, np.int64)
     location_digests(mappings, locations, lines, functions, digests)
-    tree = build_tree(kept, samples, refs, mappings, locations, lines, functions, digests, 1, seed, counts)
+    tree = build_tree(selected, samples, refs, mappings, locations, lines, functions, digests, 1, seed, counts)
     raw = np.frombuffer(b"\x0a\x00", np.uint8)
     emit_symbols(raw, mappings, locations, lines, functions, strings, digests, tree[5], tree[6], tree[4], seed)

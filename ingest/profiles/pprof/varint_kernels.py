@@ -1,7 +1,7 @@
-"""The smallest steps of reading protobuf: a varint, a tag, a length, and going past a field.
+"""Protobuf reading primitives: read a varint, a tag or a length, and skip a field.
 
-Each checks its own bounds and returns one number where it can: calls with several results are not inlined, and these
-run for every field. A negative result is a status with its sign turned.
+Each does its own bounds checks. They run for every field and return a single number where possible, because calls with
+several results are not inlined. A negative result is a negated status code.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from ingest.jit.decorators import checked_kernel, inlined_kernel
 from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import U8
 
-#: Statuses of reading; each is a way in which bytes can fail to be a message.
+#: Status codes of the wire format reader.
 OK, BAD_VARINT, BAD_LENGTH, BAD_WIRE_TYPE, BAD_FIELD = range(5)
 
-#: Wire types. Groups (3 and 4) are refused.
+#: Wire types. Groups (3 and 4) are rejected.
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
-#: Takes the lower of the two numbers that :func:`read_tag` and :func:`read_length` pack into one.
+#: Mask for the low half of the packed results of :func:`read_tag` and :func:`read_length`.
 LOW = 0xFFFFFFFF
 
 
 @leaf
 @checked_kernel
 def read_varint(raw: U8, position: int, end: int) -> Any:
-    """Return (value as uint64, position after it); the position is negative when the varint is damaged."""
+    """Return (value as uint64, position after it). The position is negative if the varint is malformed."""
     value = np.uint64(0)
     shift = np.uint64(0)
     while position < end and shift <= np.uint64(63):
@@ -45,7 +45,7 @@ def read_varint(raw: U8, position: int, end: int) -> Any:
 @leaf
 @checked_kernel
 def _long_tag(raw: U8, position: int, end: int) -> Any:
-    """Read a tag of any length as :func:`read_tag` does."""
+    """Slow path of :func:`read_tag`, for tags of any length."""
     tag, after = read_varint(raw, position, end)
     if after < 0:
         return after
@@ -58,7 +58,7 @@ def _long_tag(raw: U8, position: int, end: int) -> Any:
 def read_tag(raw: U8, position: int, end: int) -> Any:
     """Return ``position after the tag << 32 | field number << 3 | wire type``, or a negative status.
 
-    One number and not three, because calls with several results are not inlined and this is called for every field.
+    The values are packed because this runs for every field, and calls with several results are not inlined.
     """
     byte = np.int64(raw[position])
     if 8 <= byte < 128:
@@ -69,7 +69,7 @@ def read_tag(raw: U8, position: int, end: int) -> Any:
 @leaf
 @checked_kernel
 def _long_length(raw: U8, position: int, end: int) -> Any:
-    """Read a length of any length as :func:`read_length` does."""
+    """Slow path of :func:`read_length`, for multi-byte or invalid lengths."""
     size, start = read_varint(raw, position, end)
     if start < 0:
         return start
@@ -91,7 +91,7 @@ def read_length(raw: U8, position: int, end: int) -> Any:
 @leaf
 @checked_kernel
 def skip_field(raw: U8, position: int, end: int, wire_type: Any) -> Any:
-    """Return the position after a field that is not wanted, negative when it is damaged or a group."""
+    """Skip a field. Return the position after it, or a negative status if it is malformed or a group."""
     if wire_type == VARINT:
         _, after = read_varint(raw, position, end)
         return after

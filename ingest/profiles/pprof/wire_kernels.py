@@ -1,16 +1,16 @@
 """Kernels that read the protobuf bytes of a pprof profile into columns.
 
-Two passes: :func:`count_records` walks the message and counts what it holds, then Python allocates columns of exactly
-those sizes and :func:`fill_records` walks again and fills them. All counts come from records that are really in the
-bytes, never from a number a sender wrote, so the columns stay proportional to the message. The dearest record is an
-empty mapping, which takes 2 bytes on the wire and ``8 * MAPPING_COLUMNS`` here; a message full of such is refused
-between the passes (see ``decode.MAX_BYTES_PER_RAW_BYTE``).
+There are two passes. :func:`count_records` counts the records, Python allocates columns of exactly those sizes, and
+:func:`fill_records` fills them. Counts come from the records that are present, never from a number that the sender
+wrote, so memory use is proportional to the message. The worst case is an empty mapping, which takes 2 bytes on the wire
+and ``8 * MAPPING_COLUMNS`` here. A message full of those is rejected between the passes (see
+``decode.MAX_BYTES_PER_RAW_BYTE``).
 
-Protobuf rules kept: repeated scalars may come packed, unpacked or both; of a scalar that comes twice the last value
-holds; a sub-message that comes twice is merged (``period_type``); unknown fields are skipped. Refused: groups, known
-fields of another wire type, varints above 64 bits, and lengths that run out of the enclosing message.
+As protobuf requires, repeated scalars may be packed, unpacked or both; the last value of a duplicate scalar wins;
+duplicate sub-messages are merged (``period_type``); and unknown fields are skipped. Groups, known fields with the wrong
+wire type, varints over 64 bits and lengths that exceed the enclosing message are rejected.
 
-All kernels here check indices: the bytes come from outside.
+The input is untrusted, so all accesses are bounds-checked.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ from ingest.profiles.stacks.columns import I64, U8
 TYPES, SAMPLES, REFS, VALUES, LABELS, MAPPINGS, LOCATIONS, LINES, FUNCTIONS, STRINGS = range(10)
 TIME_NANOS, DURATION_NANOS, PERIOD, PERIOD_TYPE, PERIOD_UNIT, ERROR_POSITION = range(10, 16)
 HEADER_SIZE = 16
-#: Numbers that reading needs room for: three counts, and the fields of the longest record.
+#: Size of the scratch array: three counts, and the fields of the longest record.
 SCRATCH_SIZE = 3 + 10
 
-#: Columns of each table of records.
+#: Number of columns in each table.
 TYPE_COLUMNS = 2  #: type, unit
-SAMPLE_COLUMNS = 3  #: first index into refs, values and labels; one more row than samples closes the last
+SAMPLE_COLUMNS = 3  #: start indices into refs, values and labels; an extra last row has the end indices
 LABEL_COLUMNS = 2  #: key, str
 MAPPING_COLUMNS = 7  #: id, start, limit, offset, filename, build id, flags
-LOCATION_COLUMNS = 5  #: id, mapping id, address, folded, first index into lines; one more row closes the last
+LOCATION_COLUMNS = 5  #: id, mapping id, address, folded, start index into lines; an extra last row has the end index
 LINE_COLUMNS = 2  #: function id, line
 FUNCTION_COLUMNS = 5  #: id, name, system name, filename, start line
 STRING_COLUMNS = 2  #: offset into the raw bytes, length
@@ -55,9 +55,9 @@ STRING_COLUMNS = 2  #: offset into the raw bytes, length
 @leaf
 @kernel
 def _packed_count(raw: U8, start: int, end: int) -> Any:
-    """Return the number of varints in ``raw[start:end]``: each ends with the only byte of its own below 128.
+    """Return the number of varints in ``raw[start:end]`` by counting their final bytes, the only ones below 128.
 
-    The caller knows that the range lies in the array; unchecked, the loop runs in vector registers.
+    The caller has checked the range. Without bounds checks the loop is vectorised.
     """
     count = 0
     for index in range(np.uint64(start), np.uint64(end)):
@@ -120,10 +120,10 @@ def _count_lines(raw: U8, position: int, end: int, header: I64) -> Any:
 @leaf
 @checked_kernel
 def count_records(raw: U8, header: I64) -> Any:
-    """Count all records of a profile into ``header[TYPES:STRINGS + 1]``; return a status.
+    """Count all records of a profile into ``header[TYPES:STRINGS + 1]``. Return a status.
 
-    raw: uint8[n], read-only. header: int64[HEADER_SIZE], zeros. What lies deeper than the counting needs is left for
-    :func:`fill_records` to check.
+    raw: uint8[n], read-only. header: int64[HEADER_SIZE], zeroed. Nested fields that are not needed for counting are
+    validated later, by :func:`fill_records`.
     """
     position = 0
     end = len(raw)
@@ -166,9 +166,9 @@ def count_records(raw: U8, header: I64) -> Any:
 @leaf
 @checked_kernel
 def _scalars(raw: U8, position: int, end: int, row: I64, fields: int) -> Any:
-    """Read a message of varint fields 1 to ``fields`` into ``row``; return ``end`` or a negative status.
+    """Read a message of varint fields 1 to ``fields`` into ``row``. Return ``end`` or a negative status.
 
-    Fields that are not there keep what ``row`` holds.
+    Absent fields leave their entry in ``row`` unchanged.
     """
     while position < end:
         tag = read_tag(raw, position, end)
@@ -229,7 +229,7 @@ def _repeated(raw: U8, position: int, end: int, wire_type: int, column: I64, use
 @leaf
 @checked_kernel
 def _sample(raw: U8, position: int, end: int, used: I64, refs: I64, values: I64, labels: I64, row: I64) -> Any:
-    """Read one sample behind those read before; ``used`` holds how far refs, values and labels are filled."""
+    """Append one sample to ``refs``, ``values`` and ``labels``. ``used`` tracks how many rows of each are filled."""
     while position < end:
         tag = read_tag(raw, position, end)
         field, wire_type, position = (tag & LOW) >> 3, tag & 7, tag >> 32
@@ -263,7 +263,7 @@ def _sample(raw: U8, position: int, end: int, used: I64, refs: I64, values: I64,
 @leaf
 @checked_kernel
 def _location(raw: U8, position: int, end: int, location: I64, lines: I64, used: int) -> Any:
-    """Read one location into the row ``location`` and its lines behind those read before."""
+    """Read one location into the row ``location``, and append its lines to ``lines``."""
     while position < end:
         tag = read_tag(raw, position, end)
         field, wire_type, position = (tag & LOW) >> 3, tag & 7, tag >> 32
@@ -312,7 +312,7 @@ def _mapping(raw: U8, position: int, end: int, mapping: I64, row: I64) -> Any:
 @leaf
 @checked_kernel
 def _profile_scalar(raw: U8, position: int, end: int, field: int, wire_type: int, header: I64) -> Any:
-    """Read one field of the profile itself that is not a table; return the position after it or a negative status."""
+    """Read a top-level field that is not a table. Return the position after it, or a negative status."""
     if field == 11:
         if wire_type != BYTES:
             return -BAD_WIRE_TYPE
@@ -337,10 +337,10 @@ def fill_records(
     raw: U8, header: I64, types: I64, samples: I64, refs: I64, values: I64, labels: I64, mappings: I64,
     locations: I64, lines: I64, functions: I64, strings: I64, scratch: I64,
 ) -> Any:  # fmt: skip
-    """Fill the tables, sized by the counts in ``header``, and the scalar fields of the header; return a status.
+    """Fill the tables, which are sized by the counts in ``header``, and the header's scalar fields. Return a status.
 
-    The tables have the shapes given at ``*_COLUMNS``, are all int64 and C-contiguous; refs and values are flat.
-    ``types``, ``locations`` and ``functions`` must hold zeros, and so must ``scratch``, int64[SCRATCH_SIZE].
+    All tables are C-contiguous int64 with the widths ``*_COLUMNS``; ``refs`` and ``values`` are flat. ``types``,
+    ``locations``, ``functions`` and ``scratch`` (int64[SCRATCH_SIZE]) must be zeroed.
     """
     used = scratch[:3]  # refs, values, labels
     row = scratch[3:]
@@ -388,7 +388,7 @@ def fill_records(
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     raw = np.frombuffer(b"\x0a\x00", np.uint8)
     header = np.zeros(HEADER_SIZE, np.int64)
     count_records(raw, header)

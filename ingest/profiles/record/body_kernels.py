@@ -1,6 +1,6 @@
-"""One pass over the body of a record: words out of their byte planes, and whether they keep the rules of the columns.
+"""Unpacks the byte planes of a record body into words, and validates the column invariants in the same call.
 
-``widths`` are the lengths of all columns in their order, see :class:`~ingest.profiles.record.record_columns.Counts`.
+``widths`` are the lengths of all columns in order, see :class:`~ingest.profiles.record.record_columns.Counts`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ingest.jit.decorators import kernel
 from ingest.jit.leaf import leaf
 from ingest.profiles.stacks.columns import U8, U32, U64
 
-#: What :func:`unpack_words` finds wrong, by what it returns; nothing comes first.
+#: Error messages, indexed by the result of :func:`unpack_words`. Index 0 means no error.
 FAULTS = (
     "",
     "string offsets do not rise from 0 to the end of the strings",
@@ -52,7 +52,7 @@ def _below(indexes: Any, bound: Any) -> Any:
 
 @kernel
 def _group_fault(sample_node: U32, group_counts: U32, widths: Any) -> int:
-    """Return the fault of the groups. A record of another kind has values and no groups."""
+    """Validate the groups and return an index into ``FAULTS``. Stack profile records have values but no groups."""
     first, references, values, spans = np.int64(0), np.int64(0), np.int64(0), np.int64(0)
     partly = fallen = False
     for at in range(0, len(group_counts), 4):
@@ -79,7 +79,7 @@ def _group_fault(sample_node: U32, group_counts: U32, widths: Any) -> int:
 @leaf
 @kernel
 def unpack_words(body: U8, widths: Any, words: U64, halves: U32) -> int:
-    """Fill ``words`` and ``halves`` with the columns of 8 and of 4 bytes; return the number of a fault, 0 for none."""
+    """Fill ``words`` and ``halves`` with the 8-byte and 4-byte columns. Return an index into ``FAULTS``, 0 if valid."""
     count = len(words)
     a, b, c, d = body[:count], body[count:], body[2 * count :], body[3 * count :]
     e, f, g, h = body[4 * count :], body[5 * count :], body[6 * count :], body[7 * count :]
@@ -138,6 +138,6 @@ def unpack_words(body: U8, widths: Any, words: U64, halves: U32) -> int:
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file on the body of an empty profile."""
+    """Compile the kernels by running them on the body of an empty profile."""
     widths = (2, 1, 0, 0, 1, 1, 1, 0, 0, 0, 0, 0) + (0, 0, 0, 1, 1, 1, 0, 0, 1, 1, 0, 0, 0, 0) + (0,) * 4
     unpack_words(np.zeros(8 * 6 + 4 * 5, np.uint8), widths, np.zeros(6, np.uint64), np.zeros(5, np.uint32))

@@ -1,6 +1,6 @@
-"""Texts of a push record: its tenant, and the labels and types of its groups.
+"""Parses the strings of a push record: its tenant, and the labels and types of its groups.
 
-A series has the same texts in each of its pushes, so what they say is remembered.
+Every push of a series has the same strings, so the result is cached.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import numpy as np
 from ingest.profiles.record.record_columns import RecordError, cut
 from ingest.profiles.stacks.columns import Labels, SampleType
 
-#: So many texts are remembered, of so many bytes each at most: some 20 MB.
-_KNOWN, _KNOWN_BYTES = 4096, 1024
+#: Entries in the cache, and the maximum string bytes per entry. A full cache takes about 20 MB.
+_CACHE_SIZE, _MAX_CACHED_BYTES = 4096, 1024
 
 #: Labels, sample types and period type of a group.
 Kind = tuple[Labels, tuple[SampleType, ...], SampleType]
@@ -23,12 +23,12 @@ Kind = tuple[Labels, tuple[SampleType, ...], SampleType]
 def read_kinds(
     text_bytes: bytes, text_lengths: bytes, refs: bytes, shapes: tuple[tuple[int, int], ...]
 ) -> tuple[str, tuple[Kind, ...]]:
-    """Return the tenant and the kind of each group, whose numbers of labels and sample types are ``shapes``.
+    """Return the tenant and the kind of each group. ``shapes`` has each group's number of labels and sample types.
 
-    The first three are columns of the record, and ``refs`` has as many entries as the shapes need. Raises
-    :class:`RecordError`.
+    The first three arguments are columns of the record; the length of ``refs`` must match ``shapes``. Raises
+    :class:`RecordError` if they are invalid.
     """
-    read = _read_known if len(text_bytes) <= _KNOWN_BYTES else _read
+    read = _read_cached if len(text_bytes) <= _MAX_CACHED_BYTES else _read
     return read(text_bytes, text_lengths, refs, shapes)
 
 
@@ -58,7 +58,7 @@ def _read(
     return texts[0], tuple(kinds)
 
 
-_read_known = lru_cache(_KNOWN)(_read)
+_read_cached = lru_cache(_CACHE_SIZE)(_read)
 
 
 def _check_labels(labels: Labels) -> None:

@@ -1,7 +1,7 @@
-"""The identity of a profile: sixteen bytes derived from its content.
+"""Profile ids: 16 bytes derived from the content of a profile.
 
-The same profile sent twice, delivered twice or held by several replicas has one identity, so it is recognised
-wherever it turns up: in a head, in a write-ahead log, in a block and in the merge of a query.
+A profile has the same id if it is sent twice, delivered twice or stored by several replicas. It can therefore be
+deduplicated everywhere: in heads, WALs, blocks and query results.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from ingest.profiles.stacks.columns import Labels
 #: Bytes of a profile id.
 PROFILE_ID_BYTES = 16
 
-# Separates these digests from any other use of BLAKE2b and names the version of the field layout below.
+# BLAKE2b personalisation. It separates these digests from other uses and versions the field layout below.
 _PERSON = b"profile-id-v1"
 _TAIL = struct.Struct("<qQQ")
 _LENGTH = struct.Struct("<I")
 
 
 def id_text(profile_id: bytes) -> str:
-    """Return an id as it is shown: the text of a UUID."""
+    """Format an id for display, as a UUID."""
     digits = profile_id.hex()
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
 def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int) -> bytes:
-    """Return the id of a profile of the series that :func:`series_digest` was made for, which stays as it is.
+    """Return the id of a profile. ``series`` comes from :func:`series_digest` and is not modified.
 
     ``digest_hi`` and ``digest_lo`` are the unsigned 64-bit halves of a digest over the normalised samples of all types.
     """
@@ -37,10 +37,10 @@ def profile_id_in(series: blake2b, time_ns: int, digest_hi: int, digest_lo: int)
 
 
 def series_digest(tenant: str, labels: Labels) -> blake2b:
-    """Return the digest with which the ids of all profiles of a series begin.
+    """Return the hash state from which all profile ids of a series are computed.
 
-    ``labels`` are without the server's private ones. Every text is prefixed by its length, so that no two different
-    contents are the same bytes. Text must be valid UTF-8.
+    ``labels`` must be valid UTF-8 and must not include the server's private labels. Every string is length-prefixed, so
+    the encoding is unambiguous.
     """
     pack = _LENGTH.pack
     parts = [b"", pack(len(labels))]

@@ -1,24 +1,22 @@
-"""Records: how profiles travel to an ingester and lie in its write-ahead log, and how answers travel back.
+"""The binary record format for sending profiles to ingesters, storing them in the WAL and returning query results.
 
-A *push record* is one decoded profile of one tenant, with its groups; a *stack profile record* is one merged answer.
-Both are a header of 80 bytes, a body of columns (:mod:`ingest.profiles.record.record_columns`), and zeros up to a
-multiple of 8::
+A *push record* contains one decoded profile of one tenant, with its groups. A *stack profile record* contains one
+merged query result. Both consist of an 80-byte header, a body of columns
+(:mod:`ingest.profiles.record.record_columns`), and zero padding to a multiple of 8 bytes::
 
     offset  bytes  field
          0      4  magic: PWRP push record, PWRS stack profile record
-         4      2  version: 1, or 2 of a push record whose samples have trace ids
-         6      2  flags: bit 0 the body is a zstd frame
-         8      4  stored body bytes, without the padding
+         4      2  version: 1, or 2 for a push record whose samples have trace ids
+         6      2  flags: bit 0 is set if the body is a zstd frame
+         8      4  stored body size, without the padding
         12      4  CRC-32 of everything else: header without this field, stored body, padding
-        16      8  received, nanoseconds since the epoch (0 in a stack profile record)
-        24     56  fourteen counts, from which the lengths of all columns follow
+        16      8  time of receipt, nanoseconds since the epoch (0 in a stack profile record)
+        24     56  fourteen counts that determine the lengths of all columns
         80         stored body, padding
 
-All numbers are little-endian. A record knows its length, so records may be concatenated (:func:`iter_records`).
-
-Whoever decodes may trust the result: every offset and index is checked, damage of any kind raises
-:class:`RecordError`, and nothing is allocated before its size has been found to be within bounds. ``docs/record.md``
-has the whole layout.
+All numbers are little-endian. A record includes its length, so records can be concatenated (:func:`iter_records`).
+Decoded records can be trusted: every offset and index is checked, any corruption raises :class:`RecordError`, and
+sizes are checked before anything is allocated. ``docs/record.md`` has the full layout.
 """
 
 from __future__ import annotations
@@ -66,12 +64,12 @@ Buffer = bytes | bytearray | memoryview
 
 PUSH_MAGIC = b"PWRP"
 STACK_PROFILE_MAGIC = b"PWRS"
-#: A record of series samples, whose header has the same layout: see :mod:`ingest.storage.metrics.record`.
+#: Magic of a metric samples record, which has the same header layout; see :mod:`ingest.storage.metrics.record`.
 SAMPLES_MAGIC = b"PWRM"
-#: Version of such a record with native histograms.
+#: Version of a metric samples record with native histograms.
 HISTOGRAMS_VERSION = 2
 VERSION = 1
-#: A push record with trace ids; one without is still written as version 1, which older readers know.
+#: Version of a push record with trace ids. Other records are still written as version 1, for older readers.
 TRACES_VERSION = 2
 
 _FLAG_ZSTD = 1
@@ -81,7 +79,7 @@ _RECEIVED = struct.Struct("<q")
 _CRC_END = _START.size + _CRC.size
 HEADER_BYTES = _CRC_END + _RECEIVED.size + COUNTS.size
 
-# Below this a call of zstd costs more time than its bytes are worth.
+# Smaller bodies are not worth the time of a zstd call.
 _MIN_ZSTD_BYTES = 512
 
 _ZSTD = pa.Codec("zstd", compression_level=1)
@@ -94,11 +92,11 @@ _NAME_AND_UNIT = attrgetter("name", "unit")
 
 
 class PackedPush(NamedTuple):
-    """A push record as a head takes it: its columns as they lie, without an object for each group."""
+    """A push record in the form that a head ingests: packed columns, without an object per group."""
 
     tenant: str
     symbols: Symbols | PackedSymbols
-    kinds: tuple[Kind, ...]  #: of each group
+    kinds: tuple[Kind, ...]  #: one per group
     profile_ids: tuple[bytes, ...]
     times_ns: tuple[int, ...]
     samples: SampleColumns
@@ -106,7 +104,7 @@ class PackedPush(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PushRecord:
-    """One decoded profile on its way to be stored: what :func:`encode_record` was given."""
+    """A decoded push record. Its fields are the arguments of :func:`encode_record`."""
 
     tenant: str
     received_ns: int
@@ -122,10 +120,10 @@ class PushRecord:
 
 
 def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Sequence[ProfileGroup]) -> bytes:
-    """Return the push record of a profile.
+    """Encode a profile as a push record.
 
-    The columns must follow :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here (``ValueError``).
-    Raises :class:`RecordError` for a profile larger than a record may be.
+    The columns must follow the conventions of :mod:`ingest.profiles.stacks.columns`; only their sizes are checked here
+    (``ValueError``). Raises :class:`RecordError` if the profile exceeds the record size limits.
     """
     texts = text_columns(tenant, [(group.labels, group.sample_types, group.period_type) for group in groups])
     content = RecordContent(symbols=symbols, **_sample_columns(groups)._asdict(), **texts._asdict())
@@ -133,12 +131,12 @@ def encode_record(tenant: str, received_ns: int, symbols: Symbols, groups: Seque
 
 
 def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
-    """Return the texts of a record whose groups are of these kinds."""
+    """Return the string columns of a record, given its tenant and the kinds of its groups."""
     pairs: list[tuple[str, str]] = []
     for labels, sample_types, period_type in kinds:
         pairs += labels
         pairs += map(_NAME_AND_UNIT, (*sample_types, period_type))
-    # Without a step of Python for each text: a profile with labels on its samples has hundreds.
+    # Avoid a Python loop per string: a profile with sample labels has hundreds.
     named = list(itertools.chain.from_iterable(pairs))
     numbers = dict(zip(dict.fromkeys([tenant, *named]), itertools.count()))
     encoded_texts = list(map(str.encode, numbers))
@@ -150,14 +148,14 @@ def text_columns(tenant: str, kinds: Sequence[Kind]) -> TextColumns:
 
 
 def decode_record(data: Buffer) -> PushRecord:
-    """Return the content of a push record in new writable arrays. Raises :class:`RecordError` for anything else."""
+    """Decode a push record into new writable arrays. Raises :class:`RecordError` for invalid data."""
     received_ns, counts, content = _decode(PUSH_MAGIC, data)
     tenant, groups = _groups(content, counts)
     return PushRecord(tenant, received_ns, content.symbols, groups)
 
 
 def decode_packed(data: Buffer) -> PackedPush:
-    """Return the content of a push record for a head. Raises :class:`RecordError` for anything else."""
+    """Decode a push record into the packed form for a head. Raises :class:`RecordError` for invalid data."""
     _, counts, body = _read_body(PUSH_MAGIC, data)
     symbols, samples, texts = unpack_packed(body, counts)
     tenant, kinds = _kinds(samples.group_counts, texts, counts)
@@ -168,7 +166,9 @@ def decode_packed(data: Buffer) -> PackedPush:
 
 
 def record_tenant(data: Buffer) -> str:
-    """Return the tenant of a push record, at a fraction of what decoding it costs. Raises :class:`RecordError`."""
+    """Return the tenant of a push record, much faster than decoding it. Raises :class:`RecordError` for
+    invalid data.
+    """
     _, counts, body = _read_body(PUSH_MAGIC, data)
     try:
         return first_text(body, counts).decode()
@@ -177,7 +177,7 @@ def record_tenant(data: Buffer) -> str:
 
 
 def encode_stack_profile(profile: StackProfile) -> bytes:
-    """Return the stack profile record of an answer. Raises like :func:`encode_record`."""
+    """Encode a query result as a stack profile record. Raises the same errors as :func:`encode_record`."""
     content = RecordContent(
         symbols=profile.symbols,
         values=profile.node_self,
@@ -197,7 +197,7 @@ def encode_stack_profile(profile: StackProfile) -> bytes:
 
 
 def decode_stack_profile(data: Buffer) -> StackProfile:
-    """Return the answer a stack profile record holds, in new writable arrays. Raises :class:`RecordError`."""
+    """Decode a stack profile record into new writable arrays. Raises :class:`RecordError` for invalid data."""
     _, counts, content = _decode(STACK_PROFILE_MAGIC, data)
     if counts.values != counts.nodes:
         raise RecordError(f"{counts.values} values for {counts.nodes} nodes")
@@ -207,9 +207,9 @@ def decode_stack_profile(data: Buffer) -> StackProfile:
 
 
 def iter_records(data: Buffer) -> Iterator[memoryview]:
-    """Yield each of the concatenated records, of either kind, without decoding it.
+    """Yield each record of a concatenation, of any kind, without decoding it.
 
-    Raises :class:`RecordError` where the next bytes are not the start of a whole record.
+    Raises :class:`RecordError` if the remaining bytes do not start with a complete record.
     """
     rest = memoryview(data).cast("B")
     while len(rest):
@@ -219,7 +219,6 @@ def iter_records(data: Buffer) -> Iterator[memoryview]:
 
 
 def _encode(magic: bytes, received_ns: int, content: RecordContent, group_count: int) -> bytes:
-    """Return the record that holds this content."""
     symbols = content.symbols
     counts = Counts(
         strings=symbols.string_count,
@@ -243,7 +242,7 @@ def _encode(magic: bytes, received_ns: int, content: RecordContent, group_count:
 
 
 def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> bytes:
-    """Return the record with this body, a buffer of ``counts.body_bytes`` bytes."""
+    """Build a record from a body of ``counts.body_bytes`` bytes: compress it, and add the header and padding."""
     stored_bytes, flags = len(body), 0
     if stored_bytes >= _MIN_ZSTD_BYTES:
         compressed: bytes = _ZSTD.compress(body, asbytes=True)
@@ -258,7 +257,7 @@ def frame_body(magic: bytes, received_ns: int, counts: Counts, body: Any) -> byt
 
 
 def _record_bytes(data: memoryview) -> int:
-    """Return the bytes of the record that ``data`` starts with. Raises :class:`RecordError` when it is not there."""
+    """Return the size of the record at the start of ``data``. Raises :class:`RecordError` if invalid or truncated."""
     if len(data) < HEADER_BYTES:
         raise RecordError(f"{len(data)} bytes are fewer than a header")
     magic, version, flags, stored_bytes = _START.unpack_from(data)
@@ -277,13 +276,13 @@ def _record_bytes(data: memoryview) -> int:
 
 
 def _decode(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, RecordContent]:
-    """Return (received, counts, content) of the one record that ``data`` is."""
+    """Decode exactly one record. Return its time of receipt, counts and content."""
     received_ns, counts, body = _read_body(expected_magic, data)
     return received_ns, counts, unpack_body(body, counts)
 
 
 def _read_body(expected_magic: bytes, data: Buffer) -> tuple[int, Counts, U8]:
-    """Return (received, counts, body) of the one record that ``data`` is, its checksum and sizes checked."""
+    """Verify the checksum and sizes of exactly one record. Return its time of receipt, counts and uncompressed body."""
     view = memoryview(data).cast("B")
     size = _record_bytes(view)
     if size != len(view):
@@ -355,7 +354,7 @@ def _groups(content: RecordContent, counts: Counts) -> tuple[str, tuple[ProfileG
 
 
 def _traces_of(traces: U64, first: int, count: int) -> U64:
-    """Return the trace ids of a group, none when they are all zeros."""
+    """Return the trace ids of a group, or an empty array if they are all zero."""
     if not len(traces):
         return _NO_TRACES
     mine = traces.reshape(-1, 2)[first : first + count]
@@ -363,7 +362,7 @@ def _traces_of(traces: U64, first: int, count: int) -> U64:
 
 
 def _joined_traces(groups: Sequence[ProfileGroup]) -> U64:
-    """Return uint64[2 n], the halves of the trace ids of all samples; nothing when no sample has one."""
+    """Return the trace ids of all samples as uint64[2 n], or an empty array if no sample has one."""
     if not any(group.sample_trace.any() for group in groups):
         return _NO_U64
     traces = [
@@ -374,7 +373,7 @@ def _joined_traces(groups: Sequence[ProfileGroup]) -> U64:
 
 
 def _sample_columns(groups: Sequence[ProfileGroup]) -> SampleColumns:
-    """Return the samples of all groups end to end. Raises ``ValueError`` for columns of different lengths."""
+    """Concatenate the sample columns of all groups. Raises ``ValueError`` if a group's columns differ in length."""
     group_counts: list[int] = []
     for group in groups:
         count = len(group.sample_node)
@@ -401,7 +400,7 @@ _Column = TypeVar("_Column", I64, U64, U32)
 
 
 def _joined(arrays: list[_Column], empty: _Column) -> _Column:
-    """Return the arrays end to end; nearly always there is just one, which needs no copy."""
+    """Concatenate arrays. The common case of a single array needs no copy."""
     if len(arrays) == 1:
         return arrays[0]
     return np.concatenate(arrays) if arrays else empty

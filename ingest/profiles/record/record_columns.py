@@ -1,12 +1,11 @@
-"""The body of a record: columns grouped by width and transposed into byte planes, and the checks on what comes back.
+"""Packs and unpacks the body of a record: columns grouped by width and transposed into byte planes.
 
-All columns of 8, of 4 and of 1 bytes are laid end to end as three blocks. The two wide blocks are stored plane by
-plane: first the lowest byte of every word, then the next, and so on. Counts, indexes and offsets are small, so the
-upper planes are runs of zeros which compress to nothing; on recorded profiles this makes a record about a fifth
-smaller and zstd about a third faster than plain words, and undoing it yields fresh, writable, aligned arrays, which
-the kernels need.
+The 8-byte, 4-byte and 1-byte columns are concatenated into three blocks. The two wide blocks are stored as byte planes:
+first the lowest byte of every word, then the next, and so on. Counts, indexes and offsets are small, so the upper
+planes are mostly zeros and compress very well. On recorded profiles this makes a record about a fifth smaller and zstd
+about a third faster. Unpacking also yields the new, writable, aligned arrays that the kernels need.
 
-Within a block, columns that hold indexes into the same table are neighbours, so that one comparison checks them all.
+Within a block, columns that index the same table are adjacent, so that one comparison checks them all.
 ``docs/record.md`` lists every column.
 """
 
@@ -28,11 +27,10 @@ from ingest.profiles.stacks.packed import PackedSymbols
 if sys.byteorder != "little":  # pragma: no cover - columns are stored as they lie in memory
     raise ImportError("records are little-endian and this machine is not")
 
-#: Bytes of a body: a bound checked before anything is allocated. The largest profile that the default limits let
-#: through stays below 100 MiB.
+#: Maximum body size, checked before anything is allocated. The default limits allow bodies of less than 100 MiB.
 MAX_BODY_BYTES = 512 << 20
 
-# Bounds of the parts that become Python objects one by one.
+# Limits on the parts that become individual Python objects.
 MAX_GROUPS = 1 << 16
 MAX_TEXTS = 1 << 20
 MAX_REFS = 1 << 22
@@ -40,16 +38,16 @@ MAX_REFS = 1 << 22
 
 _Block = TypeVar("_Block", U64, U32, U8)
 
-#: Counts in the header of a record.
+#: Number of counts in a record header.
 HEADER_COUNTS = 14
 
 
 class RecordError(Exception):
-    """The bytes are not a record: truncated, damaged, of an unknown version, or inconsistent in themselves."""
+    """A record is truncated, corrupt, inconsistent or of an unknown version."""
 
 
 class Counts(NamedTuple):
-    """Lengths of the columns, from which the size of the body follows. Each is an unsigned 32-bit number."""
+    """The column lengths, which determine the size of the body. Each is an unsigned 32-bit number."""
 
     strings: int
     string_bytes: int
@@ -65,7 +63,7 @@ class Counts(NamedTuple):
     texts: int
     text_bytes: int
     refs: int
-    #: Halves of trace ids: two a sample in version 2, which follows from the others and is not in the header.
+    #: Number of 64-bit trace id halves: two per sample in version 2. Derived, so it is not stored in the header.
     traces: int = 0
 
     @property
@@ -113,7 +111,7 @@ class Counts(NamedTuple):
 
     @property
     def header(self) -> tuple[int, ...]:
-        """The counts that stand in the header."""
+        """The counts that are stored in the header."""
         return self[:HEADER_COUNTS]
 
     @property
@@ -122,13 +120,13 @@ class Counts(NamedTuple):
         return 8 * sum(self.widths_8) + 4 * sum(self.widths_4) + sum(self.widths_1)
 
 
-#: How the counts stand in the header of a record.
+#: Binary layout of the counts in a record header.
 COUNTS = struct.Struct(f"<{HEADER_COUNTS}I")
 
 
 @dataclass(frozen=True, slots=True)
 class RecordContent:
-    """Content of a body: the symbols, and the raw columns of the groups. See ``docs/record.md`` for the last six."""
+    """The content of a body: the symbols and the raw columns of the groups, as described in ``docs/record.md``."""
 
     symbols: Symbols
     values: I64
@@ -136,7 +134,7 @@ class RecordContent:
     traces: U64  #: uint64[2 n] in version 2: both halves of the trace id of each sample
     group_words: I64  #: int64[3G]: all times, all durations, all periods
     sample_node: U32
-    group_counts: U32  #: uint32[4G]: labels, sample types, samples and spans of one group after the other
+    group_counts: U32  #: uint32[4G]: for each group, its number of labels, sample types, samples and spans
     text_lengths: U32
     refs: U32
     text_bytes: U8
@@ -166,7 +164,7 @@ class TextColumns(NamedTuple):
 def pack_body(content: RecordContent, counts: Counts) -> U8:
     """Return the body as a new array of ``counts.body_bytes`` bytes.
 
-    Raises ``ValueError`` when a column does not have the length or the width that the counts give it.
+    Raises ``ValueError`` if the length or width of a column does not match ``counts``.
     """
     c, s = content, content.symbols
     words_8 = _joined(
@@ -194,14 +192,17 @@ def pack_body(content: RecordContent, counts: Counts) -> U8:
 
 
 def _transpose(planes: U8, target: U8) -> None:
-    """Copy ``planes`` to ``target`` of the same shape. One call per plane: numpy walks a whole transpose half as
-    fast."""
+    """Copy ``planes`` to ``target`` one plane at a time, which is twice as fast as copying a transposed
+    array at once.
+    """
     for source, plane in zip(planes, target, strict=True):
         plane[:] = source
 
 
 def _joined(columns: Iterable[Any]) -> bytes:
-    """Return contiguous arrays end to end as bytes. Type checkers take arrays for buffers from 3.12 on only."""
+    """Concatenate contiguous arrays as bytes. Typed as Any because arrays only type-check as buffers from
+    Python 3.12.
+    """
     return b"".join(columns)
 
 
@@ -215,10 +216,10 @@ def unpack_body(body: U8, counts: Counts) -> RecordContent:
 
 
 def unpack_packed(body: U8, counts: Counts) -> tuple[PackedSymbols, SampleColumns, TextColumns]:
-    """Unpack like :func:`unpack_body`, but leave the columns of the symbols end to end."""
+    """Like :func:`unpack_body`, but leave the symbol columns packed."""
     widths_8, widths_4, widths_1 = counts.widths_8, counts.widths_4, counts.widths_1
     words, halves = np.empty(sum(widths_8), np.uint64), np.empty(sum(widths_4), np.uint32)
-    body = body.copy()  # the kernel is compiled for arrays that may be written, and the result refers to no input
+    body = body.copy()  # the kernel is compiled for writable arrays, and the result must not alias the input
     fault = unpack_words(body, widths_8 + widths_4 + widths_1, words, halves)
     if fault:
         raise RecordError(FAULTS[fault])
@@ -232,9 +233,9 @@ def unpack_packed(body: U8, counts: Counts) -> tuple[PackedSymbols, SampleColumn
 
 
 def first_text(body: U8, counts: Counts) -> bytes:
-    """Return the first text of a body of ``counts.body_bytes`` bytes and unpack nothing else of it.
+    """Return the first string of a body without unpacking the rest.
 
-    Raises :class:`RecordError`.
+    ``body`` has exactly ``counts.body_bytes`` bytes. Raises :class:`RecordError` if the string is missing or invalid.
     """
     n8, n4 = sum(counts.widths_8), sum(counts.widths_4)
     singles = 8 * n8 + 4 * n4
@@ -248,7 +249,7 @@ def first_text(body: U8, counts: Counts) -> bytes:
 
 
 def check_counts(counts: Counts) -> int:
-    """Return the bytes of a body of these counts; raise :class:`RecordError` unless it may exist and be allocated."""
+    """Return the body size for these counts. Raises :class:`RecordError` if they are invalid or exceed the limits."""
     if not (counts.strings and counts.mappings and counts.nodes):
         raise RecordError("a sentinel is missing: string 0, mapping 0 or the root")
     if counts.groups > MAX_GROUPS or counts.texts > MAX_TEXTS or counts.refs > MAX_REFS:
@@ -260,7 +261,7 @@ def check_counts(counts: Counts) -> int:
 
 
 def _last(block: _Block, widths: Sequence[int]) -> Iterator[_Block]:
-    """Yield the columns of these lengths at the end of a block."""
+    """Yield the last columns of a block, given their lengths."""
     start = len(block) - sum(widths)
     for width in widths:
         yield block[start : start + width]
@@ -268,7 +269,7 @@ def _last(block: _Block, widths: Sequence[int]) -> Iterator[_Block]:
 
 
 def _slices(widths: Sequence[int]) -> list[slice]:
-    """Return the slice of each of the columns that lie end to end."""
+    """Return the slice of each column in a block, given their lengths."""
     ends = list(accumulate(widths))
     return list(map(slice, [0, *ends], ends))
 

@@ -1,4 +1,4 @@
-"""Places in binaries, and the functions there."""
+"""Code addresses in binaries, and the frames they resolve to."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class CodeAddress:
-    """Place of an instruction in a binary."""
+    """The address of an instruction in a binary."""
 
-    build_id: str  #: in lower case; other than hexadecimal digits where it is not one of GNU
+    build_id: str  #: in lower case; hexadecimal only if it is a GNU build id
     number: int
-    is_offset: bool  #: the number counts from the start of the file, not in the addresses it was linked for
+    is_offset: bool  #: whether ``number`` is a file offset rather than a link-time address
     file: str = field(default="", compare=False)  #: the name of the binary
 
 
 @dataclass(frozen=True, slots=True)
 class NativeFrame:
-    """A function at a place, the inlined ones too."""
+    """A function at a code address. An address with inlined calls resolves to several."""
 
     name: str
-    system_name: str = ""  #: as the linker knows it
+    system_name: str = ""  #: the linker symbol
     filename: str = ""
     line: int = 0  #: 0 = unknown

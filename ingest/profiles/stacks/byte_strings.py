@@ -1,4 +1,4 @@
-"""Byte strings as columns, and numbers for those that come again and again."""
+"""Byte strings stored as columns, and interning of repeated strings."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ _LEAST_BYTES: Final = 1024
 
 
 class ByteStrings(Sequence[bytes]):
-    """Byte strings end to end; each is cut out when somebody asks for it."""
+    """A sequence of byte strings in one buffer. Each is copied out on access."""
 
     __slots__ = ("data", "offsets")
 
     def __init__(self, data: U8, offsets: I64) -> None:
-        """String i is ``data[offsets[i]:offsets[i + 1]]``. ``data`` may be written, as kernels are compiled for it."""
+        """String i is ``data[offsets[i]:offsets[i + 1]]``. ``data`` must be writable, as the kernels require."""
         self.data = data
         self.offsets = offsets
 
     @classmethod
     def of(cls, strings: Sequence[bytes]) -> ByteStrings:
-        """Return these strings in this form."""
+        """Pack a sequence of byte strings."""
         if isinstance(strings, ByteStrings):
             return strings
         offsets = np.zeros(len(strings) + 1, np.int64)
@@ -39,15 +39,15 @@ class ByteStrings(Sequence[bytes]):
         return len(self.offsets) - 1
 
     @overload
-    def __getitem__(self, place: int) -> bytes: ...
+    def __getitem__(self, index: int) -> bytes: ...
 
     @overload
-    def __getitem__(self, place: slice) -> Sequence[bytes]: ...
+    def __getitem__(self, index: slice) -> Sequence[bytes]: ...
 
-    def __getitem__(self, place: int | slice) -> bytes | Sequence[bytes]:
-        if isinstance(place, slice):
-            return [self[row] for row in range(len(self))[place]]
-        row = range(len(self))[place]
+    def __getitem__(self, index: int | slice) -> bytes | Sequence[bytes]:
+        if isinstance(index, slice):
+            return [self[row] for row in range(len(self))[index]]
+        row = range(len(self))[index]
         return self.data[self.offsets[row] : self.offsets[row + 1]].tobytes()
 
     def __iter__(self) -> Iterator[bytes]:
@@ -56,12 +56,13 @@ class ByteStrings(Sequence[bytes]):
 
 
 class Numbering:
-    """Numbers byte strings from 0 on in the order in which each first comes. They are compared whole, so that no two
-    ever share a number. One thread at a time.
+    """Interns byte strings, numbering them from 0 in order of first appearance.
+
+    Strings are compared in full, so hash collisions are harmless. Not thread-safe.
     """
 
     def __init__(self, hash_seed: int) -> None:
-        """``hash_seed`` should be unpredictable where strings come from strangers: see :class:`SymbolStore`."""
+        """``hash_seed`` should be unpredictable if the strings are untrusted; see :class:`SymbolStore`."""
         self._seed = np.uint64(hash_seed)
         self._table = InternTable([], [np.uint8], _LEAST_ROWS, _LEAST_BYTES, MAX_ROWS)
         self._counts = np.zeros(STRING_BYTES + 1, np.int64)
@@ -76,11 +77,11 @@ class Numbering:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes that it occupies."""
+        """Memory use in bytes."""
         return self._table.memory_bytes
 
     def numbers(self, strings: ByteStrings) -> I64:
-        """Return the number of each string. Raises SymbolStoreFullError when there is none left."""
+        """Return the number of each string. Raises ``SymbolStoreFullError`` if the table cannot grow any further."""
         found = np.empty(len(strings), np.uint32)
         done = 0
         while (done := self._intern(strings, done, found)) < len(found):

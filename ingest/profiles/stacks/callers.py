@@ -1,7 +1,8 @@
-"""Callers and callees of one function, from the stacks that contain it.
+"""Computes the callers and callees of one function from the stacks that contain it.
 
-Each sample counts once. Where a function calls itself, its caller is that of its outermost frame, and what it calls is
-called by its innermost, so that both lists sum up to the function's total and its self value is that of every table.
+Each sample counts once. For a recursive function, the caller is taken from its outermost frame and the callee from its
+innermost. The callers therefore add up to the function's total, as do the callees plus the self value, which matches
+the self value in every table.
 """
 
 from __future__ import annotations
@@ -15,23 +16,23 @@ from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
 from ingest.profiles.stacks.projection_kernels import node_totals
 
-#: A number of nothing: neither a node nor a name.
+#: Sentinel for "no node" and "no name".
 _NONE = -1
 
 
 @dataclass(frozen=True, slots=True)
 class CallersAndCallees:
-    """A function between its callers and what it calls, the largest first; values are in the profile's unit."""
+    """The callers and callees of a function, largest first. Values are in the profile's unit."""
 
     own: int  #: self value
     total: int
-    callers: list[tuple[str, int]]  #: an empty name stands for the root
+    callers: list[tuple[str, int]]  #: an empty name means the root
     callees: list[tuple[str, int]]
-    path: list[str]  #: of the largest of its frames, from the root to the function
+    path: list[str]  #: the stack of the function's largest frame, from the root to the function
 
 
 def passage_of(profile: StackProfile, function: str) -> CallersAndCallees | None:
-    """Return the callers and callees of a function; None when it is on no stack with a value."""
+    """Return the callers and callees of a function, or None if its total is zero."""
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self
     names = function_names(symbols)
@@ -46,7 +47,7 @@ def passage_of(profile: StackProfile, function: str) -> CallersAndCallees | None
     total = int(values[outer_of != _NONE].sum())
     if not total:
         return None
-    # A stack goes on from the innermost frame of the function into the child that leads to its leaf.
+    # The callee of a stack is the child of the function's innermost frame on the path to the leaf.
     below = nearest(symbols.node_parent, is_it | (~is_it & is_it[parents]))
     called = np.where(inner == _NONE, _NONE, below)
     is_called = (called != _NONE) & ~is_it[called]
@@ -63,9 +64,9 @@ def passage_of(profile: StackProfile, function: str) -> CallersAndCallees | None
 
 
 def nearest(parents: U32, marked: NDArray[np.bool_]) -> I64:
-    """Return int64[N]: of each node the nearest marked one on its way to the root, itself included, or -1.
+    """Return int64[N]: each node's nearest marked ancestor (or the node itself if it is marked), or -1.
 
-    The root has to be unmarked. Each round doubles the way that was looked at, so there are few.
+    The root must be unmarked. Uses pointer jumping, so the number of iterations is logarithmic in the depth.
     """
     found: I64 = np.where(marked, np.arange(len(parents)), parents.astype(np.int64))
     found[0] = 0
@@ -75,10 +76,10 @@ def nearest(parents: U32, marked: NDArray[np.bool_]) -> I64:
 
 
 def _sums(keys: I64, values: I64) -> list[tuple[int, int]]:
-    """Return each key with the sum of its values, the largest first; sums of 0 are left out."""
-    distinct, places = np.unique(keys, return_inverse=True)
+    """Return each key with the sum of its values, largest first. Zero sums are omitted."""
+    distinct, inverse = np.unique(keys, return_inverse=True)
     sums = np.zeros(len(distinct), np.int64)
-    np.add.at(sums, places, values)
+    np.add.at(sums, inverse, values)
     rows = [row for row in zip(distinct.tolist(), sums.tolist(), strict=True) if row[1]]
     return sorted(rows, key=lambda row: (-row[1], row[0]))
 

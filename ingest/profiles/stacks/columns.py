@@ -1,18 +1,18 @@
-"""The columnar model of a profile: what every part of the database passes to the next.
+"""The columnar model of a profile, which all parts of the database exchange.
 
-A decoded push, the symbols of a head, a block read from disk and the answer of a query all have the same shape, so that
-one interning kernel serves appending to a head, merging the answers of several sources and compacting blocks.
+A decoded push, the symbols of a head, a block read from disk and a query result all have the same shape. One interning
+kernel therefore serves for appending to a head, merging results from several sources and compacting blocks.
 
-Conventions, which every producer keeps and every consumer may rely on:
+Every producer must maintain these invariants, and every consumer may rely on them:
 
-* string 0 is ``""``; mapping 0 is the unknown mapping, all of whose fields are 0; node 0 is the root of the stack tree
-  (its parent and location are 0 and mean nothing). Functions and locations have no such sentinel.
-* ``node_parent[i] < i`` for every ``i > 0``: parents come first, so one forward pass resolves and one backward pass
-  sums.
-* the lines of a location run from the innermost inlined callee to the outermost caller, as in pprof.
-* every index column holds values inside the table it refers to. Code that takes columns from outside the process checks
-  this once, where they enter (:mod:`ingest.profiles.record.record`), and nowhere else.
-* arrays are C-contiguous with exactly the dtypes named here: kernels are compiled for these and for nothing else.
+* String 0 is ``""``. Mapping 0 is the unknown mapping, with all fields 0. Node 0 is the root of the stack tree; its
+  parent and location are 0 and unused. Functions and locations have no such sentinel.
+* ``node_parent[i] < i`` for every ``i > 0``. Parents come first, so one forward pass resolves paths and one backward
+  pass sums totals.
+* The lines of a location run from the innermost inlined callee to the outermost caller, as in pprof.
+* Every index is within the table it refers to. Columns from outside the process are checked once, on entry
+  (:mod:`ingest.profiles.record.record`).
+* Arrays are C-contiguous and have exactly the dtypes named here, because the kernels are compiled only for those.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Symbols:
         return len(self.node_parent)
 
     def string(self, index: int) -> str:
-        """Return string ``index`` decoded; damaged UTF-8 becomes U+FFFD."""
+        """Return the string at ``index``, with invalid UTF-8 replaced by U+FFFD."""
         start, end = int(self.string_offsets[index]), int(self.string_offsets[index + 1])
         return self.string_bytes[start:end].tobytes().decode("utf-8", "replace")
 
@@ -98,12 +98,12 @@ class SampleType:
 
 @dataclass(frozen=True, slots=True)
 class ProfileGroup:
-    """One profile of one series set: the samples of a pushed profile that share their labels.
+    """The samples of a pushed profile that have the same labels.
 
-    A group with K sample types becomes up to K rows, one per sample type, in K series.
+    A group with K sample types is stored as up to K rows, one per sample type, in K series.
     """
 
-    labels: Labels  #: series labels, with ``__name__`` and ``service_name``, without ``__type__`` and its kin
+    labels: Labels  #: series labels, including ``__name__`` and ``service_name`` but not row labels like ``__type__``
     profile_id: bytes  #: 16 bytes, derived from the content (:mod:`ingest.profiles.record.identity`)
     time_ns: int
     duration_ns: int
@@ -119,14 +119,14 @@ class ProfileGroup:
 
 @dataclass(frozen=True, slots=True)
 class StackProfile:
-    """Symbols with one value per node: the merged answer of one or more sources."""
+    """Symbols with one self value per node: the merged query result of one or more sources."""
 
     symbols: Symbols
     node_self: I64  #: int64[N]
 
 
 def no_traces() -> U64:
-    """Return the trace ids of samples none of which has one, uint64[0, 2]."""
+    """Return the empty trace id column (uint64[0, 2]), used if no sample has a trace id."""
     return np.zeros((0, 2), np.uint64)
 
 
@@ -158,5 +158,5 @@ def empty_symbols() -> Symbols:
 
 
 def empty_stack_profile() -> StackProfile:
-    """Return the answer that holds nothing: a root with value 0."""
+    """Return an empty result: only a root with value 0."""
     return StackProfile(empty_symbols(), np.zeros(1, np.int64))

@@ -1,4 +1,4 @@
-"""Kernels that name frames for which nobody knows a function: by the file they lie in and their place in it."""
+"""Kernels that name unsymbolized frames after their binary and their address in it."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ import numpy as np
 from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64, U8, U32, U64
 
-#: Programs with fixed addresses lie below the first, kernels from the second on. In between an address says nothing by
-#: itself: loaders put files there at random.
+#: The range of randomised (ASLR) addresses, which are meaningless without their mapping. Programs with fixed addresses
+#: are below it, and the OS kernel is above it.
 RANDOM_START, RANDOM_END = np.uint64(1 << 32), np.uint64(1 << 63)
 
 _SLASH, _BACKSLASH, _BRACKET, _CLOSING, _PLUS, _ZERO, _X = (np.uint8(ord(one)) for one in "/\\[]+0x")
 _DIGITS = np.frombuffer(b"0123456789abcdef", np.uint8)
 _UNKNOWN = np.frombuffer(b"[unknown]", np.uint8)
-#: Bytes around a file's name: ``+0x`` and 16 digits, or brackets.
+#: Maximum bytes added to a file name: ``+0x`` and 16 digits, or brackets.
 _AROUND = 19
-#: Around a build id: a NUL on each side, and what the number before it counts from.
+#: Bytes added around a build id: a NUL on each side, and the offset or address marker.
 _AROUND_BUILD_ID = 3
 _NUL, _OFFSET, _ADDRESS = np.uint8(0), np.uint8(ord("o")), np.uint8(ord("a"))
 
@@ -34,9 +34,9 @@ def unnamed_locations(
     location_mappings: U32,
     files: U32,
 ) -> Any:
-    """Return bool[L]: which of the ``wanted`` locations (bool[L]) have no line with the name of a function.
+    """Return bool[L]: which of the ``wanted`` locations (bool[L]) have no line with a function name.
 
-    A function that has no name and lies nowhere is left as it is: nothing better can be said of it.
+    A location with a nameless function, no address and no file is not marked, since there is nothing to name it after.
     """
     unnamed = np.zeros(len(wanted), np.bool_)
     for location in range(len(wanted)):
@@ -53,13 +53,15 @@ def unnamed_locations(
 
 @kernel
 def is_loaded_anywhere(address: Any, start: Any, limit: Any) -> Any:
-    """Return whether an address lies in a mapping whose place the loader chose; all uint64."""
+    """Return whether an address is in a mapping with a randomised base. All arguments are uint64."""
     return RANDOM_START <= start < RANDOM_END and start <= address and (limit == 0 or address < limit)
 
 
 @kernel
 def place_in_file(address: Any, start: Any, limit: Any, offset: Any) -> Any:
-    """Return a key for a place in a file, the same in every process; all uint64."""
+    """Return the file offset for a randomised address, else the address, so it is the same in every process. All
+    uint64.
+    """
     return address - start + offset if is_loaded_anywhere(address, start, limit) else address
 
 
@@ -86,10 +88,11 @@ def spell_places(
     string_bytes: U8,
     keep_places: bool,
 ) -> Any:
-    """Return (offsets int64[n + 1], bytes uint8) of the names of ``locations``, int64[n].
+    """Return (offsets int64[n + 1], bytes uint8) of generated names for ``locations`` (int64[n]).
 
-    ``libc.so.6+0x9a3f1``; ``[app]`` when only the file is known, ``0x9a3f1`` when only the address is, ``[unknown]``
-    when nothing is. With ``keep_places`` the build id follows, as :mod:`ingest.profiles.stacks.native_frames` says.
+    A name has the form ``libc.so.6+0x9a3f1``, or ``[app]`` if only the file is known, ``0x9a3f1`` if only the address
+    is, and ``[unknown]`` if neither is. With ``keep_places`` the build id is appended, as described in
+    :mod:`ingest.profiles.stacks.native_frames`.
     """
     most = 0
     for location in locations:
@@ -143,7 +146,7 @@ def spell_places(
 
 @kernel
 def _write_hex(text: U8, used: int, number: Any) -> int:
-    """Write ``0x`` and a number without leading zeros; return the bytes used."""
+    """Write ``0x`` and a hexadecimal number without leading zeros at ``used``. Return the new end position."""
     text[used] = _ZERO
     text[used + 1] = _X
     used += 2
@@ -157,7 +160,7 @@ def _write_hex(text: U8, used: int, number: Any) -> int:
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     u8, u32, u64, i64 = np.zeros(2, np.uint8), np.zeros(2, np.uint32), np.zeros(2, np.uint64), np.zeros(2, np.int64)
     unnamed_locations(np.ones(1, np.bool_), i64, u32, u32, i64, u64, u32, u32)
     place_in_file(u64[0], u64[0], u64[0], u64[0])

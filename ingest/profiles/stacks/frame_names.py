@@ -1,4 +1,4 @@
-"""Names for frames without one: code that nobody resolved counts as much as other code, and is drawn like it."""
+"""Generates names for unsymbolized frames, so that they are counted and drawn like any other frame."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from ingest.profiles.stacks.frame_name_kernels import spell_places, unnamed_loca
 
 
 def with_named_frames(symbols: Symbols, wanted: NDArray[np.bool_], keep_places: bool = False) -> Symbols:
-    """Return ``symbols`` in which each of the ``wanted`` locations (bool[L]) has a function with a name.
+    """Return symbols in which every ``wanted`` location (bool[L]) has a named function.
 
-    One without is named by its file and its place in it, as one line; the columns must be writable. With
-    ``keep_places`` such a name ends in the build id, see :mod:`ingest.profiles.stacks.native_frames`.
+    An unnamed location gets a single line, named after its binary and address. The columns must be writable. With
+    ``keep_places`` the name includes the build id, see :mod:`ingest.profiles.stacks.native_frames`.
     """
     locations = locations_without_name(symbols, wanted)
     if not len(locations):
@@ -55,21 +55,22 @@ def locations_without_name(symbols: Symbols, wanted: NDArray[np.bool_]) -> I64:
 
 
 def with_other_lines(symbols: Symbols, locations: I64, counts: I64, functions: U32, numbers: I64) -> Symbols:
-    """Return ``symbols`` in which ``locations`` (ascending) have other lines, ``counts`` of them each.
+    """Return ``symbols`` with the lines of ``locations`` (ascending) replaced.
 
-    ``functions`` and ``numbers`` are those of the lines, one location after the other.
+    ``counts`` is the number of new lines per location. ``functions`` and ``numbers`` are the new lines' columns, in
+    location order.
     """
     offsets = symbols.location_line_offsets
     sizes = np.diff(offsets)
     is_replaced = np.zeros(len(sizes), np.bool_)
     is_replaced[locations] = True
-    is_kept = np.repeat(~is_replaced, sizes)
+    is_unchanged = np.repeat(~is_replaced, sizes)
     sizes[locations] = counts
     line_offsets = np.zeros(len(offsets), np.int64)
     np.cumsum(sizes, out=line_offsets[1:])
     is_new = np.repeat(is_replaced, sizes)
     line_function = np.empty(len(is_new), np.uint32)
     line_number = np.empty(len(is_new), np.int64)
-    line_function[is_new], line_function[~is_new] = functions, symbols.line_function[is_kept]
-    line_number[is_new], line_number[~is_new] = numbers, symbols.line_number[is_kept]
+    line_function[is_new], line_function[~is_new] = functions, symbols.line_function[is_unchanged]
+    line_number[is_new], line_number[~is_new] = numbers, symbols.line_number[is_unchanged]
     return replace(symbols, location_line_offsets=line_offsets, line_function=line_function, line_number=line_number)

@@ -1,7 +1,7 @@
-"""Hides, focuses on and groups the frames of a profile by the library or the file that they come from.
+"""Hides, focuses on or groups the frames of a profile by their library or file.
 
-This needs the profile by location: once functions are merged by name, ``run`` of a library and ``run`` of the program
-are one.
+This needs a profile by location. Once functions are merged by name, a library's ``run`` cannot be distinguished from
+the program's ``run``.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from ingest.profiles.stacks.line_kernels import at_or_below
 from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
 from ingest.profiles.stacks.symbols import writable
 
-#: The name of hidden functions until they are taken out. It is no UTF-8, so no function has it.
+#: Temporary name of hidden functions until they are removed. It is invalid UTF-8, so no real function has it.
 _HIDDEN: Final = b"\xff"
 
 
 class OriginKind(StrEnum):
-    """Kind of place that a function comes from."""
+    """Whether functions are attributed to their library or their file."""
 
     LIBRARY = "library"
     FILE = "file"
@@ -37,18 +37,22 @@ Origin = tuple[OriginKind, str]
 
 @dataclass(frozen=True, slots=True)
 class FrameOptions:
-    """The choice; what is empty changes nothing."""
+    """Which frames to hide, focus on or group. An empty field has no effect."""
 
     hidden: frozenset[Origin] = frozenset()  #: their frames are merged into their callers
-    focused: frozenset[Origin] = frozenset()  #: only stacks with a frame of one of these, hidden or not
-    grouped_by: OriginKind | None = None  #: frames have its name, and those that call each other within it are one
+    focused: frozenset[Origin] = frozenset()  #: only stacks with a frame from one of these origins, even a hidden one
+    #: name frames after their origin, and merge consecutive frames with the same origin
+    grouped_by: OriginKind | None = None
 
 
 EVERY_FRAME: Final = FrameOptions()
 
 
 def chosen_frames(profile: StackProfile, choice: FrameOptions, call_site: Sequence[str] = ()) -> StackProfile:
-    """Return the profile by name that a choice makes of one by location; ``call_site`` has names of the result."""
+    """Apply frame options to a profile by location, and return a profile by name.
+
+    ``call_site`` refers to the frame names of the result.
+    """
     symbols = writable(profile.symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
     origins = _origins(symbols)
@@ -88,7 +92,7 @@ def _origins(symbols: Symbols) -> dict[OriginKind, list[str]]:
 
 
 def _are_of(origins: dict[OriginKind, list[str]], wanted: frozenset[Origin]) -> NDArray[np.bool_]:
-    """Return bool[F], the functions that come from one of the ``wanted``."""
+    """Return bool[F]: whether each function comes from one of the ``wanted`` origins."""
     each = [[(kind, name) in wanted for name in names] for kind, names in origins.items()]
     return np.asarray(np.array(each, np.bool_).any(axis=0))
 
@@ -103,7 +107,7 @@ def _nodes_through(symbols: Symbols, functions: NDArray[np.bool_]) -> NDArray[np
 
 
 def _renamed(symbols: Symbols, names: list[bytes]) -> Symbols:
-    """Return the symbols with another name for each function."""
+    """Return the symbols with the function names replaced by ``names``."""
     ends = symbols.string_offsets[-1] + np.cumsum([len(name) for name in names], dtype=np.int64)
     return replace(
         symbols,
@@ -114,10 +118,10 @@ def _renamed(symbols: Symbols, names: list[bytes]) -> Symbols:
 
 
 def _merged_into_callers(profile: StackProfile, gone: NDArray[np.bool_]) -> StackProfile:
-    """Return a profile by name without the nodes marked in ``gone``; their values and callees go to their callers."""
+    """Remove the nodes marked in ``gone`` from a profile by name. Their values and callees move to their callers."""
     parent = profile.symbols.node_parent
     heir = np.where(gone, parent, np.arange(len(parent), dtype=np.uint32))
-    while not np.array_equal(further := heir[heir], heir):  # each round doubles how far up it looks
+    while not np.array_equal(further := heir[heir], heir):  # pointer jumping: each iteration doubles the distance
         heir = further
     values = np.zeros(len(parent), np.int64)
     np.add.at(values, heir, profile.node_self)

@@ -16,9 +16,9 @@ from ingest.profiles.stacks.symbols import writable
 
 @dataclass(frozen=True, slots=True)
 class SourceLine:
-    """Values of one line; its total has what was called from there."""
+    """The values of one source line. Its total includes the calls made from that line."""
 
-    file: str  #: as the profile names it, empty when it does not
+    file: str  #: as recorded in the profile; empty if unknown
     line: int  #: 0 = unknown
     self_value: int
     total_value: int
@@ -26,16 +26,16 @@ class SourceLine:
 
 @dataclass(frozen=True, slots=True)
 class FunctionLines:
-    """Values of a function: all functions of this name, as flame graphs have them."""
+    """The values of a function by line. Functions with the same name are merged, as in flame graphs."""
 
     self_value: int
     total_value: int
-    whole: int  #: of the profile
-    lines: tuple[SourceLine, ...]  #: by file and line, those without a value left out
+    whole: int  #: total of the whole profile
+    lines: tuple[SourceLine, ...]  #: sorted by file and line; lines with a zero total are omitted
 
 
 def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
-    """Return the lines of a function in a profile by location, the ``most`` largest of them."""
+    """Return the ``most`` lines of a function with the largest totals. ``profile`` must be by location."""
     symbols = writable(profile.symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
     values = np.require(profile.node_self, np.int64, ["C", "W"])
@@ -71,7 +71,7 @@ def nodes_with_function(symbols: Symbols, name: str) -> NDArray[np.bool_]:
 
 
 def _is_named(symbols: Symbols, name: bytes) -> NDArray[np.bool_]:
-    """Return bool[F], the functions of this name."""
+    """Return bool[F]: whether each function has this name."""
     starts, ends = symbols.string_offsets[:-1], symbols.string_offsets[1:]
     is_name = ends - starts == len(name)
     for string in np.flatnonzero(is_name).tolist():

@@ -1,4 +1,4 @@
-"""Finds file and line of functions."""
+"""Finds the source file and line of functions."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _UNKNOWN: Final = 2**63 - 1
 
 
 def function_places(symbols: Symbols) -> list[tuple[str, str, int]]:
-    """Return (name, file, line) of each function whose file is known; of several with one name the first.
+    """Return (name, file, line) for each function with a known file. If several share a name, the first is used.
 
-    The line is the one where the function begins, else the first of it that was seen; 0 = unknown.
+    The line is the function's start line, else its lowest sampled line, else 0.
     """
     first_seen = np.full(len(symbols.function_name), _UNKNOWN, np.int64)
     np.minimum.at(first_seen, symbols.line_function, np.where(symbols.line_number > 0, symbols.line_number, _UNKNOWN))

@@ -1,7 +1,7 @@
-"""Profiles as the Go compiler wants them for profile-guided optimisation: only the frames nearest the leaf.
+"""Reduces profiles for Go's profile-guided optimisation (PGO) to the frames nearest the leaf.
 
-The compiler decides by pairs of caller and callee, so that a handful of frames tells it all, and thousands of different
-stacks become a few.
+The compiler only uses caller-callee pairs, so a few frames per stack are enough, and thousands of distinct stacks
+collapse into a few.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ from ingest.profiles.stacks.symbols import SymbolStore, writable
 
 
 def nearest_the_leaf(profile: StackProfile, keep_locations: int, aggregate_callees: bool) -> StackProfile:
-    """Reduce each stack to the ``keep_locations`` locations nearest its leaf (below 1: all) and sum what becomes equal.
+    """Truncate each stack to the ``keep_locations`` locations nearest its leaf (all if below 1), and merge equal
+    stacks.
 
-    With ``aggregate_callees`` the line number of the leaf, of its innermost function if it has several, becomes 0, so
-    that samples of one function that differ in nothing else are summed. Values are not altered.
+    With ``aggregate_callees`` the line number of the leaf's innermost function is set to 0, so that samples that differ
+    only in that line are merged. The total is unchanged.
     """
     symbols = writable(profile.symbols)
     values = np.require(profile.node_self, np.int64, ["C", "W"])
@@ -30,7 +31,7 @@ def nearest_the_leaf(profile: StackProfile, keep_locations: int, aggregate_calle
     if aggregate_callees:
         symbols = _with_leaves(symbols)
     cut = prune(replace(symbols, node_parent=parents, node_location=locations), sums)
-    # Locations that differed in the line alone are still rows of their own: a store makes one of them.
+    # Locations that differed only in their line are now duplicates. Interning merges them.
     store = SymbolStore(like=cut.symbols)
     node_map = store.merge(cut.symbols)
     merged = np.zeros(store.counts.nodes, np.int64)
@@ -39,7 +40,7 @@ def nearest_the_leaf(profile: StackProfile, keep_locations: int, aggregate_calle
 
 
 def _with_leaves(symbols: Symbols) -> Symbols:
-    """Return the symbols with a second row of each location, behind all others, whose first line has no number."""
+    """Return the symbols with a copy of every location appended. The first line of each copy has line number 0."""
     numbers = symbols.line_number.copy()
     offsets = symbols.location_line_offsets
     numbers[offsets[:-1][np.diff(offsets) > 0]] = 0

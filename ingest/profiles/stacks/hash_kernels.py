@@ -1,12 +1,11 @@
-"""Hashing and comparing bytes and pairs of numbers inside kernels, and the hash tables of all kernels.
+"""Hash functions for bytes and pairs of numbers, and the hash table that all kernels use.
 
-A table is uint64[a power of two], with linear probing. A slot is 0 when empty, else ``hash32 << 32 | row + 1``: the 32
-bits of the hash choose the slot, sort out nearly all strangers before their content is compared, and let a table be
-rebuilt without reading its rows. Who looks for a row goes from slot to slot with :func:`seek`, as :func:`seek_pair`
-does.
+A table is a uint64 array whose size is a power of two, with linear probing. A slot is 0 if empty, else ``hash32 << 32 |
+row + 1``. The 32-bit hash selects the slot, rules out nearly all mismatches before their content is compared, and
+allows rehashing without reading the rows. A lookup probes with :func:`seek`; see :func:`seek_pair` for an example.
 
-The hash multiplies two 64-bit words to 128 bits and folds the halves (the step of the wyhash family), with a seed in
-every step, so that whoever does not know the seed cannot make a table degenerate. Hashes never leave the process.
+The hash multiplies two 64-bit words to 128 bits and folds the halves, like wyhash. Every step is seeded to prevent hash
+flooding. Hashes never leave the process.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ _MIX_C = np.uint64(0x3C6EF372FE94F82B)
 
 
 def _load_u64_intrinsic(typing_context: Any, array: Any, index: Any) -> Any:
-    """Read 8 bytes of a uint8 array at any alignment; the caller knows that they are there."""
+    """Read 8 bytes from a uint8 array at any alignment, without a bounds check."""
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         view = context.make_array(signature.args[0])(context, builder, arguments[0])
@@ -86,7 +85,7 @@ def hash_bytes(data: U8, start: Any, size: Any, seed: Any) -> Any:
 
 @kernel
 def equal_bytes(left: U8, left_start: Any, right: U8, right_start: Any, size: Any) -> bool:
-    """Return whether two ranges of ``size`` bytes hold the same."""
+    """Return whether two ranges of ``size`` bytes are equal."""
     at = 0
     while at + 8 <= size:
         if load_u64(left, left_start + at) != load_u64(right, right_start + at):
@@ -101,7 +100,7 @@ def equal_bytes(left: U8, left_start: Any, right: U8, right_start: Any, size: An
 
 @kernel
 def empty_table(rows: int) -> U64:
-    """Return a table that so many rows fill to at most one half."""
+    """Return an empty table that is at most half full with ``rows`` entries."""
     size = 16
     while size < 2 * rows:
         size *= 2
@@ -110,7 +109,7 @@ def empty_table(rows: int) -> U64:
 
 @inlined_kernel
 def seek(slots: U64, code: Any, slot: Any) -> Any:
-    """Return the first slot from ``slot`` on that is empty or has a row with the hash ``code``; both are uint64."""
+    """Return the first slot at or after ``slot`` that is empty or has the hash ``code``. Both arguments are uint64."""
     mask = np.uint64(len(slots) - 1)
     slot &= mask
     while slots[slot] != _ZERO and slots[slot] >> _SHIFT32 != code:
@@ -132,7 +131,7 @@ def entry(code: Any, row: Any) -> Any:
 
 @inlined_kernel
 def seek_pair(slots: U64, lefts: Any, rights: Any, left: Any, right: Any, code: Any) -> Any:
-    """Return the slot of the row with this pair in the columns ``lefts`` and ``rights``, or an empty one for it."""
+    """Return the slot of the row with this pair in ``lefts`` and ``rights``, or the empty slot where it belongs."""
     slot = seek(slots, code, code)
     while slots[slot] != _ZERO and (lefts[row_at(slots, slot)] != left or rights[row_at(slots, slot)] != right):
         slot = seek(slots, code, slot + _ONE)
@@ -141,7 +140,7 @@ def seek_pair(slots: U64, lefts: Any, rights: Any, left: Any, right: Any, code: 
 
 @kernel
 def rehash(slots: U64, larger: U64) -> None:
-    """Enter all of ``slots`` into ``larger``, which is empty."""
+    """Insert all entries of ``slots`` into the empty table ``larger``."""
     mask = np.uint64(len(larger) - 1)
     for taken in slots:
         if taken != _ZERO:

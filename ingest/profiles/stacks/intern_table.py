@@ -1,4 +1,4 @@
-"""A growing table in which kernels find rows by their content."""
+"""A growable table in which kernels intern rows by content."""
 
 from __future__ import annotations
 
@@ -11,37 +11,37 @@ from ingest.profiles.stacks.columns import I64
 from ingest.profiles.stacks.hash_kernels import rehash
 from ingest.profiles.stacks.symbol_kernels import slot_limit
 
-#: Rows of one table: a slot holds row + 1 in 32 bits, and consumers keep the largest id for "none".
+#: Maximum rows per table. A slot stores row + 1 in 32 bits, and consumers reserve the largest id for "none".
 MAX_ROWS = 2**32 - 2
 
 
 class SymbolStoreFullError(Exception):
-    """A table of a store has reached the number of rows its 32-bit ids can name."""
+    """A symbol table has run out of 32-bit row ids."""
 
 
 class InternTable:
-    """Columns with one entry a row, the hash table that finds rows, and for some kinds a payload of variable length.
+    """Fixed-width columns, a hash table that indexes them, and an optional variable-length payload per row.
 
-    ``rows`` all have room for the same number of rows. With a payload ``offsets`` is one longer and delimits each row's
-    part of the ``payload`` columns; without one it stays empty. ``memory_bytes`` is the size of all arrays.
+    All columns in ``rows`` have the same capacity. With a payload, ``offsets`` is one entry longer and delimits each
+    row's part of the ``payload`` columns; otherwise it is empty. ``memory_bytes`` is the total size of all arrays.
     """
 
     __slots__ = ("max_rows", "memory_bytes", "offsets", "payload", "rows", "slots")
 
     def __init__(
-        self, rows: list[DTypeLike], payload: list[DTypeLike], capacity: int, room: int, max_rows: int
+        self, rows: list[DTypeLike], payload: list[DTypeLike], capacity: int, payload_capacity: int, max_rows: int
     ) -> None:
         self.rows: list[NDArray[Any]] = [np.empty(capacity, dtype) for dtype in rows]
         self.offsets: I64 = np.zeros(capacity + 1 if payload else 0, np.int64)
-        self.payload: list[NDArray[Any]] = [np.empty(room, dtype) for dtype in payload]
+        self.payload: list[NDArray[Any]] = [np.empty(payload_capacity, dtype) for dtype in payload]
         self.slots = np.zeros(1 << (capacity * 8 // 5).bit_length(), np.uint64)
         self.max_rows = max_rows
         self.memory_bytes = self._measure()
 
     def make_room(self, count: int, payload_used: int = 0, payload_wanted: int = 0) -> None:
-        """Make room for a row more than ``count``, with ``payload_wanted`` entries after ``payload_used``.
+        """Grow the table to fit ``count + 1`` rows and ``payload_used + payload_wanted`` payload entries.
 
-        Raises SymbolStoreFullError when a row more cannot have an id.
+        Raises ``SymbolStoreFullError`` if there is no id left for another row.
         """
         if count >= self.max_rows:
             raise SymbolStoreFullError(f"a symbol table has reached its {self.max_rows} rows")
@@ -52,8 +52,8 @@ class InternTable:
             if self.payload:
                 self.offsets = _grown(self.offsets, capacity + 1)
         if self.payload and payload_used + payload_wanted > len(self.payload[0]):
-            room = max(2 * len(self.payload[0]), payload_used + payload_wanted)
-            self.payload = [_grown(column, room) for column in self.payload]
+            payload_capacity = max(2 * len(self.payload[0]), payload_used + payload_wanted)
+            self.payload = [_grown(column, payload_capacity) for column in self.payload]
         if count >= slot_limit(self.slots):
             larger = np.zeros(2 * len(self.slots), np.uint64)
             rehash(self.slots, larger)

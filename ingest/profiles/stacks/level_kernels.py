@@ -1,4 +1,4 @@
-"""The kernel that rounds the values of a tree without changing what its parts add up to."""
+"""The kernel that scales and rounds the values of a tree without accumulating rounding errors."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ingest.profiles.stacks.columns import I64, U32
 
 @kernel
 def rounded(parents: U32, values: I64, scale: float) -> I64:
-    """Return int64[N], ``values`` times ``scale``, so that the sum over each subtree is less than one off.
+    """Return ``values`` times ``scale`` as int64[N], rounded so that every subtree total is off by less than 1.
 
-    The nodes are laid side by side, each behind what its parent has before it, and only their ends are rounded.
+    The nodes are laid out as adjacent intervals in depth-first order, and only the interval boundaries are rounded.
     """
     totals = values.copy()
     for node in range(len(parents) - 1, 0, -1):

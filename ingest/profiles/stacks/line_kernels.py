@@ -1,4 +1,4 @@
-"""Kernels that find a function in a stack tree and sum the values by the lines of its source."""
+"""Kernels that find a function in a stack tree and sum its values by source line."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64, U32
 
 @kernel
 def at_or_below(parents: U32, locations: U32, is_wanted: Any) -> Any:
-    """Return bool[N], the nodes whose location is wanted (bool[L]), and all below them."""
+    """Return bool[N]: the nodes whose location is marked in ``is_wanted`` (bool[L]), and their descendants."""
     found = np.zeros(len(parents), np.bool_)
     for node in range(1, len(parents)):
         found[node] = found[parents[node]] or is_wanted[locations[node]]
@@ -23,14 +23,14 @@ def at_or_below(parents: U32, locations: U32, is_wanted: Any) -> Any:
 def sum_places(
     parents: U32, locations: U32, values: I64, totals: I64, line_offsets: I64, line_places: I64, places: int
 ) -> tuple[I64, I64]:
-    """Return the self value and the total of each place, int64[places + 1]; the last is the function as a whole.
+    """Return the self and total values per source line, as int64[places + 1]. The last entry is the whole function.
 
-    ``line_places`` has the place of each line of a location, -1 where it is of another function. A stack adds to the
-    total of a place once, however often it is there.
+    ``line_places`` maps each line of a location to its result index, or to -1 if it is in another function. A stack
+    counts once towards the total of a source line, even if it is recursive.
     """
     selves = np.zeros(places + 1, np.int64)
     sums = np.zeros(places + 1, np.int64)
-    nearest = np.zeros(len(parents), np.uint32)  # the node itself or the closest above it that has a place; 0 = none
+    nearest = np.zeros(len(parents), np.uint32)  # nearest node at or above that is in the function; 0 = none
     for node in range(1, len(parents)):
         above = nearest[parents[node]]
         nearest[node] = above
@@ -40,7 +40,7 @@ def sum_places(
             if place < 0:
                 continue
             nearest[node] = node
-            if line == first:  # the innermost function, which was at work
+            if line == first:  # the innermost function gets the self value
                 selves[place] += values[node]
                 selves[places] += values[node]
             is_counted = False

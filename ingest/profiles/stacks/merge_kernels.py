@@ -1,7 +1,7 @@
-"""Merging all symbols of a profile into a store in one call.
+"""Kernels that merge all symbols of a profile into a store in one call.
 
-``tables`` are those of the store: strings, functions, mappings, locations and nodes, each its slots, offsets if it has
-any, rows and payload.
+``tables`` are the store's tables of strings, functions, mappings, locations and nodes. Each is a tuple of its slots,
+its offsets (if any), its rows and its payload.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from ingest.profiles.stacks.symbol_kernels import (
     intern_strings,
 )
 
-#: What :func:`merge_symbols` returns when no table lacks room.
+#: The result of :func:`merge_symbols` if no table needs to grow.
 ALL_MERGED = 5
 
 
 @register_jitable
 def symbol_columns(words: U64, halves: U32, singles: U8, sizes: tuple[int, ...]) -> tuple[Any, ...]:
-    """Return the columns of :class:`~ingest.profiles.stacks.columns.Symbols` out of the body of a record.
+    """Return the columns of :class:`~ingest.profiles.stacks.columns.Symbols` as views into a record body.
 
-    It begins with them: the three arrays hold its columns of 8, of 4 and of 1 bytes, in the order of ``record.md``.
+    The three arrays start with the symbols' 8-byte, 4-byte and 1-byte columns, in the order given in ``record.md``.
     ``sizes`` are the numbers of strings, string bytes, functions, mappings, locations, lines and nodes.
     """
     strings, string_bytes, functions, mappings, locations, lines, nodes = sizes
@@ -71,11 +71,11 @@ def symbol_columns(words: U64, halves: U32, singles: U8, sizes: tuple[int, ...])
 def merge_symbols(
     source: Any, other_maps: U32, node_map: U32, done: I64, seed: np.uint64, counts: I64, tables: Any
 ) -> int:
-    """Map every row of ``source``, the columns of symbols; return the first table that lacks room, or ``ALL_MERGED``.
+    """Intern the symbol columns ``source``. Return the index of the first table that must grow, or ``ALL_MERGED``.
 
-    ``other_maps`` has room for the strings, functions, mappings and locations, ``node_map`` gets the nodes. ``done``
-    (int64[6], at first 0, 0, 0, 0, 1, 0) holds how many rows of each kind are mapped, so that a second call goes on
-    where there was no room, and at its end the payload that the next row brings.
+    ``other_maps`` receives the new rows of the strings, functions, mappings and locations, and ``node_map`` those of
+    the nodes. ``done`` (int64[6], initially 0, 0, 0, 0, 1, 0) counts the mapped rows of each table, so that the next
+    call can resume after the table has grown. Its last entry is the payload size of the row that did not fit.
     """
     (
         string_offsets, string_bytes, function_name, function_system_name, function_filename, function_start_line,
@@ -130,14 +130,15 @@ def merge_symbols(
 def merge_packed(
     source: Any, other_maps: U32, node_map: U32, done: I64, seed: np.uint64, counts: I64, tables: Any
 ) -> int:
-    """Merge like :func:`merge_symbols`, with the arguments of :func:`symbol_columns` for a source: handing over an
-    array for each column would take as long as merging a small profile.
+    """Like :func:`merge_symbols`, but ``source`` is the arguments of :func:`symbol_columns`.
+
+    Passing one array per column would take as long as merging a small profile.
     """
     return merge_symbols(symbol_columns(*source), other_maps, node_map, done, seed, counts, tables)
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file by merging the sentinels into tables with room for two rows."""
+    """Compile the kernels by merging the sentinels into minimal tables."""
     u32, i64, u64, u8 = np.uint32, np.int64, np.uint64, np.uint8
     columns = (
         (i64, u8), (u32, u32, u32, i64), (u64, u64, u64, u32, u32, u32), (i64, u32, u64, u8, u32, i64), (u32, u32)

@@ -1,4 +1,4 @@
-"""Profiles by name from a tree whose nodes have names and nothing else."""
+"""Builds a profile by name from a tree whose nodes have only names."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from ingest.profiles.stacks.projection import project_by_name
 
 
 def profile_of_names(name_offsets: I64, name_bytes: U8, node_names: U32, parents: U32, values: I64) -> StackProfile:
-    """Return the profile by name of a tree: names may be there twice, and siblings of one name become one.
+    """Convert a tree to a profile by name. Duplicate names are allowed, and siblings with the same name are merged.
 
-    ``name_offsets`` is int64[F+1] into ``name_bytes``, valid UTF-8; the others have a row for each node, the root first
-    and each parent before its children. The name of the root means nothing.
+    ``name_offsets`` (int64[F+1]) indexes ``name_bytes``, which is valid UTF-8. The other arrays have one entry per
+    node, with the root first and parents before their children. The name of the root is ignored.
     """
     tree = tree_of_names(name_offsets, name_bytes, node_names, parents, values)
     return project_by_name(tree.symbols, tree.node_self)
 
 
 def tree_of_names(name_offsets: I64, name_bytes: U8, node_names: U32, parents: U32, values: I64) -> StackProfile:
-    """Return the profile of :func:`profile_of_names` with siblings as they are: merging makes them one."""
+    """Like :func:`profile_of_names`, but leaves siblings with the same name for a later merge to combine."""
     count = len(name_offsets) - 1
     numbers = np.arange(count, dtype=np.uint32)
     zeros = np.zeros(count, np.uint32)

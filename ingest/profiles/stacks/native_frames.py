@@ -1,12 +1,12 @@
-"""Functions for native code, put into a profile by whoever knows what lies where in a binary.
+"""Applies symbolization results to the native frames of a profile.
 
-Profiles by name have no addresses. Where their sources were asked to keep places
-(:attr:`~ingest.profiles.sample_filter.SampleFilter.keep_places`), the name of a frame that has none is
+Profiles by name have no addresses. If the query sets :attr:`~ingest.profiles.sample_filter.SampleFilter.keep_places`,
+the name of an unsymbolized frame encodes its address instead:
 
     ``libc.so.6+0x9a3f1`` NUL build id NUL ``a``
 
-``o`` in place of ``a`` says that the number is an offset in the file, not an address that the file was linked for.
-Which of the two it is, the address and the mapping tell; a file alone turns one into the other.
+A final ``a`` marks a link-time address, and ``o`` a file offset. The address and its mapping determine which one is
+used; converting between them requires the binary.
 """
 
 from __future__ import annotations
@@ -26,56 +26,59 @@ from ingest.profiles.stacks.symbols import writable
 _WITH_PLACE = re.compile(rb"(.*0x([0-9a-f]{1,16}))\0([^\0]+)\0([ao])", re.DOTALL)
 
 
-#: Returns the frames at each place, the innermost first; none where nobody knows better.
+#: Returns the frames at each address, innermost first. The list is empty for an address that cannot be symbolized.
 FramesOf = Callable[[Sequence[CodeAddress]], Sequence[Sequence[NativeFrame]]]
 
 
 def name_frames_of_names(profile: StackProfile, frames_of: FramesOf) -> StackProfile:
-    """Return a profile by name whose names told places, without these: with functions as far as they are known."""
+    """Symbolize a profile by name whose frame names encode addresses.
+
+    Frames that cannot be symbolized get their plain name, without the build id.
+    """
     if not np.any(profile.symbols.string_bytes == 0):
         return profile
     symbols = writable(profile.symbols)
     plain: dict[int, str] = {}
-    places: dict[int, CodeAddress] = {}
+    addresses: dict[int, CodeAddress] = {}
     for location, name in enumerate(string_contents(symbols, symbols.function_name)):
         if b"\0" in name and (match := _WITH_PLACE.fullmatch(name)):
             plain[location] = match[1].decode("utf-8", "replace")
-            places[location] = _place(match)
-    if not places:
+            addresses[location] = _code_address(match)
+    if not addresses:
         return profile
-    known = dict(zip(places, frames_of(list(places.values())), strict=True))
+    known = dict(zip(addresses, frames_of(list(addresses.values())), strict=True))
     frames = {location: known[location] or (NativeFrame(name),) for location, name in plain.items()}
     return project_by_name(_with_frames(symbols, frames), profile.node_self)
 
 
 def name_frames_of_locations(profile: StackProfile, frames_of: FramesOf) -> StackProfile:
-    """Return a profile with addresses whose locations without functions have them as far as they are known."""
+    """Symbolize the unnamed locations of a profile by location, where possible."""
     symbols = writable(profile.symbols)
     everywhere = np.ones(len(symbols.location_mapping), np.bool_)
     locations = locations_without_name(symbols, everywhere).tolist()
     named = with_named_frames(symbols, everywhere, keep_places=True)
     names = string_contents(named, named.function_name[len(symbols.function_name) :])
     matches = {location: _WITH_PLACE.fullmatch(name) for location, name in zip(locations, names, strict=True)}
-    places = {location: _place(match) for location, match in matches.items() if match}
-    if not places:
+    addresses = {location: _code_address(match) for location, match in matches.items() if match}
+    if not addresses:
         return profile
-    known = zip(places, frames_of(list(places.values())), strict=True)
+    known = zip(addresses, frames_of(list(addresses.values())), strict=True)
     frames = {location: found for location, found in known if found}
     return StackProfile(_with_frames(symbols, frames), profile.node_self) if frames else profile
 
 
-def _place(match: re.Match[bytes]) -> CodeAddress:
+def _code_address(match: re.Match[bytes]) -> CodeAddress:
     build_id, file = (match[at].decode("utf-8", "replace") for at in (3, 1))
     return CodeAddress(build_id.lower(), int(match[2], 16), match[4] == b"o", file.rpartition("+")[0])
 
 
 def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[NativeFrame]]) -> Symbols:
-    """Return ``symbols`` with other lines for these locations, which ascend."""
+    """Return ``symbols`` with the lines of the given locations replaced. The keys of ``frames`` must be ascending."""
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[int, int, int], int] = {}
 
     def string(text: str) -> int:
-        # The empty string is string 0; the others follow those that are there.
+        # The empty string is string 0; all others are appended to the table.
         return texts.setdefault(text, symbols.string_count + len(texts) - 1)
 
     first = len(symbols.function_name)

@@ -1,4 +1,4 @@
-"""Symbols as they lie in the body of a record: what a head merges, without an array for each column."""
+"""Symbols in the packed layout of a record body, which a head can merge without creating an array per column."""
 
 from __future__ import annotations
 
@@ -17,5 +17,5 @@ class PackedSymbols(NamedTuple):
     sizes: tuple[int, ...]
 
     def columns(self) -> Symbols:
-        """Return the symbols, which refer to these arrays."""
+        """Return the symbols as views into these arrays."""
         return Symbols(*symbol_columns(*self))

@@ -1,4 +1,4 @@
-"""Kernel that cuts stacks down to what lies nearest their leaves."""
+"""The kernel that truncates stacks to the frames nearest their leaves."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _SEED = np.uint64(0x27D4EB2F165667C5)
 def cut_to_leaves(
     parents: U32, locations: U32, values: I64, keep_locations: int, leaf_shift: int
 ) -> tuple[U32, U32, I64]:
-    """Return parent, location and value of each node of the tree of cut stacks, the root first.
+    """Return the parent, location and value of each node in the tree of truncated stacks, root first.
 
-    Of each node with a value the ``keep_locations`` locations up from it are kept (below 1: all). The location of the
-    leaf is ``leaf_shift`` rows further on than it was.
+    Each stack with a value is truncated to its ``keep_locations`` innermost locations (all if below 1). ``leaf_shift``
+    is added to the location index of the leaf.
     """
     most = 1
     longest = 1
@@ -43,18 +43,18 @@ def cut_to_leaves(
             continue
         size = depths[node] if keep_locations < 1 else min(depths[node], keep_locations)
         step: Any = np.int64(node)
-        for place in range(size - 1, -1, -1):
-            path[place] = locations[step]
+        for index in range(size - 1, -1, -1):
+            path[index] = locations[step]
             step = np.int64(parents[step])
         path[size - 1] += leaf_shift
         current = np.uint32(0)
-        for place in range(size):
-            code = hash_pair(current, path[place], _SEED)
-            slot = seek_pair(slots, new_parents, new_locations, current, path[place], code)
+        for index in range(size):
+            code = hash_pair(current, path[index], _SEED)
+            slot = seek_pair(slots, new_parents, new_locations, current, path[index], code)
             found = row_at(slots, slot)
             if found < 0:
                 new_parents[count] = current
-                new_locations[count] = path[place]
+                new_locations[count] = path[index]
                 slots[slot] = entry(code, count)
                 found = np.int64(count)
                 count += 1

@@ -1,7 +1,7 @@
-"""Reduces a profile to a part of its information: function names in place of locations, or the nodes in use.
+"""Projections of a profile: from locations to function names, or to a subset of its nodes.
 
-A profile *by name* is one whose locations stand for function names: one function a name, one location a function with
-one line that has no number, all in the same order, so that a node's location is at once the number of its name. Merging
+In a profile *by name*, each distinct name has exactly one function, and each function exactly one location with a
+single unnumbered line. All three are in the same order, so a node's location index is also its name index. Merging
 profiles by name gives a profile by name.
 """
 
@@ -34,25 +34,25 @@ from ingest.profiles.stacks.symbols import writable
 
 
 def project_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool = False) -> StackProfile:
-    """Return the profile by name: stacks that differ only in file, line, address or mapping become one.
+    """Return the profile by name, merging stacks that differ only in file, line, address or mapping.
 
-    ``node_self`` is int64[N], not negative. Inlined lines become nodes of their own, the outermost first; a frame of
-    which no function is known has the name that :func:`~ingest.profiles.stacks.frame_names.with_named_frames` gives it.
-    With ``keep_places`` that name still tells the build id, for :mod:`ingest.profiles.stacks.native_frames`.
-    Only nodes with a total other than 0 are in the result, in the order of their first occurrence.
+    ``node_self`` is int64[N] and non-negative. Inlined lines become separate nodes, outermost first. Unsymbolized
+    frames are named by :func:`~ingest.profiles.stacks.frame_names.with_named_frames`; with ``keep_places`` those names
+    include the build id, for :mod:`ingest.profiles.stacks.native_frames`. The result has only the nodes with a non-zero
+    total, in order of first occurrence.
     """
     return project_nodes_by_name(symbols, node_self, keep_places=keep_places)[0]
 
 
 def tree_by_name(symbols: Symbols) -> tuple[Symbols, U32]:
-    """Return the whole tree by name, and uint32[N], its node for each node of ``symbols``."""
+    """Return the whole tree by name, and a uint32[N] map from the nodes of ``symbols`` to its nodes."""
     projected, node_map = project_nodes_by_name(symbols, np.ones(symbols.node_count, np.int64))
     return projected.symbols, node_map
 
 
 def project_nodes_by_name(symbols: Symbols, node_self: I64, *, keep_places: bool = False) -> tuple[StackProfile, U32]:
-    """Return the profile of :func:`project_by_name`, and uint32[N], its node for each node of ``symbols``: the root for
-    nodes that are left out.
+    """Like :func:`project_by_name`, but also return a uint32[N] map from old to new nodes. Omitted nodes map to the
+    root.
     """
     symbols = writable(symbols)
     values = _writable_values(node_self)
@@ -82,7 +82,7 @@ def is_by_name(symbols: Symbols) -> bool:
     if not np.array_equal(symbols.line_function, np.arange(functions)):
         return False
     if symbols.location_address.any() and not symbols.function_name.all():
-        return False  # a function without a name is to be named by its place
+        return False  # a nameless function still has to be named after its address
     if not np.array_equal(symbols.location_line_offsets, np.arange(functions + 1)):
         return False
     symbols = writable(symbols)
@@ -91,17 +91,18 @@ def is_by_name(symbols: Symbols) -> bool:
 
 
 def by_name(profile: StackProfile, *, keep_places: bool = False) -> StackProfile:
-    """Return ``profile`` by name, itself if it is that already (it may then still have nodes whose total is 0)."""
+    """Return ``profile`` by name. If it already is, it is not projected again and may have nodes with a zero total."""
     if is_by_name(profile.symbols):
         return StackProfile(writable(profile.symbols), _writable_values(profile.node_self))
     return project_by_name(profile.symbols, profile.node_self, keep_places=keep_places)
 
 
 def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool = False) -> tuple[Symbols, U32]:
-    """Return the symbols that the nodes marked in ``node_used`` (bool[N]) and their ancestors need, and nothing else.
+    """Return only the symbols needed by the nodes marked in ``node_used`` (bool[N]) and their ancestors.
 
-    Also returns uint32[N], the new node of each old one, or :data:`NONE`. Nodes keep their order, or come depth first,
-    where the parent mostly is the node before: that compresses best. Everything else is numbered by first use.
+    Also returns a uint32[N] map from old to new nodes, with :data:`NONE` for removed ones. Nodes stay in order unless
+    ``depth_first`` is set, which compresses best because a node's parent is then usually its predecessor. All other
+    tables are renumbered in order of first use.
     """
     symbols = writable(symbols)
     used: NDArray[np.bool_] = np.array(node_used, np.bool_)
@@ -128,7 +129,7 @@ def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool 
     string_offsets, string_bytes = gather_bytes(symbols.string_offsets, symbols.string_bytes, strings)
     new_locations = np.zeros(len(order), np.uint32)
     new_locations[1:] = location_map[node_locations[1:]]
-    kept = Symbols(
+    reduced = Symbols(
         string_offsets=string_offsets,
         string_bytes=string_bytes,
         function_name=names,
@@ -150,22 +151,22 @@ def subset(symbols: Symbols, node_used: NDArray[np.bool_], *, depth_first: bool 
         node_parent=parents,
         node_location=new_locations,
     )
-    return kept, node_map
+    return reduced, node_map
 
 
 def prune(symbols: Symbols, node_self: I64, *, depth_first: bool = False) -> StackProfile:
     """Return the profile with only the nodes that have a value, their ancestors, and the symbols these need."""
-    kept, node_map = subset(symbols, node_self != 0, depth_first=depth_first)
-    values = np.zeros(kept.node_count, np.int64)
+    reduced, node_map = subset(symbols, node_self != 0, depth_first=depth_first)
+    values = np.zeros(reduced.node_count, np.int64)
     present = node_map != NONE
     values[node_map[present]] = node_self[present]
-    return StackProfile(kept, values)
+    return StackProfile(reduced, values)
 
 
 def below_call_site_nodes(symbols: Symbols, names: Sequence[str]) -> NDArray[np.bool_]:
-    """Return bool[N]: whether the first frames of a node's stack, from the root, are exactly ``names``.
+    """Return bool[N]: whether a node's stack starts with exactly ``names`` at the root.
 
-    Inlined lines are frames, the outermost first, and names are those of :func:`project_by_name`.
+    Inlined lines count as frames, outermost first. Frames are named as in :func:`project_by_name`.
     """
     symbols = writable(symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
@@ -180,7 +181,7 @@ def below_call_site_nodes(symbols: Symbols, names: Sequence[str]) -> NDArray[np.
 
 
 def function_names(symbols: Symbols) -> list[str]:
-    """Return the name of each function, decoded; damaged UTF-8 becomes U+FFFD."""
+    """Return the name of each function, with invalid UTF-8 replaced by U+FFFD."""
     return [name.decode("utf-8", "replace") for name in string_contents(symbols, symbols.function_name)]
 
 
@@ -193,9 +194,9 @@ def string_contents(symbols: Symbols, strings: U32) -> list[bytes]:
 
 
 def _first_uses(references: Sequence[U32], rows: int, sentinels: int) -> tuple[U32, U32]:
-    """Number rows by first use: returns the old row of each new one, and the new row of each old one (or NONE).
+    """Renumber rows in order of first use. Return the new-to-old map and the old-to-new map (NONE if unused).
 
-    The first ``sentinels`` rows are kept whether used or not.
+    The first ``sentinels`` rows are included even if they are unused.
     """
     row_map: NDArray[Any] = np.full(rows, NONE, np.uint32)
     order = np.empty(rows, np.uint32)
@@ -213,7 +214,7 @@ def _symbols_by_name(symbols: Symbols, name_strings: U32, parents: U32, names: U
     wanted = np.zeros(count + 1, np.uint32)
     wanted[1:] = name_strings
     empty_name = np.flatnonzero(symbols.string_offsets[name_strings + 1] == symbols.string_offsets[name_strings])
-    if len(empty_name):  # the empty string is string 0 and must not be there twice
+    if len(empty_name):  # the empty string is string 0 and must not be duplicated
         wanted = np.delete(wanted, 1 + empty_name[0])
     offsets, data = gather_bytes(symbols.string_offsets, symbols.string_bytes, wanted)
     string_of_name = np.arange(1, count + 1, dtype=np.uint32)
@@ -246,5 +247,5 @@ def _symbols_by_name(symbols: Symbols, name_strings: U32, parents: U32, names: U
 
 
 def _writable_values(values: I64) -> I64:
-    """Return ``values`` as the kernels want them: contiguous and writable."""
+    """Return ``values`` as a contiguous, writable array, as the kernels require."""
     return np.require(values, np.int64, ["C", "W"])

@@ -1,7 +1,7 @@
-"""Kernels over stack trees: totals, the projection to function names, and the choice and order of what is kept.
+"""Kernels over stack trees: totals, projection to function names, and selecting and renumbering rows.
 
-All trees have their parents first (``parent[i] < i``), so sums go up in one backward pass and paths down in one forward
-pass; nothing recurses, whatever the depth.
+Parents precede their children (``parent[i] < i``), so totals take one backward pass and paths one forward pass. Nothing
+is recursive, so depth is not a problem.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ingest.profiles.stacks.hash_kernels import (
     seek_pair,
 )
 
-#: Marks a row that is not kept, in the maps from old rows to new ones.
+#: Marks a removed row in a map from old rows to new rows.
 NONE = 0xFFFFFFFF
 
 _NONE = np.uint32(NONE)
@@ -42,9 +42,9 @@ def node_totals(parents: U32, values: I64) -> I64:
 
 @kernel
 def distinct_names(string_offsets: I64, string_bytes: U8, function_names: U32) -> tuple[U32, U32]:
-    """Number the different names of functions in order of first use, comparing their bytes.
+    """Number the distinct function names in order of first use, comparing them by content.
 
-    Returns uint32[F], the number of each function's name, and uint32[n], the string of each number.
+    Returns the name number of each function (uint32[F]) and the string index of each name (uint32[n]).
     """
     slots = empty_table(len(function_names))
     numbers = np.empty(len(function_names), np.uint32)
@@ -76,10 +76,10 @@ def distinct_names(string_offsets: I64, string_bytes: U8, function_names: U32) -
 def project_nodes(
     parents: U32, locations: U32, values: I64, totals: I64, line_offsets: I64, line_functions: U32, name_numbers: U32
 ) -> tuple[U32, U32, I64, U32]:
-    """Return parent, name number and value of each node of the tree by name, the root first.
+    """Return the parent, name number and value of each node in the tree by name, and a uint32[N] old-to-new node map.
 
-    Also uint32[N], the node by name of each old one. Subtrees whose total is 0 are left out and lead to the root. A
-    location adds a node for each of its lines, the outermost caller first.
+    Subtrees with a zero total are omitted and map to the root. A location adds one node per line, outermost caller
+    first.
     """
     most = 1
     for node in range(1, len(parents)):
@@ -137,7 +137,7 @@ def used_in_order(used: Any) -> U32:
 
 @kernel
 def used_depth_first(parents: U32, used: Any) -> U32:
-    """Return the marked nodes so that each subtree is one run; siblings keep their order. Ancestors must be marked."""
+    """Return the marked nodes in depth-first order, preserving the order of siblings. Ancestors must be marked."""
     first_child = np.zeros(len(parents), np.uint32)
     next_sibling = np.zeros(len(parents), np.uint32)
     for node in range(len(parents) - 1, 0, -1):
@@ -162,20 +162,20 @@ def used_depth_first(parents: U32, used: Any) -> U32:
 
 @kernel
 def new_nodes(parents: U32, order: U32) -> tuple[U32, U32]:
-    """Return uint32[N], the place of each old node in ``order`` or NONE, and uint32[n], the new parents."""
+    """Return the index in ``order`` of each old node (uint32[N], NONE if absent), and the new parents (uint32[n])."""
     node_map = np.full(len(parents), _NONE, np.uint32)
     new_parents = np.empty(len(order), np.uint32)
-    for place in range(len(order)):
-        node_map[order[place]] = place
-        new_parents[place] = node_map[parents[order[place]]]
+    for index in range(len(order)):
+        node_map[order[index]] = index
+        new_parents[index] = node_map[parents[order[index]]]
     return node_map, new_parents
 
 
 @kernel
 def number_by_first_use(references: U32, row_map: U32, order: U32, count: int) -> int:
-    """Number the rows that ``references`` name and ``row_map`` (old row to new, NONE at first) does not yet.
+    """Assign new numbers to the rows in ``references`` that are still NONE in ``row_map`` (old row to new).
 
-    New numbers go on from ``count``; ``order`` receives the old row of each. Returns the new count.
+    Numbering continues from ``count``, and ``order`` receives the old row of each new number. Returns the new count.
     """
     for reference in references:
         if row_map[reference] == _NONE:
@@ -187,32 +187,32 @@ def number_by_first_use(references: U32, row_map: U32, order: U32, count: int) -
 
 @kernel
 def gather_bytes(offsets: I64, data: U8, order: U32) -> tuple[I64, U8]:
-    """Return offsets and bytes of the strings ``order`` names, in that order."""
+    """Return the offsets and bytes of the strings with the indices ``order``."""
     new_offsets = np.zeros(len(order) + 1, np.int64)
-    for place in range(len(order)):
-        new_offsets[place + 1] = new_offsets[place] + offsets[order[place] + 1] - offsets[order[place]]
+    for index in range(len(order)):
+        new_offsets[index + 1] = new_offsets[index] + offsets[order[index] + 1] - offsets[order[index]]
     gathered = np.empty(new_offsets[-1], np.uint8)
-    for place in range(len(order)):
-        start = offsets[order[place]]
-        target = new_offsets[place]
-        for at in range(new_offsets[place + 1] - target):
+    for index in range(len(order)):
+        start = offsets[order[index]]
+        target = new_offsets[index]
+        for at in range(new_offsets[index + 1] - target):
             gathered[target + at] = data[start + at]
     return new_offsets, gathered
 
 
 @kernel
 def gather_lines(offsets: I64, functions: U32, numbers: I64, order: U32) -> tuple[I64, U32, I64]:
-    """Return offsets, functions and numbers of the lines of the locations ``order`` names, in that order."""
+    """Return the line offsets, functions and line numbers of the locations with the indices ``order``."""
     new_offsets = np.zeros(len(order) + 1, np.int64)
-    for place in range(len(order)):
-        new_offsets[place + 1] = new_offsets[place] + offsets[order[place] + 1] - offsets[order[place]]
+    for index in range(len(order)):
+        new_offsets[index + 1] = new_offsets[index] + offsets[order[index] + 1] - offsets[order[index]]
     new_functions = np.empty(new_offsets[-1], np.uint32)
     new_numbers = np.empty(new_offsets[-1], np.int64)
-    for place in range(len(order)):
-        start = offsets[order[place]]
-        for at in range(new_offsets[place + 1] - new_offsets[place]):
-            new_functions[new_offsets[place] + at] = functions[start + at]
-            new_numbers[new_offsets[place] + at] = numbers[start + at]
+    for index in range(len(order)):
+        start = offsets[order[index]]
+        for at in range(new_offsets[index + 1] - new_offsets[index]):
+            new_functions[new_offsets[index] + at] = functions[start + at]
+            new_numbers[new_offsets[index] + at] = numbers[start + at]
     return new_offsets, new_functions, new_numbers
 
 
@@ -220,10 +220,10 @@ def gather_lines(offsets: I64, functions: U32, numbers: I64, order: U32) -> tupl
 def below_call_site(
     parents: U32, locations: U32, line_offsets: I64, line_functions: U32, name_numbers: U32, wanted: I64
 ) -> Any:
-    """Return bool[N]: whether a node lies at or below the end of the path that ``wanted`` (int64[k] names) spells.
+    """Return bool[N]: whether a node's stack starts with the path ``wanted`` (int64[k] name numbers).
 
-    A location has a frame for each of its lines, and the path may end among them. ``name_numbers`` (uint32[F]) number
-    the functions' names as ``wanted`` does.
+    A location has one frame per line, so the path may end inside a location. ``name_numbers`` (uint32[F]) gives the
+    name number of each function.
     """
     matched = np.full(len(parents), -1, np.int64)
     matched[0] = 0

@@ -27,7 +27,10 @@ def selected_nodes(symbols: Symbols, choice: SampleFilter) -> NDArray[np.bool_]:
 
 
 def _filtered_nodes(symbols: Symbols, frame_filter: FrameFilter) -> NDArray[np.bool_]:
-    """Inlined functions are frames. As in Pyroscope, a sample without a stack passes no filter."""
+    """Return bool[N]: whether a node's stack passes the filter.
+
+    Inlined functions count as frames. As in Pyroscope, a sample with an empty stack never passes.
+    """
     symbols = writable(symbols)
     symbols = with_named_frames(symbols, np.ones(len(symbols.location_mapping), np.bool_))
     names = string_contents(symbols, symbols.function_name)

@@ -1,12 +1,11 @@
 """Kernels that intern symbols by content: strings, functions, mappings, locations and stack-tree nodes.
 
-Each table of a store is a set of growing columns and a hash table ``slots``, see
+Each table of a store is a set of growable columns and a hash table ``slots``, see
 :mod:`ingest.profiles.stacks.hash_kernels`.
 
-An ``intern_*`` kernel maps source rows from ``first`` on to store rows, adding those not known yet. It stops before the
-first row for which there is no room and returns its index; the caller makes room and calls again from there. It returns
-the number of source rows when all are mapped. ``counts`` (int64[7], indexed by the constants below) holds how much of
-each column is in use.
+An ``intern_*`` kernel maps source rows to store rows, starting at ``first``, and adds the rows that are new. If a row
+does not fit, it returns that row's index; the caller grows the table and resumes from there. Otherwise it returns the
+number of source rows. ``counts`` (int64[7], indexed by the constants below) has the used length of each column.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _ONE = np.uint64(1)
 
 @kernel
 def slot_limit(slots: U64) -> Any:
-    """Return the most rows that ``slots`` may hold: five eighths, so that a probe stays within a cache line or two."""
+    """Return the maximum rows for ``slots``. A load factor of 5/8 limits a probe to one or two cache lines."""
     return slots.shape[0] * 5 // 8
 
 
@@ -36,7 +35,7 @@ def intern_strings(
     offsets: I64, data: U8, first: int, string_map: U32, seed: np.uint64, slots: U64, counts: I64,
     known_offsets: I64, known_data: U8,
 ) -> int:  # fmt: skip
-    """Map strings ``first`` and on; see the module for the protocol."""
+    """Intern strings starting at row ``first``, as described in the module docstring."""
     count = counts[STRINGS]
     used_bytes = counts[STRING_BYTES]
     limit = min(known_offsets.shape[0] - 1, slot_limit(slots))
@@ -76,7 +75,7 @@ def intern_functions(
     first: int, function_map: U32, seed: np.uint64, slots: U64, counts: I64,
     known_names: U32, known_system_names: U32, known_filenames: U32, known_start_lines: I64,
 ) -> int:  # fmt: skip
-    """Map functions ``first`` and on; see the module for the protocol."""
+    """Intern functions starting at row ``first``, as described in the module docstring."""
     count = counts[FUNCTIONS]
     limit = min(known_names.shape[0], slot_limit(slots))
     done = first
@@ -120,7 +119,7 @@ def intern_mappings(
     known_starts: U64, known_limits: U64, known_file_offsets: U64,
     known_filenames: U32, known_build_ids: U32, known_flags: U32,
 ) -> int:  # fmt: skip
-    """Map mappings ``first`` and on; see the module for the protocol."""
+    """Intern mappings starting at row ``first``, as described in the module docstring."""
     count = counts[MAPPINGS]
     limit = min(known_starts.shape[0], slot_limit(slots))
     done = first
@@ -181,7 +180,7 @@ def intern_locations(
     known_line_offsets: I64, known_mappings: U32, known_addresses: U64, known_folded: U8,
     known_functions: U32, known_numbers: I64,
 ) -> int:  # fmt: skip
-    """Map locations ``first`` and on, with their lines; see the module for the protocol."""
+    """Intern locations and their lines starting at row ``first``, as described in the module docstring."""
     count = counts[LOCATIONS]
     used_lines = counts[LINES]
     limit = min(known_mappings.shape[0], slot_limit(slots))
@@ -236,7 +235,9 @@ def intern_nodes(
     parents: U32, locations: U32, location_map: U32, first: int, node_map: U32, seed: np.uint64,
     slots: U64, counts: I64, known_parents: U32, known_locations: U32,
 ) -> int:  # fmt: skip
-    """Map tree nodes ``first`` and on (``first`` >= 1: the root is the root); see the module for the protocol."""
+    """Intern tree nodes starting at row ``first``, which must be at least 1 because the root always maps to
+    the root.
+    """
     count = counts[NODES]
     limit = min(known_parents.shape[0], slot_limit(slots))
     done = first
@@ -268,7 +269,7 @@ def add_values(sums: I64, node_map: U32, values: I64) -> None:
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file by interning one row of each kind into tables with room for two."""
+    """Compile the kernels by interning one row of each kind into minimal tables."""
     u32, i64, u64, seed = np.zeros(2, np.uint32), np.zeros(3, np.int64), np.zeros(2, np.uint64), np.uint64(0)
     data, slots, counts = np.zeros(8, np.uint8), np.zeros(16, np.uint64), np.zeros(7, np.int64)
     slot_limit(slots)

@@ -1,8 +1,8 @@
-"""A growing store of symbols in which everything is kept once: the heart of heads, merges and compaction.
+"""A growable store of deduplicated symbols, used by heads, query merges and compaction.
 
-One writer merges profiles into a store; any number of readers use what :meth:`SymbolStore.columns` gave them meanwhile.
-That needs no lock: a row never changes once it is counted, growth copies into new arrays and leaves the old ones alone,
-and the counts readers go by are replaced as one tuple after a merge is complete.
+One writer merges profiles into a store while any number of readers use snapshots from :meth:`SymbolStore.columns`. No
+lock is needed: a published row never changes, growing copies into new arrays without touching the old ones, and the
+counts that readers see are replaced as one tuple when a merge is complete.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from ingest.profiles.stacks.symbol_kernels import (
 )
 
 _LEAST_ROWS = 8
-#: Where the counts of a store have the rows of each of its tables, and the entries of its payload if it has any.
+#: For each table, the indices into the store's counts of its rows and of its payload (if it has one).
 _COUNTED = ((STRINGS, STRING_BYTES), (FUNCTIONS, 0), (MAPPINGS, 0), (LOCATIONS, LINES), (NODES, 0))
-#: What :func:`merge_symbols` begins with.
+#: Initial ``done`` argument of :func:`merge_symbols`.
 _NOTHING_DONE = (0, 0, 0, 0, 1, 0)
 _columns = attrgetter(*Symbols.__slots__)
 _is_writable = attrgetter("flags.writeable")
@@ -54,11 +54,11 @@ class SymbolCounts:
 
 
 class SymbolStore:
-    """Symbols interned by exact content, with the ids of rows stable for the life of the store.
+    """Interns symbols by exact content. Row ids are stable for the lifetime of the store.
 
-    One thread merges at a time; :meth:`columns`, :attr:`counts` and :attr:`memory_bytes` may be called from any thread.
-    ``hash_seed`` should be unpredictable where profiles come from strangers, who could else choose names that collide;
-    it never influences a result. ``like`` sizes the tables for symbols of that extent. ``max_rows`` is for tests.
+    Only one thread may merge at a time; :meth:`columns`, :attr:`counts` and :attr:`memory_bytes` are safe from any
+    thread. ``hash_seed`` should be unpredictable for untrusted profiles, to prevent hash flooding; it never affects a
+    result. ``like`` preallocates the tables for symbols of that size. ``max_rows`` is for tests.
     """
 
     __slots__ = (
@@ -72,9 +72,9 @@ class SymbolStore:
         like = like.columns() if isinstance(like, PackedSymbols) else like
         u8, u32, i64, u64 = np.uint8, np.uint32, np.int64, np.uint64
 
-        def table(rows: list[DTypeLike], payload: list[DTypeLike], expected: int, room: int) -> InternTable:
+        def table(rows: list[DTypeLike], payload: list[DTypeLike], expected: int, payload_capacity: int) -> InternTable:
             capacity = min(max(expected, _LEAST_ROWS), max_rows)
-            return InternTable(rows, payload, capacity, max(room, _LEAST_ROWS), max_rows)
+            return InternTable(rows, payload, capacity, max(payload_capacity, _LEAST_ROWS), max_rows)
 
         self._strings = table([], [u8], like.string_count, len(like.string_bytes))
         self._functions = table([u32, u32, u32, i64], [], len(like.function_name), 0)
@@ -89,9 +89,9 @@ class SymbolStore:
         self.merge(empty_symbols())  # the empty string and the unknown mapping come first
 
     def merge(self, symbols: Symbols | PackedSymbols) -> U32:
-        """Add new symbols from ``symbols``; return uint32[N], the node of the store for each node of ``symbols``.
+        """Intern ``symbols``, and return a uint32[N] map from their nodes to the nodes of the store.
 
-        Raises SymbolStoreFullError when a table is full. Rows added until then stay, unseen by readers and harmless.
+        Raises ``SymbolStoreFullError`` if a table is full. Rows added before that remain, but readers do not see them.
         """
         if isinstance(symbols, PackedSymbols):
             strings, _, functions, mappings, locations, _, nodes = symbols.sizes
@@ -101,7 +101,9 @@ class SymbolStore:
         return self._merge(merge_symbols, source, symbols.string_count + others, symbols.node_count)
 
     def _merge(self, merge: Callable[..., int], source: tuple[Any, ...], others: int, nodes: int) -> U32:
-        """Merge so many nodes, and so many rows of other kinds, of what the kernel takes for a source."""
+        """Run a merge kernel, growing tables until it completes. ``source`` has ``nodes`` nodes and ``others`` other
+        rows.
+        """
         other_maps, node_map = np.empty(others, np.uint32), np.empty(nodes, np.uint32)
         done, counts = np.array(_NOTHING_DONE), self._counts
         while (lacking := merge(source, other_maps, node_map, done, self._seed, counts, self._arrays)) != ALL_MERGED:
@@ -112,9 +114,9 @@ class SymbolStore:
         return node_map
 
     def columns(self) -> Symbols:
-        """Return the content as of the last complete merge: views that stay as they are while the store grows."""
+        """Return a snapshot as of the last complete merge. Its views remain valid while the store grows."""
         strings, string_bytes, functions, mappings, locations, lines, nodes = self._published
-        # The counts are read first: whatever arrays are found afterwards hold at least as much.
+        # Read the counts first: any arrays read afterwards are at least that long.
         name, system_name, filename, start_line = (column[:functions] for column in self._functions.rows)
         start, limit, offset, mapping_file, build_id, flags = (column[:mappings] for column in self._mappings.rows)
         mapping, address, folded = (column[:locations] for column in self._locations.rows)
@@ -150,7 +152,7 @@ class SymbolStore:
 
     @property
     def memory_bytes(self) -> int:
-        """Bytes of all arrays of the store, spare room and hash tables included."""
+        """Total size of the store's arrays in bytes, including spare capacity and hash tables."""
         return self._counts.nbytes + sum(table.memory_bytes for table in self._tables)
 
     @property
@@ -159,10 +161,10 @@ class SymbolStore:
 
 
 def merge_profiles(profiles: Iterable[StackProfile]) -> StackProfile:
-    """Return the sum of ``profiles``: equal stacks become one node whose value is the sum of theirs.
+    """Return the sum of ``profiles``, adding up the values of equal stacks.
 
-    They are taken one after the other, so that those of a generator need not all be in memory.
-    A lone profile is returned as it is; none at all makes the empty profile.
+    Profiles are consumed one at a time, so a generator's need not all be in memory. A single profile is returned
+    unchanged, and no profiles give the empty profile.
     """
     waiting = iter(profiles)
     first = next(waiting, None)
@@ -185,7 +187,7 @@ def merge_profiles(profiles: Iterable[StackProfile]) -> StackProfile:
 
 
 def writable(symbols: Symbols) -> Symbols:
-    """Return ``symbols``, with columns that may only be read replaced by copies: kernels are compiled for one kind."""
+    """Return ``symbols`` with read-only columns replaced by copies, since kernels are compiled for writable arrays."""
     columns = _columns(symbols)
     if all(map(_is_writable, columns)):
         return symbols

@@ -1,6 +1,6 @@
-"""Fewer stacks for the same total: small subtrees become one frame ``other`` under their parent, as in flame graphs.
+"""Limits the node count of a profile by collapsing small subtrees into an ``other`` frame, preserving the total.
 
-For profiles that keep locations; :func:`ingest.profiles.flamegraph.flamegraph.build_flamegraph` truncates by name.
+This is for profiles by location; :func:`ingest.profiles.flamegraph.flamegraph.build_flamegraph` truncates by name.
 """
 
 from __future__ import annotations
@@ -18,34 +18,34 @@ OTHER = "other"
 
 
 def truncate_nodes(profile: StackProfile, max_nodes: int) -> StackProfile:
-    """Keep the nodes whose total is at least that of the ``max_nodes``-th largest; ties are all kept, as in the field.
+    """Return the profile with only its ``max_nodes`` largest nodes by total, plus any ties.
 
-    What a dropped node held is added to a node ``other`` below its nearest kept ancestor, so that totals stay exact.
-    ``max_nodes`` below 1 keeps everything.
+    The values of removed nodes go to an ``other`` node below their nearest retained ancestor, so totals stay exact. A
+    ``max_nodes`` below 1 disables truncation.
     """
     count = profile.symbols.node_count
     if max_nodes < 1 or count - 1 <= max_nodes:
         return profile
     totals = node_totals(profile.symbols.node_parent, profile.node_self)
     threshold = int(np.partition(totals[1:], count - 1 - max_nodes)[count - 1 - max_nodes])
-    kept: NDArray[np.bool_] = totals >= max(threshold, 1)
-    kept[0] = True
-    symbols, node_map = subset(profile.symbols, kept)
+    retained: NDArray[np.bool_] = totals >= max(threshold, 1)
+    retained[0] = True
+    symbols, node_map = subset(profile.symbols, retained)
     values = np.zeros(symbols.node_count, np.int64)
-    values[node_map[kept]] = profile.node_self[kept]
-    dropped = np.flatnonzero(~kept & (profile.node_self != 0))
+    values[node_map[retained]] = profile.node_self[retained]
+    dropped = np.flatnonzero(~retained & (profile.node_self != 0))
     if not len(dropped):
         return StackProfile(symbols, values)
-    ancestors = _nearest_kept(profile.symbols.node_parent, kept)[dropped]
+    ancestors = _nearest_retained(profile.symbols.node_parent, retained)[dropped]
     parents, index = np.unique(node_map[ancestors], return_inverse=True)
     sums = np.zeros(len(parents), np.int64)
     np.add.at(sums, index, profile.node_self[dropped])
     return StackProfile(_with_other(symbols, parents.astype(np.uint32)), np.concatenate((values, sums)))
 
 
-def _nearest_kept(parents: U32, kept: NDArray[np.bool_]) -> I64:
-    """Return int64[N], the nearest kept node on the way to the root, by doubling the way at each step."""
-    jump = np.where(kept, np.arange(len(parents)), parents).astype(np.int64)
+def _nearest_retained(parents: U32, retained: NDArray[np.bool_]) -> I64:
+    """Return int64[N]: each node's nearest retained ancestor (or the node itself), found by pointer jumping."""
+    jump = np.where(retained, np.arange(len(parents)), parents).astype(np.int64)
     while True:
         further = jump[jump]
         if np.array_equal(further, jump):

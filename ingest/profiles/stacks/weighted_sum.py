@@ -13,17 +13,17 @@ from ingest.profiles.stacks.columns import I64, StackProfile, empty_stack_profil
 from ingest.profiles.stacks.level_kernels import rounded
 from ingest.profiles.stacks.symbols import SymbolStore
 
-#: What a value of a sum stands for, as a part of the least weight: values of 1 keep six digits.
+#: The unit of a sum as a fraction of the smallest weight. A value of 1 then has six significant digits.
 _FINE: Final = 2.0**-20
-#: No sum is larger, whatever was added up.
+#: Upper bound on the total of a sum. The unit is increased to stay within it.
 _LARGEST: Final = 2.0**60
 
 
 def merge_weighed(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[StackProfile, float]:
-    """Return the sum of ``profiles``, each times its weight, and the weight of the values of that sum.
+    """Return the weighted sum of ``profiles``, and the factor by which its integer values must be multiplied.
 
-    They are taken one after the other, so that those of a generator need not all be in memory. A lone profile is
-    returned as it is; none at all makes the empty profile.
+    Profiles are consumed one at a time, so a generator's need not all be in memory. A single profile is returned
+    unchanged, and no profiles give the empty profile.
     """
     waiting = iter(profiles)
     first = next(waiting, (empty_stack_profile(), 1.0))
@@ -46,12 +46,14 @@ def merge_weighed(profiles: Iterable[tuple[StackProfile, float]]) -> tuple[Stack
 
 
 def whole_numbers(sums: NDArray[np.float64], least: float) -> tuple[I64, float]:
-    """Return sums of numbers times their weights, of which ``least`` is one, as whole numbers and the weight of 1."""
+    """Convert weighted sums to fixed point. Return the integers and their unit. ``least`` is the smallest weight."""
     unit = max(least * _FINE, float(sums.sum()) / _LARGEST)
     return np.rint(sums / unit).astype(np.int64), unit
 
 
 def scaled(profile: StackProfile, scale: float) -> StackProfile:
-    """Return a profile with all values times ``scale``, in whole numbers that add up as before."""
+    """Return the profile with all values multiplied by ``scale``, rounded so that subtree totals are off by less than
+    1.
+    """
     parents = np.require(profile.symbols.node_parent, requirements="W")
     return StackProfile(profile.symbols, rounded(parents, np.require(profile.node_self, requirements="W"), scale))

@@ -1,4 +1,4 @@
-"""The limits of one tenant as a document: for the API, the command line and the pages."""
+"""Describes the limits of one tenant for the API, the CLI and the web pages."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ class LimitRow:
     meaning: str
     unit: str
     default: float | str
-    own: float | str | None  #: None: the tenant has the default
+    own: float | str | None  #: the tenant's override; None if it uses the default
     in_force: float | str
-    shown: str  #: what is in force, as people write it
-    used: float | None  #: how much of it is taken now, where that is counted and known
+    shown: str  #: the effective value, formatted for display
+    used: float | None  #: current usage, if it is tracked and available
 
 
 def limit_rows(
     defaults: Limits, own: Mapping[str, int | str], in_force: Limits, used: Mapping[str, int]
 ) -> tuple[LimitRow, ...]:
-    """Return every limit in the order in which they are shown; ``own`` and ``used`` are by the field of Limits."""
+    """Return one row per limit, in display order. ``own`` and ``used`` are keyed by ``Limits`` field name."""
     return tuple(
         LimitRow(
             name=info.column,
@@ -53,7 +53,7 @@ def limit_rows(
 
 
 def in_unit(info: LimitInfo, value: int | str) -> float | str:
-    """Return a value of a field of Limits in the unit it is told in."""
+    """Convert a ``Limits`` field value to its reported unit: durations become seconds."""
     if isinstance(value, int) and info.kind is LimitKind.DURATION:
         return value / NS_PER_SECOND
     return value

@@ -1,5 +1,6 @@
-"""Finds limits that contradict each other. Judged where a limit is set, over those in force: own values before
-defaults.
+"""Finds limits that contradict each other.
+
+The checks run when a limit is set, on the effective limits: the defaults with the tenant's overrides applied.
 """
 
 from __future__ import annotations
@@ -12,13 +13,15 @@ from ingest.time_units import NS_PER_MINUTE
 
 
 def largest_profile_bytes(limits: Limits) -> int:
-    """Return the bytes that the largest profile with the largest labels counts against the rate."""
+    """Return how many bytes the largest allowed profile, with the largest allowed labels, counts against the rate
+    limit.
+    """
     label_bytes = limits.max_label_name_length + limits.max_label_value_length
     return limits.max_profile_size_bytes + limits.max_label_names_per_series * label_bytes
 
 
 def contradictions(limits: Limits) -> list[str]:
-    """Return the contradictions in ``limits``, one sentence each."""
+    """Return one message per contradiction in ``limits``."""
     found = []
     largest_bytes = largest_profile_bytes(limits)
     if limits.ingestion_rate_bytes_per_second and limits.ingestion_burst_bytes < largest_bytes:
@@ -44,11 +47,11 @@ def contradictions(limits: Limits) -> list[str]:
 
 
 def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
-    """Return why blocks must not be deleted after the period or those of the rules, in a sentence, or None.
+    """Return an error message if the tenant's retention period or that of a rule is too short, else None.
 
-    A profile is taken until it is as old as ``reject_older_than`` allows and may then be on ingesters for ``held_ns``:
-    nothing is deleted from the bucket that anybody may still be at work on. Where profiles of every age are taken, old
-    ones are deleted soon after they were stored, which is what such a period says.
+    A profile is accepted up to the age ``reject_older_than`` and may then stay on ingesters for ``held_ns``. Retention
+    must not delete it from the bucket before then. If profiles of any age are accepted, old ones are deleted soon after
+    they are stored, as the period implies.
     """
     rules = parse_retention_rules(limits.compactor_retention_rules)
     if isinstance(rules, Rejection):
@@ -59,7 +62,7 @@ def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
     name, period_ns = next((one for one in periods.items() if 0 < one[1] < shortest_ns), ("", 0))
     if not name:
         return None
-    shortest_minutes = -(-shortest_ns // NS_PER_MINUTE)  # rounded up, so that what is shown may be set
+    shortest_minutes = -(-shortest_ns // NS_PER_MINUTE)  # rounded up, so that the suggested value is accepted
     return (
         f"Profiles would be deleted before they are uploaded to the bucket: {name} "
         f"({format_duration(period_ns / 1e9)}) is below {format_duration(shortest_minutes * 60)}, which is "

@@ -1,7 +1,7 @@
-"""Description, group and bounds of each limit: one row for each field of :class:`~ingest.profiles.limits.Limits`.
+"""The description, group and bounds of each field of :class:`~ingest.profiles.limits.Limits`.
 
-Variables, the columns of a tenant in the database, the admin's form, the command line and the API are all made from
-this table. A new limit is a field there and a row here. A limit that nothing obeys has no business in either.
+Environment variables, the tenant table's columns, the admin form, the CLI and the API are all generated from this
+table. To add a limit, add a field there and a row here. Do not list a limit that is not enforced.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from ingest.text.units import (
 )
 from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
 
-#: Largest of each kind: what the database keeps and no calculation overflows.
+#: Maximum value of each kind, chosen to fit the database columns and to avoid overflow in calculations.
 MAX_COUNT, MAX_BYTES, MAX_DURATION_NS = 2**31 - 1, 1 << 40, 366 * NS_PER_DAY
 MAX_TEXT_CHARS = 64 << 10
 
 
 class LimitKind(Enum):
-    """Form of a limit's value. It follows from the field: ``_ns``, ``_bytes``, a text, else a count."""
+    """The type of a limit's value. It is derived from the field: its type, or ``_ns`` or ``_bytes`` in its name."""
 
     COUNT = "count"
     BYTES = "bytes"
@@ -45,28 +45,27 @@ class LimitKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class InvalidLimit:
-    """The value cannot be a limit; the message says why, in a sentence."""
+    """An invalid limit value, with a message for the user."""
 
     message: str
 
 
 @dataclass(frozen=True, slots=True)
 class LimitInfo:
-    """One limit, for people."""
+    """The metadata of one limit, for display and validation."""
 
     name: str  #: field of Limits
     group: str  #: heading under which it is shown
-    meaning: str  #: what it bounds and what its 0 means, in sentences
+    meaning: str  #: help text: what it limits and what 0 means
     minimum: int = 0
-    longest_ns: int = MAX_DURATION_NS  #: for durations
-    short_option: str = ""  #: its name on the command line when that is not the column's
-    check: Callable[[str], str | None] | None = None  #: for texts: says what is wrong with one
-    check_written: Callable[[str], str | None] | None = None  #: the same, of one that a person writes now
-    choices: tuple[str, ...] = ()  #: for texts: the only ones, where they are few
+    longest_ns: int = MAX_DURATION_NS  #: maximum, for durations
+    short_option: str = ""  #: CLI option name, if it differs from the column name
+    check: Callable[[str], str | None] | None = None  #: for text limits: returns an error message or None
+    check_written: Callable[[str], str | None] | None = None  #: additional check for new input, not for stored values
+    choices: tuple[str, ...] = ()  #: for text limits: the allowed values, if there are only a few
 
     @property
     def kind(self) -> LimitKind:
-        """Form of the value."""
         if isinstance(getattr(DEFAULT_LIMITS, self.name), str):
             return LimitKind.TEXT
         if self.name.endswith("_ns"):
@@ -75,22 +74,22 @@ class LimitInfo:
 
     @property
     def column(self) -> str:
-        """Its name wherever the value carries its unit: in the database, in messages and on the wire."""
+        """The name without ``_ns``, used where values carry their own unit: in the database, messages and the API."""
         return self.name.removesuffix("_ns")
 
     @property
     def option(self) -> str:
-        """Its name on the command line."""
+        """The name of the CLI option."""
         return self.short_option or self.column.replace("_", "-")
 
     @property
     def title(self) -> str:
-        """Its name in a form."""
+        """The label of the form field."""
         return self.column.removesuffix("_bytes").replace("_", " ").capitalize()
 
     @property
     def maximum(self) -> int:
-        """Largest value, in the unit of the field; characters of a text."""
+        """The maximum value in the unit of the field, or the maximum length of a text limit."""
         return {
             LimitKind.COUNT: MAX_COUNT,
             LimitKind.BYTES: MAX_BYTES,
@@ -99,7 +98,7 @@ class LimitInfo:
         }[self.kind]
 
     def value_in(self, limits: Limits) -> int | str:
-        """Return its value in ``limits``."""
+        """Return the value of this limit in ``limits``."""
         value: int | str = getattr(limits, self.name)
         return value
 
@@ -185,21 +184,21 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         _RULES,
         "Relabelling rules for incoming profiles: a YAML or JSON list of Prometheus relabel_config entries. Rules "
         "see the labels of series and samples. Dropped profiles are counted and are not an error.",
-        check=lambda text: _sentence(parse_rules(text)),
+        check=lambda text: _error_message(parse_rules(text)),
     ),
     LimitInfo(
         "ingestion_relabeling_default_rules_position",
         _RULES,
         "Where the default rules, which give profiles of Go's delta profiler their usual names, run relative to "
         "these: first, last or disabled.",
-        check=lambda text: _sentence(parse_position(text)),
+        check=lambda text: _error_message(parse_position(text)),
         choices=tuple(position.value for position in DefaultRulesPosition),
     ),
     LimitInfo(
         "sample_type_relabeling_rules",
         _RULES,
         "Relabelling rules that keep or drop sample types. They see the series labels plus __type__ and __unit__.",
-        check=lambda text: _sentence(parse_sample_type_rules(text)),
+        check=lambda text: _error_message(parse_sample_type_rules(text)),
     ),
     LimitInfo("reject_older_than_ns", _TIMES, "Reject profiles older than this. 0 accepts profiles of any age."),
     LimitInfo("reject_newer_than_ns", _TIMES, "Reject profiles further in the future than this. 0 disables the check."),
@@ -230,7 +229,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         'Retention periods for some profiles: a selector and a period per line, such as {env="staging"} 3d. The first '
         "matching rule applies. New rules apply to profiles that are compacted from now on.",
         short_option="retention-rules",
-        check=lambda text: _sentence(parse_retention_rules(text)),
+        check=lambda text: _error_message(parse_retention_rules(text)),
         check_written=unclear_period,
     ),
     LimitInfo(
@@ -258,7 +257,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         _SOURCE,
         'Repositories that source lines link to: a selector and an address per line, such as {service_name="shop"} '
         "https://github.com/acme/shop, then optionally the folder of the repository on the profiled machines.",
-        check=lambda text: _sentence(parse_repositories(text)),
+        check=lambda text: _error_message(parse_repositories(text)),
     ),
 )
 
@@ -266,12 +265,12 @@ BY_COLUMN: dict[str, LimitInfo] = {info.column: info for info in LIMIT_TABLE}
 BY_OPTION: dict[str, LimitInfo] = {info.option: info for info in LIMIT_TABLE}
 
 
-def _sentence(found: object) -> str | None:
+def _error_message(found: object) -> str | None:
     return found.message if isinstance(found, Rejection) else None
 
 
 def parse_limit(info: LimitInfo, text: str) -> int | str | InvalidLimit:
-    """Return the value that a person wrote, in the unit of the field, within its bounds."""
+    """Parse user input into the unit of the field, and check its bounds."""
     value = _parse(info.kind, text)
     if isinstance(value, InvalidLimit):
         return value
@@ -282,7 +281,7 @@ def parse_limit(info: LimitInfo, text: str) -> int | str | InvalidLimit:
 
 
 def what_is_wrong(info: LimitInfo, value: int | str) -> str | None:
-    """Return why a value is out of its bounds, in a sentence, or None."""
+    """Return an error message if a value is invalid or out of bounds, else None."""
     if isinstance(value, str):
         if len(value) > info.maximum:
             return f"The text exceeds the limit of {info.maximum} characters."
@@ -293,7 +292,7 @@ def what_is_wrong(info: LimitInfo, value: int | str) -> str | None:
 
 
 def format_limit(info: LimitInfo, value: int | str) -> str:
-    """Return a value as people write it; :func:`parse_limit` reads it back."""
+    """Format a value for display, in a form that :func:`parse_limit` accepts."""
     if isinstance(value, str):
         return value
     match info.kind:
@@ -315,7 +314,8 @@ def _parse(kind: LimitKind, text: str) -> int | str | InvalidLimit:
             return InvalidLimit(no_size(text)) if size is None else size
         case LimitKind.DURATION:
             seconds = parse_duration(text, needs_unit=True)
-            # Kept in microseconds, and exact in them for as long as the longest may be.
+            # Rounded to microseconds, the precision of the database. A float is exact at that precision up to the
+            # maximum.
             return InvalidLimit(no_duration(text)) if seconds is None else round(seconds * 1_000_000) * 1000
         case LimitKind.COUNT:
             count = parse_count(text)
