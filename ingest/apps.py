@@ -1,4 +1,4 @@
-"""The database as a Django application."""
+"""The Django app configuration."""
 
 from django.apps import AppConfig
 

@@ -1,8 +1,8 @@
-"""The worker step that makes a Celery worker an ingester: replay and join before the first message, leave at the end.
-And those that look after messages of older processes, and after alerts that fire.
+"""Celery bootsteps that run an ingester, drain legacy queues, check storage and resend firing alerts.
 
-They are *worker* steps, because a consumer step starts anew whenever the broker connection drops. They need the pool,
-so that they start before the consumer takes its first message and stop after the consumer took its last.
+The ingester step replays the WAL and joins the ring before the first message, and leaves at shutdown. These are
+*worker* steps, because consumer steps restart whenever the broker connection drops. They depend on the pool, so that
+they start before the consumer receives its first message and stop after its last.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from ingest.wiring import administration, periodic, processes, queues, rules
 
 log = structlog.get_logger(__name__)
 
-#: Modules of the pools that run tasks in the worker's own process: an ingester's heads are memory of one process.
+#: Modules of the pools that run tasks in the worker process itself. An ingester's heads must be in one process.
 POOL_MODULES = ("solo", "thread")
 _SIGNALS_AT_ONCE = 256
 
 
 @cache
 def _signals() -> int:
-    """Return a file descriptor that has a byte to read for each signal. For the main thread."""
+    """Return a file descriptor that receives one byte per signal. Must be called from the main thread."""
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
     signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
@@ -47,12 +47,12 @@ def _does_periodic_work(worker: Any) -> bool:
 
 
 class IngesterStep(bootsteps.StartStopStep):
-    """Owns the ingester and its membership for the life of the worker."""
+    """Runs the ingester and its ring membership for the lifetime of the worker."""
 
     requires = ("celery.worker.components:Pool",)
 
     def __init__(self, parent: Any, **kwargs: Any) -> None:
-        """Refuse a pool whose children would each hold a part of the heads."""
+        """Validate the instance id, and reject pools that would split the heads across child processes."""
         super().__init__(parent, **kwargs)
         pool = parent.pool_cls.__module__.rpartition(".")[2]
         if pool not in POOL_MODULES:
@@ -70,12 +70,12 @@ class IngesterStep(bootsteps.StartStopStep):
         self._process: IngesterProcess | None = None
         self._pushes: list[PushQueue] = []
         self._tasks: TaskQueue | None = None
-        # An ingester reads its queues itself, whatever the worker's command line says.
+        # An ingester consumes its own queues, so Celery must not, even if they are given on the command line.
         for queue in (write_queue(settings.INGEST.instance_id), read_queue(settings.INGEST.instance_id)):
             parent.app.amqp.queues.deselect(queue.removeprefix(settings.RING.key_prefix))
 
     def start(self, parent: Any) -> None:
-        """Take the data directory, compile, replay, join; then take messages."""
+        """Lock the data directory, compile kernels, replay the WAL and join the ring. Then start consuming."""
         self._process = administration.ingester_process()
         self._pushes = administration.push_queues()
         self._process.start(prepare=warm_up_core_once, settle=processes.spare_what_stays)
@@ -86,18 +86,18 @@ class IngesterStep(bootsteps.StartStopStep):
         log.info("ingester_serving", ingester=settings.INGEST.instance_id, zone=settings.INGEST.zone)
 
     def register_with_event_loop(self, parent: Any, hub: Any) -> None:
-        """Give Celery's loop something to wait for: without any queue to read it would wake ten times a second."""
+        """Give Celery's event loop a descriptor to wait on. Without one it would poll ten times per second."""
         hub.add_reader(_signals(), os.read, _signals(), _SIGNALS_AT_ONCE)
 
     def close(self, parent: Any) -> None:
-        """Announce that the ingester leaves; runs before any step is stopped, so before the rest of a warm shutdown."""
+        """Announce that the ingester is leaving. In a warm shutdown this runs before any step is stopped."""
         if self._tasks is not None:
             self._tasks.end()
         if self._process is not None:
             self._process.announce_leaving()
 
     def stop(self, parent: Any) -> None:
-        """Leave: finish the pushes taken, ship if configured, stay in the ring unless all is shipped."""
+        """Finish the pushes in progress, flush if configured, and leave the ring only if everything was uploaded."""
         if self._tasks is not None:
             self._tasks.close()
         for queue in self._pushes:
@@ -110,22 +110,21 @@ class IngesterStep(bootsteps.StartStopStep):
             self._process = None
 
     def terminate(self, parent: Any) -> None:
-        """A cold shutdown also closes the log; there is nothing that needs less care."""
+        """Treat a cold shutdown like a warm one, since the WAL must be closed either way."""
         self.stop(parent)
 
 
 class LegacyQueuesStep(bootsteps.StartStopStep):
-    """Takes over what waits for this worker under the names of older versions."""
+    """Takes over this worker's messages from the queue names that older versions used."""
 
     requires = ("celery.worker.components:Pool",)
 
     def __init__(self, parent: Any, **kwargs: Any) -> None:
-        """Start nothing yet."""
         super().__init__(parent, **kwargs)
         self._earlier: LegacyQueues | None = None
 
     def start(self, parent: Any) -> None:
-        """Start looking, unless the names are still in use."""
+        """Start polling the legacy queues, unless those names are still in use."""
         instance = settings.INGEST.instance_id if settings.ROLE == "ingester" else ""
         served = (write_queue(instance), read_queue(instance)) if instance else (GENERAL_QUEUE, BLOCKS_QUEUE)
         self._earlier = queues.earlier_queues(*served)
@@ -133,7 +132,7 @@ class LegacyQueuesStep(bootsteps.StartStopStep):
             self._earlier.start()
 
     def stop(self, parent: Any) -> None:
-        """Stop looking."""
+        """Stop polling."""
         if self._earlier is not None:
             self._earlier.close()
             self._earlier = None
@@ -142,7 +141,7 @@ class LegacyQueuesStep(bootsteps.StartStopStep):
 
 
 class StorageStep(bootsteps.StartStopStep):
-    """Checks the database against the bucket at the start, because retention and compaction wait for the result."""
+    """Checks the database against the bucket at startup, because retention and compaction wait for the result."""
 
     requires = ("celery.worker.components:Pool",)
 
@@ -153,20 +152,20 @@ class StorageStep(bootsteps.StartStopStep):
 
 
 class RulesStep(bootsteps.StartStopStep):
-    """Keeps alerts on time over a restart.
+    """Prevents alerts from expiring across a restart.
 
-    Alertmanagers hear of those that fire before the first tick, for they are about to expire.
+    Firing alerts are resent to Alertmanagers before the first tick, because they are close to their expiry.
     """
 
     requires = ("celery.worker.components:Pool",)
 
     def start(self, parent: Any) -> None:
-        """Begin to repeat alerts, if this worker is one of those that evaluate rules."""
+        """Start resending firing alerts, if this worker evaluates rules."""
         if _does_periodic_work(parent):
             rules.repeat_alerts()
 
     def stop(self, parent: Any) -> None:
-        """Leave the groups that are being evaluated to the next worker."""
+        """Release the rule groups under evaluation to the next worker."""
         rules.hand_over()
 
     terminate = stop

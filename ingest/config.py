@@ -1,6 +1,6 @@
-"""All settings of the database as one frozen value. The composition root hands its fields to the parts.
+"""All settings of the database as one immutable value. The composition root passes its fields to the components.
 
-Limits of a tenant are not here but in :mod:`ingest.profiles.limits`; what concerns membership is the ring's own.
+Per-tenant limits are in :mod:`ingest.profiles.limits`, and membership settings are in the ``ring`` package.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class IngestConfig:
     """Settings of the write path, the ingesters and the read path of one process."""
 
     data_dir: Path
-    """Root of everything kept on this machine."""
+    """Root directory of all local data."""
 
     instance_id: str = ""
     """Identifier of the ingester that runs in this process; empty in every other process."""
@@ -31,190 +31,203 @@ class IngestConfig:
     # -------------------------------------------------------------------------------------------------- write path
 
     push_deadline_seconds: float = 5.0
-    """How long a push waits for its quorum before it is answered as unavailable."""
+    """How long a push waits for its quorum before it fails as unavailable."""
 
     payload_keep_seconds: int = 600
-    """How long a pushed payload waits in Redis for an ingester that is away: the window in which a restarted ingester
-    still catches up from its queue."""
+    """How long a pushed payload stays in Redis for an unavailable ingester. An ingester that restarts within this time
+    catches up from its queue.
+    """
 
     max_queue_messages: int = 2_000
-    """Messages waiting for one ingester beyond which it counts as overloaded: what it still gets nobody waits for."""
+    """Queue length above which an ingester counts as overloaded. It still gets messages, but pushes do not
+    wait for it.
+    """
 
     max_outstanding_bytes: int = 256 * MIB
-    """Payload bytes one web process keeps for replicas that have not answered yet; beyond it pushes are refused."""
+    """Maximum payload bytes per web process that are waiting for acks from replicas. Further pushes are rejected."""
 
     # --------------------------------------------------------------------------------------------------- ingester
 
     head_max_bytes: int = 64 * MIB
-    """Memory of one tenant's head at which it is sealed and written as a block."""
+    """Memory size at which a tenant's head is sealed and written as a block."""
 
     head_max_age_seconds: float = 3600.0
     """Age of a head at which it is sealed even when it is small."""
 
     heads_max_bytes: int = 512 * MIB
-    """Memory of all heads of one ingester together, sealed ones included; beyond it writes are refused as overload.
-    An ingester takes about 300 MiB beside them when it writes a block."""
+    """Maximum memory of all heads of an ingester, including sealed ones. Above it, writes are rejected as overload.
+    Writing a block takes about 300 MiB more.
+    """
 
     wal_segment_bytes: int = 32 * MIB
-    """Size at which a segment of the write-ahead log is cut."""
+    """Size at which a WAL segment is closed and a new one started."""
 
     wal_checkpoint_bytes: int = 256 * MIB
-    """Size of a log beyond which what its heads still need of the oldest segments is copied out of the rest."""
+    """WAL size above which a checkpoint copies the records that heads still need out of the oldest segments."""
 
     min_free_disk_bytes: int = 512 * MIB
-    """Free space of the data directory below which an ingester only reads."""
+    """Free space in the data directory below which an ingester becomes read-only."""
 
     upload_interval_seconds: float = 15.0
-    """Pause between two looks for written blocks that are not uploaded yet."""
+    """Interval between checks for blocks that have not been uploaded yet."""
 
     upload_retry_max_seconds: float = 300.0
-    """Longest pause between two attempts to upload the same block; pauses double from one second."""
+    """Maximum delay between attempts to upload a block. The delay starts at one second and doubles."""
 
     local_retention_seconds: float = 900.0
-    """How long an uploaded block stays on the ingester's disk, so that running queries finish on it."""
+    """How long an uploaded block stays on the ingester's disk, so that running queries can finish."""
 
     flush_on_shutdown: bool = True
-    """Whether a stopping ingester writes its heads as blocks and uploads them. Whoever keeps something unregisters
-    never, whatever the ring's own setting says."""
+    """Whether an ingester writes its heads as blocks and uploads them at shutdown. An ingester with data that is not
+    uploaded never unregisters, regardless of the ring's setting.
+    """
 
     leave_timeout_seconds: float = 60.0
-    """How long a stopping ingester may take to flush and upload its heads; what is left stays in its log."""
+    """How long an ingester may take to flush and upload its heads at shutdown. The rest stays in its WAL."""
 
     # -------------------------------------------------------------------------------------------------- read path
 
     pyroscope_sums: bool = False
-    """Whether answers over Pyroscope's protocol add up all profiles also of what is in use, as Pyroscope does."""
+    """Whether the Pyroscope API sums gauge profiles over time, as Pyroscope does, instead of averaging them."""
 
     query_deadline_seconds: float = 30.0
-    """How long a query waits for its sources; later ones are reported as missing."""
+    """How long a query waits for its sources. Sources that respond later are reported as missing."""
 
     query_max_blocks: int = 5_000
-    """Blocks of the bucket one query may read; one that would read more is refused. A month of hourly
-    blocks of three ingesters is 2 160 before they are merged."""
+    """Maximum blocks that a query may read from the bucket; larger queries are rejected. A month of hourly blocks from
+    three ingesters is 2 160 before compaction.
+    """
 
     core_hour_price: float = 0.0
-    """Price of one core for an hour; 0 shows no money."""
+    """Price per core-hour; 0 hides costs."""
 
     currency: str = ""
-    """What is written behind amounts of money."""
+    """Currency shown after amounts of money."""
 
     query_hedge_seconds: float = 1.0
-    """A query asks only as many ingesters as its answer needs, and one more zone, or ingester, after this delay while
-    the answer is not complete; 0 asks all at once."""
+    """Hedging delay. A query is first sent to only as many ingesters as it needs. If the result is still incomplete
+    after this delay, it is sent to one more zone or ingester. 0 queries all ingesters at once.
+    """
 
     shard_lookback_seconds: float = 43_200.0
-    """How long an ingester that once took a tenant's writes is asked for them: has to cover the time in which data is
-    only on ingesters. It is stretched when an ingester says that its data waits for longer."""
+    """How long an ingester is still queried for a tenant after it last received its writes. This must cover the time
+    during which data exists only on ingesters. It is extended if an ingester reports older data that is not uploaded.
+    """
 
     debuginfo_max_bytes: int = GIB
-    """Size of an uploaded file of debug information; 0 takes none."""
+    """Maximum size of an uploaded debug information file; 0 disables uploads."""
 
     debuginfod_url: str = field(default="", repr=False)
-    """Server that is asked for debug information nobody uploaded; empty asks none."""
+    """debuginfod server for debug information that was not uploaded; empty disables it."""
 
     # -------------------------------------------------------------------------------------------------- messages
 
     release_webhook: str = field(default="", repr=False)
-    """Address that is told what new releases did; a secret."""
+    """Webhook URL for reports on new releases. Treated as a secret."""
 
     weekly_report: bool = False
-    """Whether that address also gets the report of each week. Programs that receive there expect releases."""
+    """Whether the release webhook also receives the weekly report. Off by default, since receivers expect only
+    releases.
+    """
 
     alert_webhook: str = field(default="", repr=False)
-    """Address that is told when alerts begin and end; a secret."""
+    """Webhook URL that is notified when alerts fire and resolve. Treated as a secret."""
 
     alertmanager_urls: tuple[str, ...] = field(default=(), repr=False)
-    """Alertmanagers that are told of alerts, each of all."""
+    """External Alertmanagers. Each receives all alerts."""
 
     alertmanager_program: str = ""
-    """Name or path of the Alertmanager that is run for each tenant with a configuration; empty = none is."""
+    """Name or path of the Alertmanager binary to run for each tenant that has a configuration; empty disables this."""
 
     site_url: str = ""
-    """Address of the pages, for links in messages; empty = they have none."""
+    """Base URL of the web pages, for links in notifications; empty omits the links."""
 
     own_metrics_tenant: str = ""
-    """Tenant that is given the server's own metrics; empty = nobody keeps them."""
+    """Tenant in which the server's own metrics are stored; empty disables this."""
 
     # ------------------------------------------------------------------------------------------------------- retention
 
     retention_interval_seconds: float = 60.0
-    """Pause between two looks for blocks that are older than their tenant keeps them."""
+    """Interval between checks for blocks that are past their retention period."""
 
     retention_delay_seconds: float = 43_200.0
-    """From the moment a block is hidden from queries until its objects are deleted: the time in which a wrong setting
-    can be taken back. Longer than any query that may still know of the block."""
+    """Delay between hiding a block from queries and deleting its objects, during which a wrong setting can be reverted.
+    Must be longer than any query that may still read the block.
+    """
 
     # ------------------------------------------------------------------------------------------------------ compaction
 
     compaction_enabled: bool = True
-    """Whether general workers merge the blocks of ingesters into blocks of an hour and of a day."""
+    """Whether general workers compact the ingesters' blocks into hourly and daily blocks."""
 
     compaction_interval_seconds: float = 300.0
-    """Pause between two looks for blocks that are to be merged."""
+    """Interval between checks for blocks to compact."""
 
     compaction_jobs: int = 1
-    """Merges of all workers together at once. Each keeps a thread of a general worker from queries and other work."""
+    """Maximum concurrent compaction jobs across all workers. Each occupies one thread of a general worker."""
 
     compaction_job_bytes: int = GIB
-    """Most bytes of the blocks that one job merges; it needs three times that on the worker's disk."""
+    """Maximum total size of the source blocks of a job. The job needs three times as much disk space on the worker."""
 
     compaction_memory_bytes: int = 512 * MIB
-    """Memory of a general worker while it merges. With more of it a merged block holds more profiles, so that a large
-    tenant leaves fewer objects."""
+    """Memory budget of a general worker during compaction. More memory allows larger blocks, so a large tenant needs
+    fewer objects.
+    """
 
     compaction_grace_seconds: float = 900.0
-    """How long a merged block stays in the bucket for queries that know of it, three deadlines of a query at least."""
+    """How long the source blocks of a compaction stay in the bucket for running queries; at least three query
+    deadlines.
+    """
 
     # -------------------------------------------------------------------------------------------------------- roll-ups
 
     rollup_retention_seconds: float = 365 * 86_400.0
-    """How long the sums by function and hour are kept, for tenants whose blocks go earlier."""
+    """Retention period of the hourly per-function roll-ups, for tenants whose blocks expire sooner."""
 
     rollup_labels: tuple[str, ...] = (
         "version", "service_version", "env", "environment", "deployment_environment", "deployment_environment_name",
         "region", "cloud_region", "cluster", "k8s_cluster_name", "namespace", "k8s_namespace_name",
     )  # fmt: skip
-    """Labels by which these sums can be told apart. One with many values makes them as large as the profiles."""
+    """Labels that roll-ups preserve. A high-cardinality label makes them as large as the profiles."""
 
     # ------------------------------------------------------------------------------------------------------ push inbox
 
     inbox_rows: int = 100
-    """Rows of a tenant's push inbox for pushes that went well, and again for those that did not; 0 keeps no inbox."""
+    """Rows in a tenant's push inbox, counted separately for successful and failed pushes; 0 disables the inbox."""
 
     inbox_tenants: int = 100
-    """Tenants with an inbox; of more, those that pushed last. All inboxes take at most
-    ``2 * inbox_rows * inbox_tenants`` times 2.5 KiB of Redis, and a quarter of that in practice."""
+    """Maximum tenants with an inbox; those that pushed most recently are retained. All inboxes together take at most
+    ``2 * inbox_rows * inbox_tenants`` times 2.5 KiB in Redis, and typically a quarter of that.
+    """
 
     inbox_keep_seconds: float = 86_400.0
-    """How long the inbox of a tenant is kept after its last push."""
+    """How long a tenant's inbox is retained after its last push."""
 
     # -------------------------------------------------------------------------------------------------- periodic work
 
     tick_seconds: float = 15.0
-    """Pause between two rounds of periodic work."""
+    """Interval between runs of periodic work."""
 
     @property
     def upload_seconds(self) -> float:
-        """Longest time for which only ingesters have a profile while the bucket can be written, one failure
-        included.
+        """Maximum time that a profile exists only on ingesters, if the bucket is writable and one upload
+        attempt fails.
         """
         return self.head_max_age_seconds + self.upload_interval_seconds + self.upload_retry_max_seconds
 
     @property
     def held_seconds(self) -> float:
-        """Longest time for which ingesters have a profile, the copy that stays on their disks after the upload
-        included.
-        """
+        """Maximum time that a profile stays on ingesters, including local retention after the upload."""
         return self.upload_seconds + self.local_retention_seconds
 
     @property
     def longest_query_seconds(self) -> float:
-        """Longest time for which a query may read a block after its one look into the catalogue."""
-        # Of the bucket it asks for digests, identities and rows, each within the deadline.
+        """Maximum time between a query's catalogue lookup and its last read of a block."""
+        # A query reads digests, profile ids and rows from the bucket, each within its own deadline.
         return 3 * self.query_deadline_seconds
 
     def validate_retention(self) -> list[str]:
-        """Return the contradictions in the settings of retention, one sentence each."""
+        """Return one message per contradiction in the retention settings."""
         if self.retention_delay_seconds < self.longest_query_seconds:
             return [
                 f"The deletion delay ({self.retention_delay_seconds:g} s) is shorter than the time for which "
@@ -224,7 +237,7 @@ class IngestConfig:
         return []
 
     def validate(self) -> list[str]:
-        """Return the contradictions between settings, one sentence each."""
+        """Return one message per contradiction between settings."""
         if self.shard_lookback_seconds < self.upload_seconds:
             return [
                 f"The shard lookback ({self.shard_lookback_seconds:g} s) is shorter than the time until "

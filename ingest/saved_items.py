@@ -1,17 +1,17 @@
-"""Items that pages and users store beside the profiles of a tenant, and their limits: values, without any storage."""
+"""Value types and limits for the page settings and ad hoc uploads of a tenant. Storage is implemented elsewhere."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
 
-#: Settings of pages of one tenant at most, and their longest names and values in characters. Pages keep a few of some
-#: hundred characters.
+#: Maximum page settings per tenant, and maximum characters of a name and a value. Pages typically store a few settings
+#: of some hundred characters.
 MAX_SETTINGS = 500
 MAX_SETTING_NAME_CHARS = 255
 MAX_SETTING_VALUE_CHARS = 65_536
 
-#: Uploads of one tenant at most, their bytes together as they are stored, the longest name, and how long they are kept.
+#: Maximum uploads per tenant, their total stored size, the maximum name length, and their retention period.
 MAX_UPLOADS = 100
 MAX_UPLOADS_BYTES = 64 << 20
 MAX_UPLOAD_NAME_CHARS = 200
@@ -20,7 +20,7 @@ KEEP_UPLOADS_MS = 30 * 24 * 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A setting of pages."""
+    """A setting that a web page stores for a tenant."""
 
     name: str
     value: str
@@ -28,16 +28,16 @@ class Setting:
 
 
 class SaveResult(Enum):
-    """Result of a change of a setting."""
+    """The result of saving a setting."""
 
     DONE = "done"
-    OLDER = "older"  #: what is stored was changed later
-    FULL = "full"  #: the tenant has as many as it may have
+    OLDER = "older"  #: the stored value is newer
+    FULL = "full"  #: the tenant has reached ``MAX_SETTINGS``
 
 
 @dataclass(frozen=True, slots=True)
 class AdHocUpload:
-    """A profile that somebody uploaded to look at, without its content."""
+    """The metadata of a profile that was uploaded for viewing."""
 
     key: str  #: ULID and name, joined by a dash
     name: str

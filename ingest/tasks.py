@@ -1,7 +1,7 @@
-"""The Celery tasks. Each hands over to a use case; an ingester's tasks return before the work is done.
+"""The Celery tasks. Each delegates to a use case; an ingester's tasks return before the work is done.
 
-Askers are answered through Redis lists of their own, so nothing here needs a result backend. Pushes are messages of a
-task too, which ingesters read by themselves (:mod:`ingest.adapters.write_path.push_queue`).
+Responses go to a Redis list per caller, so no result backend is needed. Pushes are also task messages, but ingesters
+consume those directly (:mod:`ingest.adapters.write_path.push_queue`).
 """
 
 from __future__ import annotations
@@ -24,46 +24,46 @@ ATTENTION_TASK = "ingest.judge_attention"
 
 @shared_task(name=READ_TASK, ignore_result=True)
 def read(source: str, request_name: str, reply_to: str) -> None:
-    """Answer a query from this ingester's heads and local blocks."""
+    """Run a query on this ingester's heads and local blocks."""
     processes.ingester_worker().read(source, request_name, reply_to)
 
 
 @shared_task(name=MAINTAIN_TASK, ignore_result=True)
 def maintain(flush: bool) -> None:
-    """Have this ingester seal what is due and upload; with ``flush`` everything is due."""
+    """Seal this ingester's heads that are due, and upload blocks. With ``flush``, all heads are sealed."""
     periodic.watch_clock()
-    processes.get_write_times().note({})  # what Redis did not take with the last commit
+    processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
     processes.ingester_worker().maintain(flush)
 
 
 @shared_task(name=CONTROL_TASK, ignore_result=True)
 def control(order_name: str, reply_to: str) -> None:
-    """Follow an operator's order."""
+    """Execute an operator's command."""
     administration.follow_order(order_name, reply_to)
 
 
 @shared_task(name=READ_BLOCKS_TASK, ignore_result=True)
 def read_blocks(source: str, request_name: str, reply_to: str) -> None:
-    """Answer a query from blocks of the bucket."""
+    """Run a query on blocks in the bucket."""
     processes.block_worker().read(source, request_name, reply_to)
 
 
 @shared_task(name=TICK_TASK, ignore_result=True)
 def tick() -> None:
-    """Have every ingester of the ring do its periodic work, and see to the queues of those that left it."""
+    """Trigger maintenance on every ingester in the ring, and handle the queues of ingesters that have left."""
     periodic.tick()
 
 
 @shared_task(name=RETAIN_TASK, ignore_result=True)
 def retain() -> None:
-    """Add blocks that the catalogue lacks; mark and delete those that are older than their tenants keep them."""
+    """Add missing blocks to the catalogue, then mark and delete blocks that are past their retention period."""
     periodic.mend()
     periodic.retain()
 
 
 @shared_task(name=COMPACT_TASK, ignore_result=True)
 def compact() -> None:
-    """Plan which blocks are merged, and send jobs to workers."""
+    """Plan compaction jobs and send them to workers."""
     periodic.compact()
 
 
@@ -75,35 +75,35 @@ def watch_releases() -> None:
 
 @shared_task(name=RULES_TASK, ignore_result=True)
 def evaluate_rules() -> None:
-    """Evaluate the rules that are due, and tell of alerts."""
+    """Evaluate the rules that are due, and send alert notifications."""
     periodic.evaluate_rules()
 
 
 @shared_task(name=ATTENTION_TASK, ignore_result=True)
 def judge_attention() -> None:
-    """Look for what needs attention in the profiles of tenants."""
+    """Scan the tenants' profiles for findings that need attention."""
     periodic.judge_attention()
 
 
 @shared_task(name=TEST_TASK, ignore_result=True)
 def test_receiver(order_name: str, reply_to: str) -> None:
-    """Send a receiver of alerts or releases a test."""
+    """Send a test notification to an alert or release receiver."""
     receivers.carry_out_test(order_name, reply_to)
 
 
 @shared_task(name=compaction.JOB_TASK, ignore_result=True)
 def compact_job(job: int) -> None:
-    """Merge the blocks of one job."""
+    """Run one compaction job."""
     compaction.carry_out(job)
 
 
 @shared_task(name=debuginfo.READ_TASK, ignore_result=True)
 def read_debuginfo(tenant: str, build_id: str) -> None:
-    """Make symbols of a binary that was uploaded."""
+    """Extract the symbols of an uploaded binary."""
     debuginfo.read(tenant, build_id)
 
 
 @shared_task(name=debuginfo.FETCH_TASK, ignore_result=True)
 def fetch_debuginfo(tenant: str, build_id: str) -> None:
-    """Ask the debuginfod server for the debug information of a binary."""
+    """Fetch the debug information of a binary from the debuginfod server."""
     debuginfo.fetch(tenant, build_id)

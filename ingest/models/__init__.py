@@ -1,4 +1,4 @@
-"""Tables."""
+"""The Django models."""
 
 from ingest.models.access import MAX_TOKENS, ApiToken, AuditEntry, Membership
 from ingest.models.alertmanager import AlertmanagerRecord

@@ -13,15 +13,15 @@ from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
 from ingest.text.units import format_timestamp
 
-#: Most active tokens of one tenant, and most revoked ones whose rows are kept.
+#: Maximum active tokens per tenant, and maximum revoked tokens whose rows are retained.
 MAX_TOKENS = 1000
 
 
 class ApiToken(models.Model):
-    """Access of a program to the data of one tenant. Revoked tokens keep their row, so that logs can name them.
+    """A token that grants a program access to one tenant. Revoked tokens are retained so that logs can name them.
 
-    Change rows through :mod:`ingest.adapters.tenants.token_records`, which counts what changed: every process follows
-    that.
+    Change rows through :mod:`ingest.adapters.tenants.token_records`, which increments the change counter that all
+    processes poll.
     """
 
     name = models.CharField(max_length=150, help_text="Purpose of the token, such as the agent or user that uses it.")
@@ -57,7 +57,7 @@ class ApiToken(models.Model):
         return self.expires_at is not None and self.expires_at <= datetime.now(UTC)
 
     def clean(self) -> None:
-        """Refuse a token without a scope or with an end in the past, and more than processes keep in memory."""
+        """Reject a token with no scope or a past expiry, or above ``MAX_TOKENS`` (processes cache all tokens)."""
         if self._ends_in_the_past() and not ApiToken.objects.filter(pk=self.pk, expires_at=self.expires_at).exists():
             raise ValidationError(
                 {

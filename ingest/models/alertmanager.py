@@ -1,4 +1,4 @@
-"""The Alertmanagers of tenants."""
+"""Per-tenant Alertmanager configuration and state."""
 
 from __future__ import annotations
 

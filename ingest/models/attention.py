@@ -1,4 +1,4 @@
-"""What the first page says of tenants, and what people have put aside."""
+"""The findings shown on a tenant's home page, and which of them users have dismissed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class AttentionRecord(models.Model):
-    """What the last look at the profiles of a tenant found."""
+    """The findings of the latest scan of a tenant's profiles."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
     state = models.BinaryField(help_text="State of ingest.attention.watch, as MessagePack.")
@@ -18,7 +18,7 @@ class AttentionRecord(models.Model):
 
 
 class PutAsideRecord(models.Model):
-    """A finding that somebody has seen."""
+    """A finding that was dismissed, for one user or for all."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     finding = models.CharField(max_length=16, help_text="Its id.")

@@ -1,4 +1,4 @@
-"""The catalogue of blocks in the bucket, and what is to be done with them.
+"""The catalogue of blocks and roll-ups in the bucket, compaction jobs and deletions.
 
 The catalogue is an index, not a source of truth: ``manage.py catalogue rebuild`` recreates it from the bucket.
 """
@@ -40,7 +40,7 @@ class BlockRecord(models.Model):
         default=0,
         help_text="When the state last changed, in Unix milliseconds of the database clock. 0 if it never changed.",
     )
-    # The database fills in the next three for ingesters of earlier versions, which do not know them.
+    # The next fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
         default=1, db_default=1, help_text="1 for a block of an ingester, 2 for merged hours, 3 for merged days."
     )
@@ -65,7 +65,7 @@ class BlockRecord(models.Model):
                 condition=models.Q(state=BlockState.KEPT.value, level__lt=3),
                 name="block_to_compact",
             ),
-            # Retention looks for what is due over all tenants.
+            # Retention searches for expired blocks across all tenants.
             models.Index(fields=["max_time_ns"], condition=models.Q(state=BlockState.KEPT.value), name="block_by_age"),
             models.Index(fields=["state", "state_since_ms"], name="block_by_state"),
         ]
@@ -77,7 +77,7 @@ class BlockRecord(models.Model):
 
 
 class RollupRecord(models.Model):
-    """The roll-up of one merged block, see :mod:`ingest.compaction.rollups`. Its states are those of blocks."""
+    """The roll-up of one compacted block, see :mod:`ingest.compaction.rollups`. It has the same states as a block."""
 
     ulid = models.CharField(max_length=26, unique=True, help_text="Unique ID of the block.")
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
@@ -88,7 +88,7 @@ class RollupRecord(models.Model):
     state = models.CharField(max_length=16, choices=[(state.value, state.value) for state in BlockState])
     state_since_ms = models.BigIntegerField()
     is_superseded = models.BooleanField()
-    # The database fills in the next three for workers of earlier versions, which do not know them.
+    # The next three fields have database defaults, because workers of older versions do not set them.
     flamegraphs_bytes = models.BigIntegerField(default=0, db_default=0, help_text="0 without flame graphs.")
     deletions_ms = models.BigIntegerField(
         default=0, db_default=0, help_text="Deletions up to this time were applied, in Unix milliseconds."
@@ -110,7 +110,9 @@ class RollupRecord(models.Model):
 
 
 class CompactionJob(models.Model):
-    """Blocks of one tenant that are to be merged, see :mod:`ingest.compaction`. A job that is done has no row."""
+    """A job that compacts blocks of one tenant, see :mod:`ingest.compaction`. The row is deleted when the
+    job is done.
+    """
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
     level = models.PositiveSmallIntegerField(help_text="Level of the blocks that replace the sources.")
@@ -150,7 +152,7 @@ class CompactionJob(models.Model):
 
 
 class ProfileDeletion(models.Model):
-    """Profiles that count as deleted. Add rows through :mod:`ingest.adapters.catalogue.deletion_records`."""
+    """A request to delete profiles. Add rows through :mod:`ingest.adapters.catalogue.deletion_records`."""
 
     tenant = models.CharField(
         max_length=MAX_TENANT_BYTES,

@@ -6,7 +6,7 @@ from django.db import models
 
 
 class InstallationRecord(models.Model):
-    """The only row of its table. See :mod:`ingest.administration.identity`."""
+    """The identity of this installation. The table has a single row; see :mod:`ingest.administration.identity`."""
 
     database_id = models.CharField(max_length=32)
     bucket_id = models.CharField(max_length=32, blank=True, default="")

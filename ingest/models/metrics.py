@@ -1,4 +1,4 @@
-"""The catalogue of blocks with samples of metrics."""
+"""The catalogue of metric blocks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ingest.retention.plan import BlockState
 
 
 class MetricBlockRecord(models.Model):
-    """One complete block of metrics in the bucket. Its states are those of blocks of profiles."""
+    """One complete metric block in the bucket. It has the same states as a profile block."""
 
     ulid = models.CharField(max_length=26, unique=True, help_text="Unique ID of the block.")
     tenant = models.CharField(max_length=MAX_TENANT_BYTES)
@@ -22,7 +22,7 @@ class MetricBlockRecord(models.Model):
     )
     state_since_ms = models.BigIntegerField(default=0)
     is_superseded = models.BooleanField(default=False)
-    # The database fills in the rest for ingesters of earlier versions, which do not know it.
+    # The remaining fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
         default=1, db_default=1, help_text="The same states as for blocks of profiles."
     )

@@ -1,4 +1,4 @@
-"""Which weekly reports were sent."""
+"""Tracks which weekly reports were sent."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class WeeklyReportRecord(models.Model):
-    """The last week that the webhook was told of a tenant. Times are Unix milliseconds."""
+    """The latest weekly report sent to the webhook for a tenant. Times are Unix milliseconds."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
     told_until_ms = models.BigIntegerField(default=0, help_text="End of that week.")

@@ -1,4 +1,4 @@
-"""Rules over profiles and metrics, and what became of them."""
+"""Alerting and recording rules over profiles and metrics, and their evaluation state."""
 
 from __future__ import annotations
 

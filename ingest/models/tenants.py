@@ -1,4 +1,4 @@
-"""Settings of tenants that differ from the defaults, and their history."""
+"""Per-tenant overrides of the default settings, and their history."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ def is_shard_size(size: int) -> None:
 
 
 class Tenant(models.Model):
-    """Settings of one tenant that differ from the defaults.
+    """The settings of one tenant that override the defaults.
 
-    Beside the name there is a column for each row of
-    :data:`ingest.profiles.tenant_limits.limit_table.LIMIT_TABLE`, added below; null means the default. Change rows
-    through :mod:`ingest.adapters.tenants.tenant_records`, which writes the history that every process follows.
+    One column per row of :data:`ingest.profiles.tenant_limits.limit_table.LIMIT_TABLE` is added below; null means the
+    default. Change rows through :mod:`ingest.adapters.tenants.tenant_records`, which writes the history that all
+    processes poll.
     """
 
     name = models.CharField(
@@ -58,17 +58,17 @@ class Tenant(models.Model):
         return self.name
 
     def own_limits(self) -> dict[str, int | str]:
-        """Return the limits that differ from the defaults, by the field of Limits and in its unit."""
+        """Return the tenant's overrides, keyed by ``Limits`` field name and in the field's unit."""
         values = {info.name: limit_value(getattr(self, info.column)) for info in LIMIT_TABLE}
         return {name: value for name, value in values.items() if value is not None}
 
     def clean(self) -> None:
-        """Refuse values out of their bounds, and those that cannot be in force together with the others."""
+        """Reject values that are out of bounds or contradict the tenant's other effective limits."""
         own = self.own_limits()
         wrong = {
-            info.column: sentence
+            info.column: message
             for info in LIMIT_TABLE
-            if info.name in own and (sentence := what_is_wrong(info, own[info.name])) is not None
+            if info.name in own and (message := what_is_wrong(info, own[info.name])) is not None
         }
         if wrong:
             raise ValidationError(wrong)
@@ -81,20 +81,20 @@ class Tenant(models.Model):
 
 
 def limit_value(column_value: Any) -> int | str | None:
-    """Return a value of a column in the unit of the field of Limits."""
+    """Convert a column value to the unit of its ``Limits`` field."""
     if isinstance(column_value, timedelta):
         return column_value // timedelta(microseconds=1) * 1000
     return None if column_value is None else cast(int | str, column_value)
 
 
 def column_value(info: LimitInfo, value: int | str | None) -> Any:
-    """Return a value of a field of Limits as its column keeps it."""
+    """Convert a ``Limits`` field value to its column type."""
     if info.kind is LimitKind.DURATION and value is not None:
         return timedelta(microseconds=int(value) // 1000)
     return value
 
 
-# Bounds and texts for people are not part of the columns: they change without a migration.
+# Bounds and help texts are not part of the columns, so that they can change without a migration.
 _COLUMN_KINDS: dict[LimitKind, type[models.Field]] = {
     LimitKind.COUNT: models.PositiveIntegerField,
     LimitKind.BYTES: models.PositiveBigIntegerField,
@@ -106,9 +106,9 @@ for _info in LIMIT_TABLE:
 
 
 class TenantChange(models.Model):
-    """One change of one setting. Rows are only added: the newest of a tenant and setting is what it is now.
+    """One change of one setting. The table is append-only; the newest row per tenant and setting is the current value.
 
-    Times are those of the database's clock, so that no process's own clock matters.
+    Times come from the database clock, so clock skew between processes does not matter.
     """
 
     tenant = models.CharField(
