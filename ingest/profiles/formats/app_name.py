@@ -1,8 +1,8 @@
 """Application names as agents send them to ``/ingest``: ``app{key=value,key2=value2}``.
 
-The grammar is Pyroscope's (api/model/labelset). Quotes are not part of it: a value in quotes keeps them. A value holds
-no comma and no closing brace; it may hold an equals sign. What follows the closing brace is ignored, and so is a last
-label that no brace closes.
+The grammar is Pyroscope's (api/model/labelset). It has no quoting, so quotes become part of the value. A value may
+contain an equals sign, but no comma or closing brace. Text after the closing brace is ignored, and so is a last label
+without a closing brace.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, LABEL_SESSION_ID
 from ingest.profiles.reasons import Reason, Rejection
 
-#: Longest name with its labels that is looked at; 30 labels of the longest values a series may have are shorter.
+#: Maximum length of a name including its labels. Large enough for 30 labels with the longest allowed values.
 MAX_CHARS = 1 << 17
 
 _APP = re.compile(r"[A-Za-z0-9_.\-/]+", re.ASCII)
 _KEY = re.compile(r"[A-Za-z0-9_.]+", re.ASCII)
 _PAIR = re.compile(r"([^=}]*)=([^,}]*)[,}]")
-#: Of the labels in double underscores agents may send this one.
+#: The only label with a double-underscore prefix that agents may send.
 _PRIVATE, _ALLOWED = "__", LABEL_SESSION_ID
 _LABEL_APP_NAME = "app_name"
 _MESSAGE_CHARS = 100
@@ -27,15 +27,15 @@ _MESSAGE_CHARS = 100
 
 @dataclass(frozen=True, slots=True)
 class AppName:
-    """A parsed name."""
+    """An application name, split into the application and its labels."""
 
     app: str  #: never empty
-    labels: dict[str, str]  #: in the order sent; of a key that is sent twice the last value
+    labels: dict[str, str]  #: in the order sent; the last value of a duplicate key wins
 
     def series_labels(self, service: str) -> tuple[tuple[str, str], ...]:
-        """Return the labels of a series of ``service``: those the user chose, without the server's own.
+        """Return the series labels for ``service``, without reserved labels.
 
-        A ``service_name`` of the user's stands, and what would have been the service becomes ``app_name``.
+        If the user has set ``service_name``, it takes precedence and ``service`` becomes the ``app_name`` label.
         """
         chosen = [pair for pair in self.labels.items() if not pair[0].startswith(_PRIVATE) or pair[0] == _ALLOWED]
         if LABEL_SERVICE_NAME not in self.labels:
@@ -44,7 +44,7 @@ class AppName:
 
 
 def parse_app_name(text: str) -> AppName | Rejection:
-    """Return the parts of a name, without the space around each."""
+    """Split a name into application and labels, stripping whitespace around each part."""
     if len(text) > MAX_CHARS:
         return Rejection(Reason.BAD_REQUEST, f"The name has {len(text)} characters, at most {MAX_CHARS} are allowed.")
     app, brace, rest = text.partition("{")

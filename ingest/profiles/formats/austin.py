@@ -1,7 +1,7 @@
-"""Files of austin: collapsed stacks whose frames are ``file:name:line``, each behind its process and thread.
+"""Converts austin files: collapsed stacks of ``file:name:line`` frames, prefixed with the process and thread.
 
-The values are microseconds. Comments say what was measured: wall time, CPU time, memory in bytes, or in full mode three
-numbers a line: time, 1 when it was idle, and the change of memory.
+Times are in microseconds. Header comments give the mode: wall time, CPU time, memory in bytes, or full. Full mode has
+three numbers per line: time, an idle flag and the memory delta.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ _COMMENT = re.compile(rb"^#([^:\n]*):([^\n]*)", re.MULTILINE)
 _THREAD = re.compile(rb"^P[0-9]{1,19}(?:;T[0-9a-fx:]{1,40})?(?=[; ]|$)", re.MULTILINE)
 _NUMBERS = re.compile(rb"-?[0-9]{1,19}(?:,-?[0-9]{1,19}){0,2}")
 
-#: What austin measured; wall time when it does not say.
+#: Austin's modes. The default is wall time.
 _MODES = _WALL, _CPU, _MEMORY, _FULL = "wall", "cpu", "memory", "full"
 
 
 def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profiles of what austin wrote: one, or in full mode wall time, CPU time and allocated memory."""
+    """Convert an austin file to one profile, or in full mode to three: wall time, CPU time and allocated memory."""
     comments = {name.strip(): value.strip() for name, value in _COMMENT.findall(data)}
     mode = comments.get(b"mode", _WALL.encode()).decode("utf-8", "replace")
     if mode not in _MODES:
@@ -61,7 +61,7 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
 
 
 def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:
-    """Yield the profiles of a line with their values. Memory that was given back, below 0, belongs to none."""
+    """Yield the (mode, value) pairs of one line. Freed memory is negative, and the caller skips it."""
     if len(numbers) != (3 if mode == _FULL else 1):
         raise malformed(f"a stack ends in {len(numbers)} numbers, which the mode {mode} does not write")
     if mode != _FULL:
@@ -75,7 +75,7 @@ def _values(numbers: list[int], mode: str) -> Iterator[tuple[str, int]]:
 
 
 def _lines(data: bytes) -> Iterator[tuple[bytes, list[int]]]:
-    """Yield each stack as written with the numbers at its end."""
+    """Yield each line's raw stack and its trailing numbers."""
     for number, line in lines_of(data):
         if line.startswith(b"#"):
             continue

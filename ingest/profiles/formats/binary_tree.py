@@ -1,12 +1,11 @@
-"""The two binary formats of early agents: a prefix tree of folded stacks, and a tree of frames.
+"""The two binary formats of early agents: a trie of folded stacks, and a tree of frames.
 
-Both are written in pre-order, numbers as unsigned LEB128 varints of at most 64 bits. A node is::
+Both are written in pre-order, with numbers as unsigned LEB128 varints of at most 64 bits. A node is::
 
     name length (varint) | name | value (varint) | number of children (varint) | the children
 
-The first node is the root and has an empty name. In a *tree* a node is one frame and its value is its own, without its
-children's. In a *trie* a node's name is any part of a folded stack: the names from the root down, joined, are the
-stack.
+The first node is the root and has an empty name. In a *tree*, a node is one frame and its value is the self value. In
+a *trie*, a node's name is any substring of a folded stack; joining the names from the root down gives the stack.
 """
 
 from __future__ import annotations
@@ -21,9 +20,10 @@ from ingest.profiles.limits import Limits
 
 _MAX_VARINT_BYTES = 10
 _MAX_U64 = (1 << 64) - 1
-#: Most nodes that are open at once, which is the depth of what branches.
+#: Maximum number of nested nodes that still have unread children.
 _MAX_OPEN = 1 << 16
-#: Bytes of names that may be joined, per byte a profile may have: a few bytes could ask for a long name to be copied.
+#: Budget for concatenating names, per byte of the profile size limit. A small input could otherwise cause long names to
+#: be copied many times.
 _JOINED_BYTES_PER_BYTE = 16
 
 Open = TypeVar("Open")
@@ -31,15 +31,13 @@ Open = TypeVar("Open")
 
 @dataclass(frozen=True, slots=True)
 class _Node:
-    """One node as written."""
-
     name: bytes
     value: int
     children: int
 
 
 class _Reader:
-    """Reads nodes one after the other."""
+    """Reads nodes sequentially."""
 
     def __init__(self, data: bytes, limits: Limits) -> None:
         self._data = data
@@ -47,7 +45,7 @@ class _Reader:
         self._position = 0
 
     def node(self) -> _Node:
-        """Return the next node; refuses one that is cut off or beyond the bounds."""
+        """Return the next node. Raises ConversionError if it is truncated or exceeds a limit."""
         length = self._varint()
         if length > self._limits.max_profile_symbol_value_length:
             raise malformed(
@@ -68,7 +66,7 @@ class _Reader:
         return _Node(name, value, children)
 
     def finish(self) -> None:
-        """Refuse what follows the last node."""
+        """Raise ConversionError if there is data after the last node."""
         if self._position != len(self._data):
             raise malformed(f"{len(self._data) - self._position} bytes follow the last node")
 
@@ -89,7 +87,7 @@ class _Reader:
 
 
 def read_tree(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None:
-    """Add the own value of each node, times ``factor``."""
+    """Add each node's self value, multiplied by ``factor``, to ``tree``."""
     reader = _Reader(data, limits)
     root = reader.node()
     _add(tree, ROOT, root.value * factor)
@@ -101,42 +99,44 @@ def read_tree(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None
         if missing > 1:
             _open(open_nodes, (parent, missing - 1))
         node = reader.node()
-        place = tree.named_child(parent, name_of(node.name))
-        _add(tree, place, node.value * factor)
-        open_nodes.append((place, node.children))
+        tree_node = tree.named_child(parent, name_of(node.name))
+        _add(tree, tree_node, node.value * factor)
+        open_nodes.append((tree_node, node.children))
     reader.finish()
 
 
 def read_trie(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None:
-    """Add the value of each node, times ``factor``, to the stack that its joined name is."""
+    """Add each node's value, multiplied by ``factor``, to the stack that the names from the root spell out."""
     reader = _Reader(data, limits)
-    room = _JOINED_BYTES_PER_BYTE * limits.max_profile_size_bytes
+    budget = _JOINED_BYTES_PER_BYTE * limits.max_profile_size_bytes
     root = reader.node()
     open_nodes = [_join(tree, ROOT, b"", root, factor)]
     while open_nodes:
-        parent, begun, missing = open_nodes.pop()
+        parent, prefix, missing = open_nodes.pop()
         if not missing:
             continue
         if missing > 1:
-            _open(open_nodes, (parent, begun, missing - 1))
+            _open(open_nodes, (parent, prefix, missing - 1))
         node = reader.node()
-        room -= len(begun)
-        if room < 0 or len(begun) > limits.max_profile_symbol_value_length:
+        budget -= len(prefix)
+        if budget < 0 or len(prefix) > limits.max_profile_symbol_value_length:
             raise too_large("the trie joins parts to names that are longer than a profile may be")
-        open_nodes.append(_join(tree, parent, begun, node, factor))
+        open_nodes.append(_join(tree, parent, prefix, node, factor))
     reader.finish()
 
 
 def _open(open_nodes: list[Open], entry: Open) -> None:
-    """Add a node with children to come."""
+    """Push a node that still has unread children."""
     if len(open_nodes) >= _MAX_OPEN:
         raise malformed(f"more than {_MAX_OPEN} nodes are inside each other")
     open_nodes.append(entry)
 
 
-def _join(tree: StackTree, parent: int, begun: bytes, node: _Node, factor: int) -> tuple[int, bytes, int]:
-    """Return the last whole frame at the end of a node, the beginning of the next frame, and the children to come."""
-    *whole, rest = (begun + node.name).split(b";")
+def _join(tree: StackTree, parent: int, prefix: bytes, node: _Node, factor: int) -> tuple[int, bytes, int]:
+    """Add a trie node. Return the tree node of its last complete frame, the prefix of the next frame, and its child
+    count.
+    """
+    *whole, rest = (prefix + node.name).split(b";")
     for name in whole:
         parent = tree.named_child(parent, name_of(name))
     if node.value:
@@ -144,6 +144,6 @@ def _join(tree: StackTree, parent: int, begun: bytes, node: _Node, factor: int) 
     return parent, rest, node.children
 
 
-def _add(tree: StackTree, place: int, value: int) -> None:
+def _add(tree: StackTree, tree_node: int, value: int) -> None:
     if value:
-        tree.add(place, value)
+        tree.add(tree_node, value)

@@ -1,4 +1,4 @@
-"""A call graph with times, as profilers that record callers but no stacks write it."""
+"""A call graph with times, as written by profilers that record callers but no stacks."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Estimates stacks from a call graph, such that every function keeps its self time, total time and calls.
+"""Estimates stacks from a call graph, preserving each function's self time, total time and call count.
 
-Time flows from callers to callees, one strongly connected component at a time. What arrives at a function from several
-stacks is divided among its self time and its callees in proportion: the graph does not say which caller's time went
-where, so that is the estimate. All amounts are integers and are only ever split, so the sums stay exact. Cycles are
-resolved by :mod:`ingest.profiles.formats.call_cycles`.
+Time flows from callers to callees, one strongly connected component at a time. Time that reaches a function from
+several stacks is divided proportionally among its self time and its callees. This is an estimate, because the graph
+does not record which caller's time went where. All amounts are integers and are only ever split, so the sums stay
+exact. Cycles are resolved by :mod:`ingest.profiles.formats.call_cycles`.
 
-Profilers also write graphs that do not add up, for threads, coroutines or functions that they hide. A function's own
+Profilers also write graphs that do not add up, because of threads, coroutines or hidden functions. A function's own
 figures then take precedence over those of its edges: time that no callee accounts for goes to a `NOT_PROFILED` child,
 and time that no caller accounts for starts a new stack.
 """
@@ -23,13 +23,13 @@ from ingest.profiles.formats.stack_tree import MAX_NODES
 
 #: The parent of the outermost nodes.
 NO_CALLER = -1
-#: In place of a function: time of the parent that is neither its self time nor that of a known callee.
+#: A pseudo-function for time that is neither the parent's self time nor that of a known callee.
 NOT_PROFILED = -2
 _SELF = -3
 
 #: Shares below this fraction of the whole profile are not split in proportion but assigned whole.
 _RESOLUTION = 1 << 13
-#: Steps for the cycles of one file. A cycle of 3,000 functions, as in a run of pytest, takes 3 million.
+#: Step limit for all cycles of one file. A cycle of 3,000 functions, as in a pytest run, takes 3 million.
 _MAX_STEPS = 20_000_000
 
 
@@ -71,7 +71,7 @@ class _TreeBuilder:
         self._steps = StepLimit(_MAX_STEPS)
         self._nodes: list[CallNode] = []
         self._children: dict[tuple[int, int], int] = {}
-        #: By function: the time that it is called for, by the node of the caller.
+        #: For each function, its incoming time by calling node.
         self._arrivals: dict[int, Counter[int]] = defaultdict(Counter)
         self._callees: list[dict[int, int]] = [{} for _ in functions]
 
@@ -85,7 +85,7 @@ class _TreeBuilder:
         return self._nodes
 
     def _collect_edges(self, component: list[int]) -> None:
-        """Index the edges into a component by caller. Those from outside bring no more than the callee's total."""
+        """Index the edges into a component by caller. Edges from outside are capped at the callee's total."""
         members = set(component)
         for function in component:
             stats = self._functions[function]
@@ -126,25 +126,25 @@ class _TreeBuilder:
         totals = {function: self._functions[function].total_ns for function in component}
         edges: dict[int, dict[int, int]] = {}
         exits: Counter[CycleExit] = Counter()
-        exit_room, unexplained = dict(totals), dict(totals)
+        exit_capacity, unexplained = dict(totals), dict(totals)
         for function in component:
             callees, self_ns = self._callees[function], self._functions[function].self_ns
             edges[function] = {callee: ns for callee, ns in callees.items() if callee in totals}
             leaving = _capped({one: ns for one, ns in callees.items() if one not in totals}, totals[function] - self_ns)
             leaving |= {_SELF: self_ns, NOT_PROFILED: max(totals[function] - self_ns - sum(callees.values()), 0)}
             exits.update({CycleExit(function, target): time_ns for target, time_ns in leaving.items()})
-            exit_room[function] -= sum(leaving.values())
+            exit_capacity[function] -= sum(leaving.values())
             for callee, time_ns in edges[function].items():
                 unexplained[callee] -= time_ns
         entries = Counter({function: self._arrivals[function].total() for function in component})
         whole_ns = max(exits.total(), entries.total(), *totals.values())
         largest_first = sorted(component, key=lambda function: -totals[function])
-        for function, time_ns in _fill(whole_ns - exits.total(), ((one, exit_room[one]) for one in largest_first)):
+        for function, time_ns in _fill(whole_ns - exits.total(), ((one, exit_capacity[one]) for one in largest_first)):
             exits[CycleExit(function, NOT_PROFILED)] += time_ns
         roots = sorted(largest_first, key=lambda function: not self._uncounted_calls(function))
         for ceilings in (unexplained, totals):
-            rooms = [(function, ceilings[function] - entries[function]) for function in roots]
-            for function, time_ns in _fill(whole_ns - entries.total(), rooms):
+            capacities = [(function, ceilings[function] - entries[function]) for function in roots]
+            for function, time_ns in _fill(whole_ns - entries.total(), capacities):
                 entries[function] += time_ns
                 arrivals = self._arrivals[function]
                 is_rounding = arrivals and time_ns <= ROUNDING_NS
@@ -172,7 +172,7 @@ class _TreeBuilder:
                 open_ns[at] -= share_ns
                 yield node, route, share_ns
             remainders.append((node, left_ns))
-        # What large callers have left belongs to the small routes, and what small callers have to the large ones.
+        # Pair the remainders of large callers with the small routes, and those of small callers with the large routes.
         at = len(routes) - 1
         for node, left_ns in remainders:
             while left_ns:
@@ -227,9 +227,9 @@ def _capped(times: dict[int, int], limit_ns: int) -> dict[int, int]:
     return dict(zip(times, apportion(limit_ns, list(times.values())), strict=True))
 
 
-def _fill(amount: int, rooms: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
+def _fill(amount: int, capacities: Iterable[tuple[int, int]]) -> Iterator[tuple[int, int]]:
     """Yield how much of `amount` each key gets when their capacities are filled in order."""
-    for key, room in rooms:
-        if (taken := min(amount, room)) > 0:
+    for key, capacity in capacities:
+        if (taken := min(amount, capacity)) > 0:
             amount -= taken
             yield key, taken

@@ -1,4 +1,4 @@
-"""Collapsed stacks that somebody brings as a file, from FlameGraph's scripts and the profilers that write the same."""
+"""Converts files of collapsed stacks, as written by the FlameGraph scripts and compatible profilers."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 
 _COMMENT = b"#"
-#: The thread with which Python's sampling profiler begins each stack.
+#: The thread frame that Python's sampling profiler puts at the start of each stack.
 _THREAD = re.compile(rb"^tid:[0-9]{1,20}(?=[; \t]|$)", re.MULTILINE)
-#: The frame with which ``py-spy --subprocesses`` begins a stack. Its command line is not escaped.
+#: The process frame that ``py-spy --subprocesses`` puts at the start of a stack. Its command line is not escaped.
 _PROCESS = re.compile(rb'(?:^|(?<=;))process [0-9]+:".*?(?:"(?=;| [0-9]+\r?$)|\Z)', re.MULTILINE | re.DOTALL)
 _WITHOUT_SEPARATORS = bytes.maketrans(b"\r\n;", b"  ,")
-#: What is left of a line with two counts.
+#: Matches a stack that still ends in a count after one count was removed.
 _COUNTED = re.compile(rb"[^;]*;.*[ \t][0-9]+", re.DOTALL)
 
 
 def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of stacks that end in a count of samples."""
+    """Convert lines that consist of a stack and a sample count to one profile."""
     if data.startswith(b"process "):
         data = _PROCESS.sub(_as_one_frame, data)
     meaning = hints.counted()
@@ -39,7 +39,7 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
         raise malformed(
             "every stack ends in two counts, as difffolded.pl writes them; bring the files that it compared, one by one"
         )
-    # What a name holds besides the function is seen by all of them together.
+    # The frame layout (where file and line are) can only be detected from all names together.
     tree.read_names(layout_of)
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]

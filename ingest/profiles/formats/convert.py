@@ -1,4 +1,4 @@
-"""The body of a request to ``/ingest``, whatever its format, as profiles with the labels of their series."""
+"""Converts the body of an ``/ingest`` request, in any supported format, to profiles with series labels."""
 
 from __future__ import annotations
 
@@ -21,32 +21,32 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Rejection
 
-#: Bytes of text per byte a profile may have: stacks are longer as text than as pprof.
+#: Text bodies may exceed the profile size limit by this factor, because stacks are longer as text than as pprof.
 TEXT_BYTES_PER_BYTE = 8
 
 _LABEL_SPY = "pyroscope_spy"
 _RECORDING, _LABELS = "jfr", "labels"
 _PROFILE, _PREV_PROFILE, _TYPE_CONFIG = "profile", "prev_profile", "sample_type_config"
 
-#: Parts of a form by their names; a body that is no form is the part "".
+#: Multipart form parts by name. A plain body is the single part "".
 Parts = Mapping[str, bytes]
 
 
 def convert_body(
     body_format: BodyFormat, parts: Parts, parameters: IngestParameters, limits: Limits
 ) -> list[ConvertedProfile] | Rejection:
-    """Return the profiles of a body, with every label of their series, or why it cannot be read."""
+    """Return the profiles of a body with their complete series labels, or a rejection if it cannot be read."""
     try:
         converted = _convert(body_format, parts, parameters, limits)
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
     return [replace(one, labels=_series_labels(one, parameters)) for one in converted]
 
 
 def convert_text(
     body: bytes, body_format: BodyFormat, parameters: IngestParameters, limits: Limits
 ) -> list[ConvertedProfile] | Rejection:
-    """Return the profiles of a body that is no form, as :func:`convert_body` does."""
+    """Like :func:`convert_body`, for a body that is not a multipart form."""
     return convert_body(body_format, {"": body}, parameters, limits)
 
 
@@ -77,7 +77,7 @@ def _convert_form(parts: Parts, parameters: IngestParameters, limits: Limits) ->
 
 
 def _convert_recording(parts: Parts, parameters: IngestParameters, limits: Limits) -> list[ConvertedProfile]:
-    """A form has the labels beside the recording; a body that is no form is the recording."""
+    """Convert a JFR upload: either a form with a recording and its labels, or a bare recording."""
     recording = parts.get(_RECORDING, parts.get(""))
     if recording is None:
         raise malformed("the form has no part named jfr")
@@ -104,7 +104,7 @@ def _convert_stacks(
 
 
 def read_text(body: bytes, limits: Limits) -> bytes:
-    """Return a body that is no pprof, unpacked when it is gzip: nothing else begins with its two bytes."""
+    """Return a non-pprof body, decompressed if it starts with the gzip magic number."""
     plain = gunzip_bounded(body, TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
         raise ConversionError(plain)
@@ -112,7 +112,7 @@ def read_text(body: bytes, limits: Limits) -> bytes:
 
 
 def _series_labels(converted: ConvertedProfile, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:
-    """Return the labels of a series: what the file says, the server's own, and above them what the user chose."""
+    """Merge the series labels. The user's labels override the server's, which override those from the file."""
     own = dict(converted.labels)
     service = own.pop(LABEL_SERVICE_NAME, parameters.app.app)
     chosen = dict(parameters.app.series_labels(service))

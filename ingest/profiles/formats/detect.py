@@ -1,4 +1,6 @@
-"""Detects the format of a file, by its content alone: names of files and content types are often wrong or missing."""
+"""Detects the format of a file from its content alone, because file names and content types are often wrong
+or missing.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ Shape = TypeVar("Shape")
 
 
 class FileFormat(StrEnum):
-    """The formats that are read from files."""
+    """The supported file formats."""
 
     PPROF = "pprof"
     COLLAPSED = "collapsed"
@@ -46,18 +48,19 @@ class FileFormat(StrEnum):
 
 
 _COUNT = re.compile(rb"[0-9]{1,19}(?:\.[0-9]*)?")
-#: A stack whose first frame is in brackets, as perf writes what it does not know. JSON has other signs after brackets.
+#: Matches a collapsed stack that starts with a bracketed frame, such as perf's ``[unknown]``. In JSON, other characters
+#: follow the bracket.
 _BRACKETED_LINE = re.compile(rb"\s*[\[{]+[^\s\[{\"0-9\]}-](?:[^\n]*\S)?\s+[0-9]{1,19}(?:\.[0-9]*)?[ \t]*\r?(?:\n|$)")
 _AUSTIN_LINE = re.compile(rb"^(?:# austin: |P[0-9]+;T[0-9a-fx:]+[; ])", re.MULTILINE)
-#: A marshalled dict, referable or not, whose first key is a tuple or which is empty.
+#: Matches a marshalled dict, with or without the reference flag, that is empty or whose first key is a tuple.
 _PSTATS = re.compile(rb"[{\xfb][()\xa8\xa90]")
 _PYTHON_JSONL = re.compile(rb'\s*\{"type": ?"meta"[^\n]*"sample_interval_usec"')
-#: Lines before the first that says what text is: comments and titles.
+#: How many leading lines are searched for a sample line. Comments and titles may precede it.
 _LINES_LOOKED_AT = 100
 
 
 class _Keys(msgspec.Struct):
-    """Keys by which formats in JSON are recognised; their values stay unread."""
+    """The keys that identify JSON formats. Their values are not decoded."""
 
     schema: msgspec.Raw = msgspec.field(default=msgspec.Raw(b""), name="$schema")
     frame_records: msgspec.Raw = msgspec.Raw(b"")
@@ -89,9 +92,10 @@ class _FirefoxMeta(msgspec.Struct, rename="camel"):
 
 
 def detect(data: bytes) -> FileFormat:
-    """Return the format of a file that is not compressed, its text as UTF-8.
+    """Return the format of an uncompressed file. Text must be UTF-8.
 
-    Refuses what is not read, with what it is or, when that is not known either, with what can be read.
+    Raises ConversionError for an unsupported file. The message says what the file is or, if that is unknown, lists the
+    supported formats.
     """
     if not data or data.isspace():
         raise malformed("the file is empty")
@@ -138,7 +142,7 @@ def _detect_json(data: bytes) -> FileFormat:
             return FileFormat.CHROME_TRACE
         raise _unknown()
     keys = _decoded(data, _Keys)
-    # The answers of V8's inspector have the profile inside.
+    # Responses of the V8 inspector wrap the profile.
     for inside in ("result", "profile"):
         if raw := getattr(keys, inside):
             keys = _decoded(bytes(raw), _Keys)
@@ -170,7 +174,7 @@ def _detect_json(data: bytes) -> FileFormat:
 
 
 def _detect_gecko(meta: bytes) -> FileFormat:
-    """Return the format of a profile of Firefox, which is only read as its profiler saves it."""
+    """Accept a Firefox profile only in the processed format that the Firefox Profiler saves."""
     versions = _decoded(meta, _FirefoxMeta)
     if versions.preprocessed_profile_version:
         return FileFormat.GECKO

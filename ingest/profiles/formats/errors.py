@@ -1,4 +1,4 @@
-"""The refusal of a file: an exception inside the converters, a value for whoever calls them."""
+"""Conversion errors. Converters raise them internally; their public entry points return a ``Rejection`` instead."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ class ConversionError(Exception):
 
 
 def malformed(why: str) -> ConversionError:
-    """Return the refusal of a file that breaks its format."""
+    """Return the error for a file that violates its format."""
     return ConversionError(Rejection(Reason.MALFORMED_PROFILE, why))
 
 
 def too_large(why: str) -> ConversionError:
-    """Return the refusal of a file whose content is larger than a profile may be."""
+    """Return the error for a file that exceeds the profile size limit."""
     return ConversionError(Rejection(Reason.PROFILE_SIZE_LIMIT, why))

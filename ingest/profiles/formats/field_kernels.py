@@ -1,6 +1,6 @@
-"""Compiled reading of protobuf whatever the messages are: their fields as a table.
+"""Compiled, schema-less protobuf parsing: reads the fields of messages into a table.
 
-The rules of protobuf are those of :mod:`ingest.profiles.pprof.varint_kernels`.
+The wire format rules are those of :mod:`ingest.profiles.pprof.varint_kernels`.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from ingest.jit.decorators import checked_kernel
 from ingest.profiles.pprof.varint_kernels import BYTES, LOW, VARINT, read_length, read_tag, read_varint, skip_field
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Rows of the table: number of the message that a field is in; field number and wire type as protobuf packs them; where
-#: its tag begins; where its content begins, of a varint its value; where it ends.
+#: Rows of the table: index of the field's message; tag (field number and wire type); offset of the tag; offset of the
+#: content, or the value of a varint; end offset.
 MESSAGE, TAG, BEGIN, FIRST, END = range(5)
 TABLE_ROWS = 5
 
 
 @checked_kernel
 def read_fields(raw: U8, starts: I64, ends: I64, table: I64) -> Any:
-    """Note the fields of the messages from each start to its end; return how many there are, or a negative status.
+    """Write the fields of the messages ``raw[start:end]`` to ``table``. Return the field count, or a negative status.
 
-    table: int64[TABLE_ROWS, n]. What does not fit is only counted.
+    table: int64[TABLE_ROWS, n]. Fields that do not fit are only counted.
     """
     count = 0
     for message in range(len(starts)):
@@ -58,9 +58,10 @@ def read_fields(raw: U8, starts: I64, ends: I64, table: I64) -> Any:
 
 @checked_kernel
 def read_lists(raw: U8, tags: I64, starts: I64, ends: I64, numbers: I64, offsets: I64) -> Any:
-    """Read repeated varints, packed or not, from their rows of the table; return how many, or a negative status.
+    """Read repeated varint fields, packed or not. Return the number of values, or a negative status.
 
-    numbers: int64[as many as there are bytes]. offsets: int64[n + 1], where those of each row begin.
+    numbers: int64, at least one element per input byte. offsets: int64[n + 1], receives where each field's values
+    begin.
     """
     count = 0
     for row in range(len(tags)):
@@ -80,7 +81,7 @@ def read_lists(raw: U8, tags: I64, starts: I64, ends: I64, numbers: I64, offsets
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
-    raw, places = np.frombuffer(b"", np.uint8), np.zeros(1, np.int64)
-    read_fields(raw, places, places, np.zeros((TABLE_ROWS, 0), np.int64))
-    read_lists(raw, places[:0], places, places, places, places)
+    """Compile the kernels for the dtypes used in production."""
+    raw, offsets = np.frombuffer(b"", np.uint8), np.zeros(1, np.int64)
+    read_fields(raw, offsets, offsets, np.zeros((TABLE_ROWS, 0), np.int64))
+    read_lists(raw, offsets[:0], offsets, offsets, offsets, offsets)

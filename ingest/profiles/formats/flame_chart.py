@@ -1,4 +1,4 @@
-"""A file in the order of time: for each thread the calls as bars, from when they began until they ended."""
+"""Builds the flame chart of a file: each thread's calls as bars on a time axis."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64
 
-#: Most bars of an answer, the longest; and most that are made to find these.
+#: Maximum number of bars returned (the longest ones), and of bars built in order to select them.
 MAX_BARS: Final = 250_000
 _MAX_MADE: Final = 16 * MAX_BARS
-#: Most threads of an answer, the busiest.
+#: Maximum number of threads returned (the busiest ones).
 MAX_THREADS: Final = 200
-#: Browsers count exactly up to here: 104 days.
+#: The largest duration that JavaScript represents exactly: 104 days.
 _MAX_DURATION_NS: Final = 2**53
 
-#: Formats that can have times of samples, and what notes them.
+#: Readers for the formats that can have sample timestamps.
 _READERS: Final[dict[FileFormat, Callable[[bytes, ImportHints, Limits, Tracks], object]]] = {
     FileFormat.SPEEDSCOPE: convert_speedscope_file,
     FileFormat.CPUPROFILE: convert_cpuprofile,
@@ -52,34 +52,34 @@ class ThreadChart:
 
     name: str
     busy_ns: int  #: time with a stack
-    #: As those of a flame graph, with four numbers a bar: distance to the end of the bar before, length, the part of it
-    #: without callees, name. The first level is one bar over the whole file, with the name 0.
+    #: Encoded like flame graph levels, with four numbers per bar: offset from the end of the previous bar, length, self
+    #: time and name index. The first level is a single bar that spans the file, with name index 0.
     levels: list[list[int]]
 
 
 @dataclass(frozen=True, slots=True)
 class FlameChart:
-    """The threads of a file, the busiest first; none if it has no times."""
+    """The threads of a file, busiest first. Empty if the file has no timestamps."""
 
     names: list[str]
     threads: list[ThreadChart]
     duration_ns: int = 0  #: from the first stack to the end of the last
-    has_pauses: bool = True  #: else the file has only the order of samples, and each thread begins at 0
+    has_pauses: bool = True  #: if False, the file records only sample order, and each thread starts at 0
     left_out_threads: int = 0
-    left_out_ns: int = 0  #: calls of up to this length are left out
+    left_out_ns: int = 0  #: calls of at most this length are omitted
 
 
 def may_have_times(file: ImportedFile) -> bool:
-    """Return whether it is worth asking for the order of time of a file; few pprof files have one."""
+    """Return whether the file may have the timestamps for a flame chart. Most pprof files do not."""
     if file.format is FileFormat.PPROF:
         return any(LABEL_END.encode() in one.pprof for one in file.profiles)
     return file.format in _READERS
 
 
 def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -> FlameChart | Rejection:
-    """Return the calls of a file in the order of time, or why it cannot be read.
+    """Return the flame chart of a file, or a rejection if it cannot be read.
 
-    ``named`` is its format, empty to detect it; of more than ``max_bars`` calls the longest are returned.
+    ``named`` is the format name, or empty to detect it. Only the ``max_bars`` longest calls are returned.
     """
     tracks = Tracks()
     try:
@@ -89,8 +89,8 @@ def time_order_of_file(data: bytes, limits: Limits, named: str, max_bars: int) -
         if (read := _READERS.get(chosen)) is not None:
             read(plain, ImportHints(), limits, tracks)
         return _charts(tracks, max_bars)
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
 
 
 def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
@@ -106,7 +106,7 @@ def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
     bars: list[I64] = []
     for _, track in shown:
         bars.append(_bars(track, origin_ns, names, _MAX_MADE - sum(map(len, bars))))
-    # No call is longer than its caller, so the longest ones have all their callers.
+    # No call is longer than its caller, so selecting the longest calls also selects their callers.
     lengths = np.sort(np.concatenate([one[:, _LENGTH] for one in bars]))
     left_out_ns = int(lengths[-max_bars - 1]) if len(lengths) > max_bars else 0
     threads = [
@@ -119,18 +119,18 @@ def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
 _DEPTH, _START, _LENGTH, _SELF, _NAME = range(5)
 
 
-def _bars(track: Track, origin_ns: int, names: dict[str, int], room: int) -> I64:
-    """Return int64[bars, 5]: stretches that follow each other share the bars of the callers they have in common."""
+def _bars(track: Track, origin_ns: int, names: dict[str, int], capacity: int) -> I64:
+    """Return the bars of a track as int64[bars, 5]. Adjacent intervals share the bars of their common callers."""
     paths: dict[int, list[int]] = {}
     made: list[int] = []
-    open_: list[list[int]] = []  # name, start and self of each frame
+    open_: list[list[int]] = []  # name, start and self time of each open frame
     now_ns = 0
 
     def close(depth: int) -> None:
         while len(open_) > depth:
             name, start_ns, self_ns = open_.pop()
             made.extend((len(open_), start_ns - origin_ns, now_ns - start_ns, self_ns, name))
-        if len(made) > 5 * room:
+        if len(made) > 5 * capacity:
             raise too_large(f"the file has more than {_MAX_MADE} calls; record a shorter time")
 
     for node, start_ns, end_ns in track.stretches:
@@ -149,7 +149,7 @@ def _bars(track: Track, origin_ns: int, names: dict[str, int], room: int) -> I64
 
 
 def _levels(bars: I64, left_out_ns: int) -> list[list[int]]:
-    """Return the bars that are longer than a time, level by level."""
+    """Encode the bars that are longer than ``left_out_ns``, level by level."""
     bars = bars[bars[:, _LENGTH] > left_out_ns]
     if not len(bars):
         return []

@@ -1,8 +1,7 @@
-"""Pyroscope's "flamebearer" JSON, as its pages save it and :mod:`ingest.profiles.exports.flamebearer` writes it.
+"""Reads Pyroscope's "flamebearer" JSON, as exported by its UI and by :mod:`ingest.profiles.exports.flamebearer`.
 
-``flamebearer.levels`` holds four numbers a node: distance from the end of the node before, total, self, index in
-``names``. A node belongs to the node of the level above that encloses it. Documents of two profiles (``double``) are
-refused: they are no profile.
+``flamebearer.levels`` has four numbers per node: offset from the end of the previous node, total, self, and an index
+into ``names``. A node's parent is the enclosing node of the level above. Diffs (format ``double``) are rejected.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from ingest.profiles.stacks.named_tree import profile_of_names
 
 _NUMBERS = 4
 _LARGEST = 2**63 - 1
-#: What says, in the first bytes of a document, that it is one of these.
+#: The key that identifies a flamebearer document.
 _MARK = b'"flamebearer"'
 
 
@@ -45,8 +44,8 @@ def is_flamebearer(data: bytes) -> bool:
 
 
 def read_flamebearer(data: bytes, limits: Limits) -> tuple[ProfileType, StackProfile]:
-    """Return the profile and what it counts. Raises ConversionError for anything that is no flame graph of
-    one profile.
+    """Return the profile type and the profile. Raises ConversionError unless ``data`` is a valid flame graph of a
+    single profile.
     """
     document = decode_json(data, _Document)
     if document.metadata.format not in ("", "single"):

@@ -1,7 +1,8 @@
-"""Folded stacks: a line a stack, from the root to the leaf, frames joined by semicolons.
+"""Parses folded stacks: one stack per line, from root to leaf, with frames separated by semicolons.
 
-*Groups* end with a count; *lines* are counted by how often they occur. Names are taken as written. What belongs to none
-is what FlameGraph's scripts take for none either: blanks around a line and before its count, semicolons at its end.
+In the *groups* format each line ends with a count; in the *lines* format each line counts once. Frame names are used
+verbatim. As in the FlameGraph scripts, whitespace around a line and before its count, and trailing semicolons, are
+ignored.
 """
 
 from __future__ import annotations
@@ -14,23 +15,23 @@ from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 
 _SHOWN_BYTES = 100
-#: Most digits of an int64.
+#: Maximum number of digits of an int64.
 _MAX_DIGITS = 19
 _BEFORE_COUNT = b" \t;"
 
-#: A whole number, also as programs write it that count in fractions.
+#: Matches an integer, which may be written as a float (``12.0``).
 _WHOLE = re.compile(rb"([0-9]{1,19})(?:\.0*)?")
 _FRACTION = re.compile(rb"[0-9]*\.[0-9]+")
-#: A count that a name follows at once. A number with a unit or in base 16 is none.
+#: Matches a count that is directly followed by a name. Numbers with a unit and hexadecimal numbers do not match.
 _RUN_ON = re.compile(
     rb"[ \t][0-9]+(?=[a-z_<\[{(/\\])(?!x[0-9a-f]|(?:[num]?s|min|h|[kmg]i?b?|th|st|nd|rd)\b)", re.IGNORECASE
 )
 
 
 def read_groups(data: bytes, tree: StackTree, factor: int) -> None:
-    """Add each line's count times ``factor`` to its stack; lines of one word are skipped.
+    """Add each line's count, multiplied by ``factor``, to its stack. Single-word lines are skipped.
 
-    Refuses a line that ends in anything but a count, and text of nothing but single words.
+    Raises ConversionError if another line does not end in a count, or if all lines are single words.
     """
     nodes: dict[bytes, int] = {}
     skipped = 0
@@ -51,7 +52,7 @@ def read_lines(data: bytes, tree: StackTree, factor: int) -> None:
 
 
 def lines_of(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield each line that is not blank, without the blanks around it, and its number from 1."""
+    """Yield the 1-based line number and the stripped text of each non-blank line."""
     for number, line in enumerate(io.BytesIO(data), 1):
         stripped = line.strip()
         if stripped:
@@ -59,12 +60,13 @@ def lines_of(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def counted_lines(data: bytes, comment: bytes = b"") -> Iterator[tuple[int, bytes, int | None]]:
-    """Yield number, stack and count of each line that does not begin with ``comment``; a single word has no count.
+    """Yield (line number, stack, count) for each line that does not start with ``comment``.
 
-    Refuses a line that ends in something else, and stacks that follow each other without an end of line.
+    The count is None for a single-word line. Raises ConversionError if another line does not end in a count, or if the
+    newlines between stacks are missing.
     """
     if b"\n" not in data:
-        _refuse_run_on(data)
+        _check_missing_newlines(data)
     for number, line in lines_of(data):
         if comment and line.startswith(comment):
             continue
@@ -80,7 +82,7 @@ def counted_lines(data: bytes, comment: bytes = b"") -> Iterator[tuple[int, byte
 
 
 def _counted(number: int, line: bytes) -> tuple[bytes, int]:
-    """Return stack and count of a line where another blank is between them, or more than digits is in the count."""
+    """Split a line into stack and count on the slow path, which allows any whitespace and counts such as ``12.0``."""
     stack, count = line.rsplit(None, 1)
     whole = _WHOLE.fullmatch(count)
     if not whole:
@@ -92,9 +94,9 @@ def _counted(number: int, line: bytes) -> tuple[bytes, int]:
     return stack.rstrip(_BEFORE_COUNT), int(whole[1])
 
 
-def _refuse_run_on(line: bytes) -> None:
+def _check_missing_newlines(line: bytes) -> None:
     found = _RUN_ON.search(line)
-    # A number inside a name has the stack on one side of it only.
+    # If there are semicolons on only one side, the number is part of a frame name.
     if found and (b";" in line[: found.start()]) == (b";" in line[found.end() :]):
         raise malformed(
             f"the ends of the lines are missing: {found[0].strip().decode()!r} is followed by another stack; "
@@ -103,7 +105,7 @@ def _refuse_run_on(line: bytes) -> None:
 
 
 def _node(tree: StackTree, stack: bytes, nodes: dict[bytes, int]) -> int:
-    """Return the node of a stack; ``nodes`` are those of stacks that were met before, because files repeat them."""
+    """Return the tree node of a stack. ``nodes`` is a cache, because files repeat stacks."""
     node = nodes.get(stack)
     if node is None:
         node = ROOT

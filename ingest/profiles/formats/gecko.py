@@ -1,18 +1,18 @@
-"""Profiles for the Firefox Profiler, as it saves them and as samply, vernier and Python's sampling profiler do.
+"""Converts Firefox Profiler files, which samply, vernier and Python's sampling profiler also write.
 
-JSON in the *processed* format of https://profiler.firefox.com: samples of each thread, and tables of stacks, frames and
-functions in columns, a stack being a frame and the stack that called it, which stands before it in the table. What the
-versions of ``meta.preprocessedProfileVersion`` changed of it:
+The input is JSON in the *processed* format of https://profiler.firefox.com. It has samples per thread, and columnar
+tables of stacks, frames and functions. A stack is a frame plus its parent stack, which precedes it in the table. The
+relevant changes by ``meta.preprocessedProfileVersion`` are:
 
 - 56: strings are shared by all threads (``shared``); 60: so are the tables.
-- 58: functions have the index of a source file in place of its name.
-- 66: a stack says how many places before it its caller stands, 0 for none, in place of the caller's index.
-- 70: frames name their library; before, functions have a resource, which has the library's name.
+- 58: functions have the index of a source file instead of its name.
+- 66: a stack has the offset back to its parent (0 for none) instead of the parent's index.
+- 70: frames refer to their library; previously, functions had a resource with the library's name.
 
-Versions after these are read as the last one: what they add stands beside, and where a table that is needed has another
-shape, the profile is refused with the version.
+Later versions are read like the newest known one, and unknown fields are ignored. If a required table has changed,
+the profile is rejected with a message that names the version.
 
-Each sample stands for the interval between samples, or for as many as its weight says.
+Each sample represents one sampling interval, multiplied by its weight.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ from ingest.time_units import NS_PER_MS
 
 Item = TypeVar("Item")
 
-#: The newest version that is known to be read.
+#: The newest version that is known to work.
 NEWEST_VERSION = 76
 
 _MAX_INTERVAL_MS = 1e9
 _MAX_TIME_MS = 9e12
 _SAMPLES, _TRACING, _BYTES = "samples", "tracing-ms", "bytes"
-#: The name of a function of which only the address is known.
+#: Name prefix of unsymbolized functions.
 _ADDRESS = "0x"
 
 
@@ -55,7 +55,7 @@ class _Samples(msgspec.Struct, rename="camel"):
     stack: list[int | None] = []
     weight: list[int | float] | None = None
     weight_type: str | None = _SAMPLES
-    #: Milliseconds since the start of the profile, or since the sample before. Read only for the order of time.
+    #: Milliseconds since the start of the profile, or since the previous sample. Decoded only for flame charts.
     time: msgspec.Raw = msgspec.Raw(b"[]")
     time_deltas: msgspec.Raw = msgspec.Raw(b"[]")
 
@@ -88,7 +88,7 @@ class _Sources(msgspec.Struct):
 
 
 class _Tables(msgspec.Struct, rename="camel"):
-    """Tables of a thread, its own or shared with all others."""
+    """The tables of one thread, or those shared by all threads."""
 
     stack_table: _StackTable | None = None
     frame_table: _FrameTable | None = None
@@ -125,17 +125,17 @@ class _Versioned(msgspec.Struct):
 def convert_gecko(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Return a profile for each kind of weight; threads are frames at the root when there are several."""
+    """Return one profile per weight type. If there are several threads, each becomes a root frame."""
     try:
         return _profiles(decode_json(data, _Profile), hints, limits, tracks)
-    except ConversionError as refused:
-        if refused.rejection.reason is not Reason.MALFORMED_PROFILE:
+    except ConversionError as error:
+        if error.rejection.reason is not Reason.MALFORMED_PROFILE:
             raise
         version = decode_json(data, _Versioned).meta.preprocessed_profile_version
         if version <= NEWEST_VERSION:
             raise
         why = f"the profile has version {version} of its format, of which those up to {NEWEST_VERSION} are known"
-        raise malformed(f"{why}: {refused.rejection.message}") from None
+        raise malformed(f"{why}: {error.rejection.message}") from None
 
 
 def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tracks | None) -> list[ConvertedProfile]:
@@ -157,7 +157,7 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
         if tracks is not None and weighed != _BYTES and (times_ns := _times_ns(thread.samples)):
             timed = ((times_ns[at], node, value) for at, node, value in samples)
             tracks.track(thread.name, tree, root).add_samples(timed, interval_ns)
-    # Threads that were not sampled say nothing of what the others count.
+    # Drop the weight types that only occur in threads without samples.
     full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
     return [
         ConvertedProfile(
@@ -176,7 +176,7 @@ def _meaning(weighed: str, hints: ImportHints, interval_ns: int) -> Meaning:
 
 
 def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit: int) -> list[tuple[int, int, int]]:
-    """Return position, node and value of each sample; one without a stack was taken while nothing ran."""
+    """Return the index, node and value of each sample. Samples without a stack are idle and are skipped."""
     weights: Sequence[int | float] = samples.weight if samples.weight is not None else [1] * len(samples.stack)
     if len(weights) != len(samples.stack):
         raise malformed(f"{len(samples.stack)} samples have {len(weights)} weights")
@@ -189,7 +189,7 @@ def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit:
 
 
 def _times_ns(samples: _Samples) -> list[int]:
-    """Return the time of each sample, nothing if the thread has none."""
+    """Return the timestamp of each sample, or an empty list if the thread has none."""
     times, deltas = (decode_json(bytes(column), list[float]) for column in (samples.time, samples.time_deltas))
     times = times or list(accumulate(deltas))
     if times and len(times) != len(samples.stack):
@@ -200,7 +200,7 @@ def _times_ns(samples: _Samples) -> list[int]:
 
 
 class _Names:
-    """The tables of a thread: its own, and the shared ones where it has none."""
+    """Resolves names in a thread's own tables, falling back to the shared ones."""
 
     def __init__(self, thread: _Thread, profile: _Profile) -> None:
         shared = profile.shared
@@ -217,7 +217,7 @@ class _Names:
         self._libs = profile.libs
 
     def name(self, frame: int, function: int) -> str:
-        """Return the name of a function, with its library where all that is known is an address."""
+        """Return the name of a function. A bare address is prefixed with its library."""
         name = self._string(_at(self.functions.name, function, "function"))
         if not name.startswith(_ADDRESS):
             return name
@@ -225,7 +225,7 @@ class _Names:
         return f"{library}+{name}" if library else name
 
     def file_name(self, function: int) -> str:
-        """Return the file of a function, or nothing."""
+        """Return the file name of a function, or "" if it is unknown."""
         columns = self.functions
         if columns.source is not None:
             source = _at(columns.source, function, "source of function")

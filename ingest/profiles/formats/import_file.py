@@ -1,4 +1,4 @@
-"""Any file in a known format as profiles: for uploads by people, who need not say what they bring."""
+"""Converts an uploaded file in any supported format to profiles, detecting the format if necessary."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ from ingest.profiles.reasons import Reason, Rejection
 
 @dataclass(frozen=True, slots=True)
 class ImportedFile:
-    """Profiles of a file."""
+    """The format and the profiles of a converted file."""
 
     format: FileFormat
     profiles: list[ConvertedProfile]
 
     @property
     def dropped(self) -> dict[str, int]:
-        """Counts of the parts of the file that are in none of the profiles, by their kind."""
+        """Counts of skipped items by kind, summed over all profiles."""
         return dict(sum((Counter(one.dropped) for one in self.profiles), Counter[str]()))
 
     @property
@@ -51,36 +51,36 @@ class ImportedFile:
 
 
 def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = "") -> ImportedFile | Rejection:
-    """Return the profiles of a file, gzipped or not, or why it cannot be read.
+    """Return the profiles of a file, which may be gzipped, or a rejection if it cannot be read.
 
-    ``named`` is its format where somebody knows better than its content says. What the content made it be taken for is
-    part of the refusal of a file that breaks that format: it may be another's.
+    ``named`` overrides format detection. If a file is malformed, the rejection names the detected format, because the
+    detection may have been wrong.
     """
-    taken_for = ""
+    detected = ""
     try:
         plain = utf8_file(read_text(data, limits))
         chosen = named_format(named) if named else detect(plain)
-        taken_for = "" if named else chosen.value
+        detected = "" if named else chosen.value
         check_text(chosen, plain)
         return ImportedFile(chosen, _CONVERTERS[chosen](plain, hints, limits))
-    except ConversionError as refused:
-        return _told(refused.rejection, taken_for)
+    except ConversionError as error:
+        return _with_detected_format(error.rejection, detected)
 
 
 def check_text(chosen: FileFormat, plain: bytes) -> None:
-    """Raise ConversionError for a binary file that is to be read as a format of text."""
+    """Raise ConversionError if ``chosen`` is a text format but the data is binary."""
     if chosen not in _BINARY and not is_text(plain):
         raise malformed(f"{chosen.value} is a text format, but the file begins with binary data")
 
 
-def _told(rejection: Rejection, taken_for: str) -> Rejection:
-    if not taken_for or rejection.reason is not Reason.MALFORMED_PROFILE:
+def _with_detected_format(rejection: Rejection, detected: str) -> Rejection:
+    if not detected or rejection.reason is not Reason.MALFORMED_PROFILE:
         return rejection
-    return Rejection(rejection.reason, f"this looks like {taken_for}, but {rejection.message}")
+    return Rejection(rejection.reason, f"this looks like {detected}, but {rejection.message}")
 
 
 def named_format(name: str) -> FileFormat:
-    """Return the format of this name; raises ConversionError."""
+    """Look up a format by name. Raises ConversionError if it is unknown."""
     try:
         return FileFormat(name)
     except ValueError:
@@ -93,7 +93,9 @@ def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedPro
 
 
 def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """A file is kept whole or not at all: nobody would be told of the profiles that are missing."""
+    """Convert an OTLP file. One rejected profile fails the whole file, because an import cannot report
+    partial success.
+    """
     request = convert_otlp(data, limits.max_profile_size_bytes)
     if isinstance(request, Rejection):
         raise ConversionError(request)

@@ -1,4 +1,4 @@
-"""A look into a file without keeping it: the same conversion and the same rules as pushing, drawn as flame graphs."""
+"""Previews a file as flame graphs without storing it. Conversion and validation are the same as for a push."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
 
-#: Most flame graphs of one file. A file has one to four, a Java recording about ten.
+#: Maximum number of flame graphs per file. Most files have one to four, a JFR recording about ten.
 MAX_GRAPHS = 32
 
 
 @dataclass(frozen=True, slots=True)
 class InspectedGraph:
-    """One sample type of one profile."""
+    """The flame graph of one sample type of one profile."""
 
-    labels: Labels  #: what the file says; not those of samples
+    labels: Labels  #: series labels from the file; excludes sample labels
     profile_type: str
     unit: str
-    samples: int  #: with different stacks, over all labels of samples
+    samples: int  #: number of distinct stacks, ignoring sample labels
     graph: FlameGraph
 
 
@@ -41,8 +41,8 @@ class InspectedFile:
 
     format: FileFormat
     graphs: list[InspectedGraph]
-    left_out: int  #: graphs beyond the bound
-    dropped: dict[str, int]  #: how much is in no graph: by what it is, or by the rule of pushing that leaves it out
+    left_out: int  #: number of graphs beyond ``MAX_GRAPHS``
+    dropped: dict[str, int]  #: counts of skipped items, by kind or by the validation rule that dropped them
     notes: list[str]
     may_have_times: bool
 
@@ -50,7 +50,7 @@ class InspectedFile:
 def inspect_file(
     data: bytes, hints: ImportHints, limits: Limits, max_nodes: int, named: str = ""
 ) -> InspectedFile | Rejection:
-    """Return the flame graphs of a file, or the refusal that pushing it would meet; only its age does not matter."""
+    """Return the flame graphs of a file, or the rejection that a push would get. The age of the file is not checked."""
     limits = replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
     imported = import_file(data, hints, limits, named)
     if isinstance(imported, Rejection):
@@ -63,8 +63,8 @@ def inspect_file(
         if isinstance(prepared, Rejection):
             return prepared
         dropped.update(prepared.dropped)
-        room = MAX_GRAPHS - len(graphs)
-        drawn = _draw(converted, prepared, max_nodes, room)
+        max_graphs = MAX_GRAPHS - len(graphs)
+        drawn = _draw(converted, prepared, max_nodes, max_graphs)
         graphs += drawn
         if prepared.groups:
             left_out += len(prepared.groups[0].sample_types) - len(drawn)
@@ -76,14 +76,16 @@ def _prepare(converted: ConvertedProfile, limits: Limits, now_ns: int) -> Prepar
     return labels if isinstance(labels, Rejection) else prepare_profile(converted.pprof, "", labels, limits, now_ns)
 
 
-def _draw(converted: ConvertedProfile, prepared: PreparedProfile, max_nodes: int, room: int) -> list[InspectedGraph]:
-    """Return a graph for each sample type, whatever the labels of its samples are; at most ``room``."""
+def _draw(
+    converted: ConvertedProfile, prepared: PreparedProfile, max_nodes: int, max_graphs: int
+) -> list[InspectedGraph]:
+    """Return one graph per sample type, at most ``max_graphs``. Samples are merged regardless of their labels."""
     if not prepared.groups:
         return []
     first = prepared.groups[0]
     name = dict(converted.labels).get(LABEL_NAME, "")
     graphs = []
-    for column, kind in enumerate(first.sample_types[:room]):
+    for column, kind in enumerate(first.sample_types[:max_graphs]):
         values = np.zeros(prepared.symbols.node_count, np.int64)
         for group in prepared.groups:
             np.add.at(values, group.sample_node, group.sample_values[column])

@@ -1,4 +1,4 @@
-"""Reading JSON that comes from outside: typed, with errors that name the field."""
+"""Typed decoding of untrusted JSON, with errors that name the field."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from ingest.profiles.formats.errors import malformed
 Shape = TypeVar("Shape")
 
 _SHOWN_CHARS = 200
-#: A pair of surrogates, an escaped backslash, or, as the group, half of a pair: which is no character.
+#: Matches a surrogate pair, an escaped backslash, or (in group 1) a lone surrogate, which is invalid.
 _ESCAPES = re.compile(
     rb"\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|\\\\|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})"
 )
 
 
 def decode_json(data: bytes, shape: type[Shape]) -> Shape:
-    """Return ``data`` as ``shape``; refuses JSON that is damaged, nested too deep, or of another shape."""
+    """Decode ``data`` as ``shape``. Raises ConversionError if it is invalid, nested too deeply or of another shape."""
     try:
         return msgspec.json.decode(data, type=shape)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -29,13 +29,13 @@ def decode_json(data: bytes, shape: type[Shape]) -> Shape:
 
 
 def closed_array(data: bytes) -> bytes:
-    """Return a JSON array of objects with its closing bracket, which the trace event format allows to be missing."""
+    """Add the closing bracket to a JSON array of objects. The trace event format allows omitting it."""
     body = data.rstrip().removesuffix(b"]").rstrip().removesuffix(b",").rstrip()
     return body + b"]" if body.endswith(b"}") else data
 
 
 def fault_of(data: bytes, error: Exception) -> str:
-    """Return why JSON could not be read; half of a surrogate pair has its own words, since parsers have wrong ones."""
+    """Describe a JSON decoding error. Lone surrogates get a custom message, because the parser's is misleading."""
     half = next((found for found in _ESCAPES.finditer(data) if found[1]), None)
     if half is None or isinstance(error, msgspec.ValidationError):
         return str(error)[:_SHOWN_CHARS]

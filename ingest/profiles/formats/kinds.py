@@ -1,7 +1,7 @@
-"""Profile type of files without types of their own, from the end of the application's name.
+"""Derives the profile type from the suffix of the application name, for formats that have no type information.
 
 The table is Pyroscope's (pkg/og/convert, pkg/ingester/pyroscope): ``checkout.wall`` is a wall profile of the service
-``checkout``. A name without a dot is a CPU profile of the service of that name.
+``checkout``. A name without a dot denotes a CPU profile.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ class ValueKind:
 
     metric_name: str
     sample_type: SampleType
-    time: str = ""  #: for values that are samples of time: the type they have once they are in nanoseconds
+    time: str = ""  #: for time samples, the sample type name after conversion to nanoseconds
 
 
 @dataclass(frozen=True, slots=True)
 class Meaning:
-    """Storage type of one profile's values."""
+    """How a profile's values are stored: service, profile type, period and scale factor."""
 
     service: str
     metric_name: str
@@ -71,7 +71,7 @@ KIND_OF_SUFFIX: dict[str, ValueKind] = {
 
 
 def kind_of(app: str) -> tuple[str, ValueKind]:
-    """Return the service and the kind that an application's name says; refuses a suffix it does not know."""
+    """Split an application name into service and value kind. Raises ConversionError for an unknown suffix."""
     service, dot, suffix = app.rpartition(".")
     if not dot:
         return app, CPU
@@ -87,7 +87,7 @@ def kind_of(app: str) -> tuple[str, ValueKind]:
 
 
 def meaning_of(app: str, sample_rate: int) -> Meaning:
-    """Return the storage type of values that count samples, ``sample_rate`` a second."""
+    """Return how to store sample counts that were taken at ``sample_rate`` samples per second."""
     service, kind = kind_of(app)
     if not kind.time or not sample_rate:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)
@@ -96,9 +96,7 @@ def meaning_of(app: str, sample_rate: int) -> Meaning:
 
 
 def time_meaning_of(app: str, period_ns: int) -> Meaning:
-    """Return the storage type of values that are a time in nanoseconds; kinds that are no time keep them as
-    they are.
-    """
+    """Return how to store values in nanoseconds. Kinds that do not measure time store the values unchanged."""
     service, kind = kind_of(app)
     if not kind.time:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)

@@ -1,16 +1,16 @@
-"""Reads the part of Python's marshal format that profiler statistics use, without running or trusting anything.
+"""A safe reader for the subset of Python's marshal format that pstats files use.
 
-The format (Python/marshal.c; version 2 to 5) is one byte of type, of which the top bit says that the value can be
-referred to later, and what the type needs, numbers little-endian::
+In this format (Python/marshal.c, versions 2 to 5), each value is a type byte followed by its little-endian payload. The
+top bit of the type byte marks a value that can be referenced later::
 
     N  None                      T F  True, False
     i  int32                     g    float64
-    l  int32 count, with sign, then so many int16 of 15 bits each
+    l  int32 signed count, then that many int16 digits of 15 bits each
     s  int32 length, bytes       z Z  uint8 length, ASCII    a A  int32 length, ASCII    u t  int32 length, UTF-8
-    (  int32 count, values       )    uint8 count, values    {    key and value by turns, 0 in place of a key at the end
-    r  uint32, a value read before
+    (  int32 count, values       )    uint8 count, values    {    alternating keys and values, terminated by 0
+    r  uint32, index of an earlier value
 
-``marshal.loads`` itself is not safe on bytes from outside. Code objects, sets and the like are refused.
+``marshal.loads`` is not safe on untrusted input. Code objects, sets and all other types are rejected.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from ingest.profiles.formats.text import name_of
 _REFERABLE = 0x80
 _MAX_DEPTH = 8
 _MAX_LONG_DIGITS = 16
-#: A function, or the marker of the sampling profiler.
+#: Allowed key lengths: (file, line, name), or the sampling profiler's marker.
 _KEY_PARTS = (3, 1)
 _END = object()
 
 
 class MarshalReader:
-    """Reads one value. The objects made are at most as many as the bytes."""
+    """Reads one marshalled value. It creates at most one object per input byte."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -38,7 +38,9 @@ class MarshalReader:
         self._known: list[Any] = []
 
     def read(self) -> Any:
-        """Return the value; refuses whatever else than the types above, and nesting deeper than statistics have."""
+        """Return the value. Raises ConversionError for unsupported types, or for nesting deeper than pstats
+        files have.
+        """
         value = self._value(0)
         if value is _END:
             raise self._damaged("a value is missing")
@@ -51,15 +53,15 @@ class MarshalReader:
         kind = chr(code & ~_REFERABLE)
         if kind == "r":
             return self._reference()
-        # A container takes its number before what is in it.
-        place = len(self._known)
+        # A container gets its reference index before its contents do.
+        index = len(self._known)
         if code & _REFERABLE:
             self._known.append(_END)
         value = self._simple(kind)
         if value is _END and kind != "0":
             value = self._container(kind, depth)
         if code & _REFERABLE:
-            self._known[place] = value
+            self._known[index] = value
         return value
 
     def _reference(self) -> Any:
@@ -69,7 +71,7 @@ class MarshalReader:
         return self._known[index]
 
     def _simple(self, kind: str) -> Any:
-        """Return a value that holds no others, or ``_END`` for any other kind."""
+        """Read a scalar, or return ``_END`` if ``kind`` is not a scalar type."""
         match kind:
             case "N":
                 return None
@@ -113,7 +115,7 @@ class MarshalReader:
             value = self._value(depth + 1)
             if value is _END:
                 raise self._damaged("a value is missing")
-            # Hashing anything that is nested could take for ever: values may refer to each other.
+            # Hashing nested keys could take exponential time, because values can share references.
             if (
                 not isinstance(key, tuple)
                 or len(key) not in _KEY_PARTS

@@ -1,11 +1,12 @@
-"""Exports of memray: the CSV and the gprof2dot JSON of ``memray transform``.
+"""Converts the CSV and gprof2dot JSON exports of ``memray transform``.
 
-CSV has a line for each kind of allocation that was alive at the peak (or, with ``--leaks``, at the end)::
+The CSV has one line per kind of allocation that was live at the peak (or, with ``--leaks``, at the end)::
 
     allocator,num_allocations,size,tid,thread_name,stack_trace
 
-The stack runs from the leaf to the root, frames joined by ``|``, each ``function;file;line``. The JSON has functions,
-and events of a chain of calls, leaf first, with the bytes. memray's own recordings need memray itself to be read.
+Stacks are leaf first, with ``function;file;line`` frames separated by ``|``. The JSON has a table of functions, and
+events with a call chain (leaf first) and a byte count. memray's native capture files are not supported, because reading
+them requires memray.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ CSV_HEADER = ("allocator", "num_allocations", "size", "tid", "thread_name", "sta
 
 _OBJECTS, _SPACE = SampleType("inuse_objects", "count"), SampleType("inuse_space", "bytes")
 _MAX_DIGITS = 19
-#: Lines among which that with the columns is looked for: spreadsheets write titles and ``sep=;`` before it.
+#: How many leading lines are searched for the header. Spreadsheets write titles and ``sep=;`` before it.
 TITLE_LINES = 20
-#: Spreadsheets write the one of their country.
+#: The separator that a spreadsheet writes depends on its locale.
 _SEPARATORS = (",", ";", "\t")
 
 
@@ -51,29 +52,29 @@ class _Gprof2dot(msgspec.Struct):
 
 
 def is_memray_header(line: bytes) -> bool:
-    """Return whether a line has the column names of memray, in any order and however a spreadsheet writes them."""
+    """Return whether a line has memray's column names, in any order, case, quoting and separator."""
     return bool(_separator(line.decode("utf-8", "replace")))
 
 
 def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of allocations and their bytes."""
+    """Convert a CSV export to a profile of live allocations and bytes."""
     text = data.decode()
     lines = text.split("\n", TITLE_LINES)
     number, separator = next(((at, one) for at, line in enumerate(lines) if (one := _separator(line))), (0, ""))
     if not separator:
         raise malformed(f"none of the first {TITLE_LINES} lines names the columns of memray")
     tree = StackTree((_OBJECTS, _SPACE), limits)
-    table = "\n" * number + "\n".join(lines[number:])  # lines keep their numbers
+    table = "\n" * number + "\n".join(lines[number:])  # preserves line numbers for error messages
     rows = csv.reader(io.StringIO(table, newline=""), delimiter=separator, skipinitialspace=True)
     try:
         names = _columns(next(row for row in rows if row))
-        places = [names.index(name) for name in CSV_HEADER]
+        column_indexes = [names.index(name) for name in CSV_HEADER]
         for row in rows:
             if not any(row):
                 continue
             if len(row) != len(names):
                 raise malformed(f"line {rows.line_num} has {len(row)} columns, not {len(names)}")
-            _, objects, size, _, thread, stack = (row[place].strip() for place in places)
+            _, objects, size, _, thread, stack = (row[index].strip() for index in column_indexes)
             if not thread:
                 raise malformed(f"line {rows.line_num} has no thread, so it is no allocation; take out sums")
             node = ROOT
@@ -86,7 +87,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
 
 
 def _separator(header: str) -> str:
-    """Return the separator of a header that has all of memray's columns, or nothing."""
+    """Return the separator of a header that has all of memray's columns, else ""."""
     return next((one for one in _SEPARATORS if set(CSV_HEADER) <= set(_columns(header.split(one)))), "")
 
 
@@ -95,7 +96,7 @@ def _columns(row: Iterable[str]) -> list[str]:
 
 
 def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of bytes."""
+    """Convert a gprof2dot export to a profile of live bytes."""
     file = decode_json(data, _Gprof2dot)
     tree = StackTree((_SPACE,), limits)
     frames = [tree.frame(one.name, one.module) for one in file.functions]
@@ -116,10 +117,10 @@ def _converted(tree: StackTree, hints: ImportHints) -> list[ConvertedProfile]:
 
 
 def _frame(tree: StackTree, text: str) -> int:
-    name, _, place = text.partition(";")
-    filename, _, line = place.rpartition(";")
+    name, _, location = text.partition(";")
+    filename, _, line = location.rpartition(";")
     readable = line.isascii() and line.isdigit() and len(line) <= _MAX_DIGITS
-    return tree.frame(name, filename or place, int(line) if readable else 0)
+    return tree.frame(name, filename or location, int(line) if readable else 0)
 
 
 def _number(text: str, line: int) -> int:

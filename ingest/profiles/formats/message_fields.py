@@ -1,4 +1,4 @@
-"""Fields of many protobuf messages at once, as columns: a message of thousands of series is read in a few steps."""
+"""Columnar protobuf parsing: reads the fields of thousands of messages with a few vectorized operations."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from ingest.profiles.pprof.varint_kernels import (
 )
 from ingest.profiles.stacks.columns import I64, U8, U64
 
-#: Fields of one depth that are read, 40 bytes each. Senders have some ten thousand.
+#: Maximum number of fields per nesting level; each takes 40 bytes. Real requests have tens of thousands.
 MAX_FIELDS: Final = 1 << 22
 _MAX_VARINT_BYTES: Final = 10
-#: What the statuses of kernels mean.
+#: Error messages by kernel status.
 _DAMAGES: Final = {
     BAD_VARINT: "a number is cut off or longer than 64 bits",
     BAD_LENGTH: "a length runs past the end",
@@ -35,7 +35,7 @@ _DAMAGES: Final = {
 
 
 class MalformedMessageError(Exception):
-    """The bytes are no message, or one of more fields than are read."""
+    """The bytes are not a valid protobuf message, or have too many fields."""
 
 
 class TooManyFieldsError(MalformedMessageError):
@@ -48,7 +48,7 @@ class TooManyFieldsError(MalformedMessageError):
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """Fields of messages, in the order in which they lie in ``raw``."""
+    """The fields of many messages, in the order in which they occur in ``raw``."""
 
     raw: U8
     table: I64  #: int64[TABLE_ROWS, n], see :mod:`ingest.profiles.formats.field_kernels`
@@ -60,7 +60,7 @@ class Fields:
 
     @classmethod
     def inside(cls, raw: U8, spans: I64, max_fields: int = MAX_FIELDS) -> Fields:
-        """Return the fields of the messages that begin and end at ``spans``: int64[2, n]. Raises
+        """Return the fields of the messages at ``spans``, int64[2, n] (starts and ends). Raises
         MalformedMessageError.
         """
         starts, ends = spans
@@ -75,7 +75,7 @@ class Fields:
 
     @property
     def message(self) -> I64:
-        """Number of the message that each is in, ascending."""
+        """Index of each field's message, in ascending order."""
         column: I64 = self.table[kernels.MESSAGE]
         return column
 
@@ -87,7 +87,7 @@ class Fields:
 
     @property
     def first(self) -> I64:
-        """Start of each field's content; of a varint its value."""
+        """Start of each field's content, or the value of a varint."""
         column: I64 = self.table[kernels.FIRST]
         return column
 
@@ -98,7 +98,7 @@ class Fields:
         return column
 
     def of(self, number: int, wire_type: int = BYTES) -> Fields:
-        """Return the fields with this number. Those of another wire type than a sender may use are skipped."""
+        """Return the fields with this number and wire type."""
         return self.at(self.places(number, wire_type))
 
     def places(self, number: int, wire_type: int = BYTES) -> I64:
@@ -111,15 +111,15 @@ class Fields:
         return Fields(self.raw, self.table.take(places, axis=1))
 
     def kinds(self) -> set[tuple[int, int]]:
-        """Return the numbers and wire types that are there."""
+        """Return the (field number, wire type) pairs that occur."""
         return {(tag >> 3, tag & 7) for tag in np.unique(self.table[kernels.TAG]).tolist()}
 
     def some(self, most: int) -> Fields:
-        """Return at most so many of these, from all parts."""
+        """Return an evenly spaced sample of at most ``most`` fields."""
         return self.at(np.arange(0, len(self), max(1, -(-len(self) // most))))
 
     def inner(self, max_fields: int = MAX_FIELDS) -> Fields:
-        """Return the fields of the messages that these are. Raises MalformedMessageError."""
+        """Parse these fields as nested messages, and return their fields. Raises MalformedMessageError."""
         return self.inside(self.raw, self.spans, max_fields)
 
     def offsets(self, messages: int) -> I64:
@@ -127,26 +127,26 @@ class Fields:
         return self.message.searchsorted(np.arange(messages + 1))
 
     def numbers(self, messages: int) -> I64:
-        """Return the value of a varint for each of so many messages, 0 where there is none."""
+        """Return one varint value per message, 0 where the field is absent. ``messages`` is the number of messages."""
         found = np.zeros(messages, np.int64)
         found[self.message] = self.first
         return found
 
     def bits(self, messages: int) -> U64:
-        """Return the bits of a number of 8 bytes for each of so many messages, 0 where there is none."""
+        """Return the raw bits of one fixed64 value per message, 0 where the field is absent."""
         found = np.zeros(messages, np.uint64)
         found[self.message] = words(self.raw, self.first)
         return found
 
     def runs(self, messages: int, data: bytes) -> list[bytes]:
-        """Return the part of ``data`` from the first to the last of these in each of so many messages, with tags."""
+        """Return, per message, the slice of ``data`` from the first to the last of these fields, including tags."""
         bounds = self.offsets(messages)
         begins, ends = np.append(self.begin, 0), np.append(self.end, 0)
         spans = np.where(np.diff(bounds) > 0, (begins[bounds[:-1]], ends[bounds[1:] - 1]), 0)
         return [data[begin:end] for begin, end in spans.T.tolist()]
 
     def texts(self) -> list[bytes]:
-        """Return the content of each."""
+        """Return the content of each field."""
         whole = self.raw.tobytes() if len(self) else b""
         return [whole[first:end] for first, end in zip(self.first.tolist(), self.end.tolist(), strict=True)]
 
@@ -157,13 +157,13 @@ class Fields:
         return rows
 
     def spans_of(self, messages: int) -> I64:
-        """Return the span of the one in each of so many messages, zeros where there is none: int64[2, messages]."""
+        """Return the span of one field per message as int64[2, messages], with zeros where the field is absent."""
         found = np.zeros((2, messages), np.int64)
         found[:, self.message] = self.spans
         return found
 
     def columns(self, messages: int, numbers: int) -> I64:
-        """Return the varints with the numbers 1 to ``numbers`` of so many messages as int64[messages, numbers]."""
+        """Return the varint fields numbered 1 to ``numbers`` as int64[messages, numbers]."""
         tags = self.table[kernels.TAG]
         places = ((tags & 7 == VARINT) & (tags < numbers + 1 << 3)).nonzero()[0]
         found = np.zeros((messages, numbers), np.int64)
@@ -171,12 +171,12 @@ class Fields:
         return found
 
     def repeated(self, number: int, wire_type: int = VARINT) -> Fields:
-        """Return the repeated numbers with this field number, which senders may pack or not."""
+        """Return the occurrences of a repeated numeric field, packed or not."""
         tags = self.table[kernels.TAG]
         return self.at(((tags == number << 3 | BYTES) | (tags == number << 3 | wire_type)).nonzero()[0])
 
     def lists(self, messages: int) -> tuple[I64, I64]:
-        """Return the numbers that these repeated varints hold, and where those of each of so many messages begin.
+        """Return the values of these repeated varints, and the offsets at which each message's values begin.
 
         Raises MalformedMessageError.
         """
@@ -188,7 +188,7 @@ class Fields:
 
 
 def _check(count: int, limit: int = MAX_FIELDS) -> None:
-    """Raise MalformedMessageError when a kernel returned a status, or counted too much."""
+    """Raise MalformedMessageError if a kernel returned an error status or a count above ``limit``."""
     if count < 0:
         raise MalformedMessageError(_DAMAGES[-count])
     if count > limit:
@@ -196,7 +196,7 @@ def _check(count: int, limit: int = MAX_FIELDS) -> None:
 
 
 def words(raw: U8, places: I64) -> U64:
-    """Return the 8 bytes at each place as a number."""
+    """Read a little-endian uint64 at each offset."""
     found: U64 = raw[places[:, None] + np.arange(8)].view("<u8")[:, 0]
     return found
 
@@ -210,8 +210,9 @@ def ranges(starts: NDArray[np.integer], sizes: NDArray[np.integer]) -> I64:
 
 
 def walk(data: bytes, position: int, end: int) -> Iterator[tuple[int, int, int, int]]:
-    """Yield (field, wire type, start, end) of each field of one small message; of a number its value in place of the
-    start. Raises MalformedMessageError.
+    """Yield (field, wire type, start, end) for each field of one small message. For a varint, ``start`` is its value.
+
+    Raises MalformedMessageError.
     """
     while position < end:
         tag, position = _varint(data, position, end)

@@ -1,7 +1,6 @@
-"""Naming a profile that was sent without a name, from its sample types.
+"""Derives the name of an unnamed profile from its sample types.
 
-The rules are those Pyroscope applies to uploads, so that a profile has the same type whichever endpoint it came
-through.
+The rules are those that Pyroscope applies to uploads, so that a profile gets the same type at every endpoint.
 """
 
 from __future__ import annotations
@@ -20,9 +19,9 @@ _DISPLAY_NAME = {
 
 
 def metric_name(sample_types: Sequence[str], display_names: Mapping[str, str] = _DISPLAY_NAME) -> str:
-    """Return the name for a profile with these sample types, of which there must be one at least.
+    """Return the name of a profile with these sample types, which must not be empty.
 
-    ``display_names`` of the sender come before the usual ones.
+    The client's ``display_names`` override the defaults.
     """
     if "wall" in sample_types:
         return "wall"
@@ -42,7 +41,7 @@ def metric_name(sample_types: Sequence[str], display_names: Mapping[str, str] = 
 
 
 def sample_types_of(decoded: DecodedProfile) -> list[str]:
-    """Return the names of the sample types of a decoded profile; refuses one without any."""
+    """Return the sample type names of a profile. Raises ConversionError if it has none."""
     names = [decoded.string(index) for index in decoded.types[:, 0].tolist()]
     if not names:
         raise malformed("the profile has no sample type")

@@ -1,4 +1,4 @@
-"""Parameters of a request to ``/ingest``, and the format of its body."""
+"""Parses the query parameters of an ``/ingest`` request, and determines the format of its body."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import no_time, parse_time_ns
 
 DEFAULT_SAMPLE_RATE = 100
-#: Above this a period would be 0 ns.
+#: A higher rate would give a period of 0 ns.
 _MAX_SAMPLE_RATE = 1_000_000_000
 _UNKNOWN_SPY = "unknown"
 
@@ -26,7 +26,7 @@ class BodyFormat(StrEnum):
     PPROF = "pprof"
     SPEEDSCOPE = "speedscope"
     FORM = "form"  #: a multipart form with a pprof
-    GROUPS = "groups"  #: folded stacks
+    GROUPS = "groups"  #: folded stacks with counts
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,15 +36,15 @@ class IngestParameters:
     app: AppName
     from_ns: int
     until_ns: int
-    sample_rate: int  #: samples per second; 0 = each is worth nothing
+    sample_rate: int  #: samples per second; with 0, counts are not converted to time
     spy_name: str
-    units: str = ""  #: as sent; chooses nothing
-    aggregation_type: str = ""  #: as sent; chooses nothing
-    says_sample_rate: bool = False  #: the rate is the sender's, not the default
+    units: str = ""  #: as sent; has no effect
+    aggregation_type: str = ""  #: as sent; has no effect
+    says_sample_rate: bool = False  #: the client specified the rate
 
 
 def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters | Rejection:
-    """Return the parameters. A name or a time that cannot be read is refused, a sample rate gets its default."""
+    """Parse the parameters. An invalid name or time is rejected; an invalid sample rate falls back to the default."""
     app = parse_app_name(query.get("name", ""))
     if isinstance(app, Rejection):
         return app
@@ -69,7 +69,7 @@ def parse_parameters(query: Mapping[str, str], now_ns: int) -> IngestParameters 
 
 
 def format_of(named: str, content_type: str) -> BodyFormat:
-    """Return the format of a body; the first rule that holds decides. An unknown ``named`` is as good as none."""
+    """Return the format of a body. The first matching rule wins, and an unknown ``named`` is ignored."""
     if named == "trie" or content_type == "binary/octet-stream+trie":
         return BodyFormat.TRIE
     if named == "tree" or content_type == "binary/octet-stream+tree":
@@ -80,7 +80,7 @@ def format_of(named: str, content_type: str) -> BodyFormat:
 
 
 def _sample_rate(text: str) -> int | None:
-    """Return the rate that a sender says, None when that is no number."""
+    """Parse a sample rate, or return None if it is not a number."""
     text = text.strip()
     readable = text.isascii() and text.isdigit() and len(text) <= len(str(_MAX_SAMPLE_RATE))
     return min(int(text), _MAX_SAMPLE_RATE) if readable else None

@@ -1,7 +1,7 @@
-"""Profile types for the events of ``perf``: CPU time, or a type of their own.
+"""Maps ``perf`` events to profile types: CPU time, or a type named after the event.
 
-An event is written as ``cycles``, with modifiers as ``cycles:u``, or with its unit as ``cpu_core/cycles/P``: processors
-with two kinds of cores have the same event in two units, which belong together.
+An event is written as ``cycles``, with modifiers as ``cycles:u``, or with its PMU as ``cpu_core/cycles/P``. Hybrid
+processors report the same event from two PMUs, which are stored under one name.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 #: Events whose period is in nanoseconds.
 CLOCK_EVENTS = ("cpu_clock", "task_clock")
-#: Events that stand for processor time, by which of them does when a recording has several.
+#: Events that represent CPU time, in order of preference if a recording has several.
 _CPU_EVENTS = (*CLOCK_EVENTS, "cycles", "cpu_cycles", "ref_cycles", "ibs_op")
 _MODIFIERS = re.compile(r":[ukhpPGHSDWIeb]*$")
 _WITH_UNIT = re.compile(r"([^/]+)/([^/,]*)[^/]*/\w*")
@@ -19,7 +19,7 @@ _NO_NAME = re.compile(r"[^A-Za-z0-9]+")
 
 
 def counted_by(event: str) -> str:
-    """Return the name of a profile for an event, without unit and modifiers: ``page_faults``."""
+    """Return the profile name for an event, without PMU and modifiers, such as ``page_faults``."""
     event = _MODIFIERS.sub("", event)
     with_unit = _WITH_UNIT.fullmatch(event)
     if with_unit:
@@ -28,6 +28,6 @@ def counted_by(event: str) -> str:
 
 
 def cpu_event_of(events: Iterable[str]) -> str:
-    """Return the event of a recording that counts CPU time; empty when none does."""
+    """Return the event that represents CPU time, or "" if there is none."""
     counted = set(map(counted_by, events))
     return next((one for one in _CPU_EVENTS if one in counted), "")

@@ -33,15 +33,15 @@ from ingest.profiles.stacks.columns import SampleType
 
 LABEL_EVENT = "event"
 
-#: Program, thread or process/thread, processor, time, period, event. perf prints at most 16 bytes of the program.
+#: Matches program, thread or process/thread, CPU, time, period and event. perf prints at most 16 bytes of the program.
 SAMPLE_LINE = re.compile(
     rb"[ \t]*(\S.{0,40}?)[ \t]+(-?[0-9]+(?:/[0-9]+)?)[ \t]+(?:\[[0-9]+\][ \t]+)?([0-9]+\.[0-9]+):[ \t]+"
     rb"(?:([0-9]{1,19})[ \t]+)?(\S+?):(?:[ \t]|$)"
 )
-#: Address, function if any, and binary. Looks first whether a line ends in a binary, and for the end of a function only
-#: where no blank is: otherwise the time would grow with the square of the line.
+#: Matches address, optional function and binary. To avoid quadratic backtracking, a lookahead first checks that the
+#: line ends in a binary, and a function name may only end at a non-blank character.
 _FRAME = re.compile(r"(?=.*\)\Z)[0-9a-f]+(?:[ \t]++(.*?[^ \t])(?:\+0x[0-9a-f]+)?)?[ \t]+\((.*)\)")
-#: What the field ``srcline`` adds below a frame.
+#: Matches the line that the ``srcline`` field adds below a frame.
 _SOURCE_LINE = re.compile(r".+:[0-9]+|.+\[[0-9a-f]+\]|.+\+0x[0-9a-f]+")
 _SHOWN_CHARS = 100
 _MAX_SECONDS_DIGITS = 10
@@ -56,7 +56,7 @@ class _Sample:
     seconds: str
     period: int  #: 1 if the output has no periods
     event: str
-    rest: str  #: of the sample's line
+    rest: str  #: the remainder of the sample's line
     frames: list[str] = field(default_factory=list)  #: leaf first
 
 
@@ -70,7 +70,7 @@ def convert_perf_script(
     """
     trees: dict[str, StackTree] = {}
     periods: dict[str, set[int]] = defaultdict(set)
-    moments: dict[str, dict[tuple[str, str], list[tuple[int, int]]]] = defaultdict(lambda: defaultdict(list))
+    timed_samples: dict[str, dict[tuple[str, str], list[tuple[int, int]]]] = defaultdict(lambda: defaultdict(list))
     for sample in _samples(data):
         tree = trees.get(sample.event)
         if tree is None:
@@ -79,13 +79,13 @@ def convert_perf_script(
         if not sample.frames and _FRAME.fullmatch(sample.rest):
             sample.frames.append(sample.rest)
         for text in reversed(sample.frames):
-            node = tree.child(node, tree.frame(*_place(text)))
+            node = tree.child(node, tree.frame(*_function_and_binary(text)))
         tree.add(node, 1, sample.period)
         periods[counted_by(sample.event)].add(sample.period)
         if tracks is not None:
-            moments[sample.event][sample.program, sample.thread].append((_nanoseconds(sample.seconds), node))
+            timed_samples[sample.event][sample.program, sample.thread].append((_nanoseconds(sample.seconds), node))
     if tracks is not None:
-        _add_tracks(tracks, trees, moments)
+        _add_tracks(tracks, trees, timed_samples)
     cpu_event = cpu_event_of(trees)
     profiles = []
     for event, tree in trees.items():
@@ -124,10 +124,10 @@ def _periods_note(weighted: SampleType) -> str:
 
 
 def _add_tracks(
-    tracks: Tracks, trees: dict[str, StackTree], moments: dict[str, dict[tuple[str, str], list[tuple[int, int]]]]
+    tracks: Tracks, trees: dict[str, StackTree], timed_samples: dict[str, dict[tuple[str, str], list[tuple[int, int]]]]
 ) -> None:
-    """Add a track for each event and thread, given time and node of their samples by event, program and thread."""
-    for event, threads in moments.items():
+    """Add one track per event and thread. ``timed_samples`` has (time, node) pairs by event, program and thread."""
+    for event, threads in timed_samples.items():
         tree, named = trees[event], f" · {event}" if len(trees) > 1 else ""
         add_moments([
             (tracks.track(f"{program} {thread}{named}", tree, tree.named_child(ROOT, program)), samples)
@@ -148,7 +148,7 @@ def _samples(data: bytes) -> Iterator[_Sample]:
         if line.startswith(b"#"):
             continue
         text = line.decode()
-        # Samples are tried first: the line of a program such as dd or cc1 also reads as an address and a function.
+        # Try samples first: the sample line of a program such as dd or cc1 also parses as an address and a function.
         if found := (b": " in line or b":\t" in line) and SAMPLE_LINE.match(line):
             if sample:
                 yield sample
@@ -162,8 +162,8 @@ def _samples(data: bytes) -> Iterator[_Sample]:
         yield sample
 
 
-def _place(text: str) -> tuple[str, str]:
-    """Return function and binary of a frame; of a function without a name the binary's in brackets."""
+def _function_and_binary(text: str) -> tuple[str, str]:
+    """Return the function and binary of a frame. An unknown function is named after its binary, in brackets."""
     found = _FRAME.fullmatch(text)
     name, binary = (found[1] or _UNKNOWN, found[2]) if found else (text, "")
     if binary in (_UNKNOWN, _INLINED):

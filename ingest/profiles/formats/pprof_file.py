@@ -1,7 +1,7 @@
-"""A pprof file that a user uploads, shown as ``go tool pprof`` shows it.
+"""Converts an uploaded pprof file so that it appears as in ``go tool pprof``.
 
-Times become nanoseconds and ``drop_frames`` and ``keep_frames`` are applied. Pushed profiles skip this step: they
-take the distributor's fast path, and queries depend on the profile types that they already have.
+Times are converted to nanoseconds, and ``drop_frames`` and ``keep_frames`` are applied. Pushed profiles skip this step:
+they take the distributor's fast path, and queries depend on their existing profile types.
 """
 
 from __future__ import annotations
@@ -61,12 +61,12 @@ _SINCE_START = {
 
 
 def describe_pprof(data: bytes, limits: Limits) -> tuple[str, tuple[str, ...]] | Rejection:
-    """Return the name and the notes for a profile that is stored as sent, or why it cannot be read."""
+    """Return the name and notes for a profile that is stored unchanged, or a rejection if it cannot be read."""
     try:
         decoded = _decoded(read_pprof(data, limits))
         name = profile_name(decoded, {})
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
     return name, _since_start_notes(decoded, name)
 
 
@@ -114,7 +114,8 @@ def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
 
 def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
     """Return the expressions ``drop_frames`` and ``keep_frames``; empty if the profile has none."""
-    if not has_field(decoded.raw, _DROP_FRAMES):  # the usual case needs no kernel that a first start compiles late
+    # in the usual case, avoids a kernel that is compiled late on first start
+    if not has_field(decoded.raw, _DROP_FRAMES):
         return "", ""
     try:
         fields = Fields.of_message(plain)
@@ -125,7 +126,9 @@ def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
 
 
 def _message_of(decoded: DecodedProfile, types: list[SampleType], limits: Limits) -> PprofMessage:
-    """Return a profile as columns. An id that is not defined gets the index behind its table, and stays undefined."""
+    """Return a profile as columns. An undefined id maps to the index past the end of its table, so it stays
+    undefined.
+    """
     checked = check_profile(decoded, replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0), 0)
     if isinstance(checked, Rejection):
         raise ConversionError(checked)
@@ -169,7 +172,9 @@ def _indexes(ids: I64, wanted: I64) -> U32:
 
 
 def _in_nanoseconds(kind: SampleType) -> tuple[SampleType, int]:
-    """Return a type of time in nanoseconds and the factor for its values; any other type unchanged."""
+    """Return a time type converted to nanoseconds, and the factor for its values. Other types are returned
+    unchanged.
+    """
     unit = kind.unit.lower()
     factor = _UNIT_NS.get(unit.removesuffix("s") if len(unit) > 2 else unit)
     return (SampleType(kind.name, _NANOSECONDS), factor) if factor else (kind, 1)
@@ -197,13 +202,13 @@ def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.boo
     options = re2.Options()
     options.log_errors = False
     try:
-        is_dropped, is_kept = (re2.compile(text, options).fullmatch for text in (drop, keep))
+        is_dropped, is_retained = (re2.compile(text, options).fullmatch for text in (drop, keep))
     except re2.error:
         raise malformed(
             f"drop_frames {drop[:100]!r} or keep_frames {keep[:100]!r} is not a regular expression"
         ) from None
     bare_names = (found[1] for found in map(_BARE_NAME.match, names) if found)
-    return np.array([*(bool(name and is_dropped(name) and not is_kept(name)) for name in bare_names), False])
+    return np.array([*(bool(name and is_dropped(name) and not is_retained(name)) for name in bare_names), False])
 
 
 def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[PprofMessage, int]:
@@ -217,25 +222,25 @@ def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[Pprof
     last_dropped_line = _last_where(is_dropped[locations.line_function], line_offsets)
     has_dropped = np.append(last_dropped_line >= line_offsets[:-1], False)
     is_all_dropped = has_dropped & np.append(last_dropped_line == line_offsets[1:] - 1, False)
-    line_offsets, kept_lines = _suffixes(
+    line_offsets, line_mask = _suffixes(
         line_offsets, np.where(is_all_dropped[:-1], line_offsets[:-1], last_dropped_line + 1)
     )
 
     offsets, frames = samples.location_offsets, samples.location
-    outermost_kept = np.repeat(_last_where(~has_dropped[frames], offsets), np.diff(offsets))
-    cut = _last_where(has_dropped[frames] & (np.arange(len(frames)) < outermost_kept), offsets)
+    outermost_retained = np.repeat(_last_where(~has_dropped[frames], offsets), np.diff(offsets))
+    cut = _last_where(has_dropped[frames] & (np.arange(len(frames)) < outermost_retained), offsets)
     is_cut = cut >= offsets[:-1]
     starts = offsets[:-1].copy()
     starts[is_cut] = cut[is_cut] + is_all_dropped[frames[cut[is_cut]]]
-    offsets, kept_frames = _suffixes(offsets, starts)
+    offsets, frame_mask = _suffixes(offsets, starts)
 
     locations = replace(
         locations,
         line_offsets=line_offsets,
-        line_function=locations.line_function[kept_lines],
-        line_number=locations.line_number[kept_lines],
+        line_function=locations.line_function[line_mask],
+        line_number=locations.line_number[line_mask],
     )
-    samples = replace(samples, location_offsets=offsets, location=frames[kept_frames])
+    samples = replace(samples, location_offsets=offsets, location=frames[frame_mask])
     return replace(message, locations=locations, samples=samples), int(is_cut.sum())
 
 
@@ -248,5 +253,5 @@ def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
 
 def _suffixes(offsets: I64, starts: I64) -> tuple[I64, NDArray[np.bool_]]:
     """Return the offsets of rows that now begin at `starts`, and a mask of the items that remain."""
-    is_kept = np.arange(offsets[-1]) >= np.repeat(starts, np.diff(offsets))
-    return np.append(0, np.cumsum(offsets[1:] - starts)), is_kept
+    is_retained = np.arange(offsets[-1]) >= np.repeat(starts, np.diff(offsets))
+    return np.append(0, np.cumsum(offsets[1:] - starts)), is_retained

@@ -1,8 +1,8 @@
-"""pprof as agents send it to ``/ingest``: named by its sample types, and with what old agents got wrong mended.
+"""Converts pprof profiles that agents send to ``/ingest``: names them by their sample types, and fixes agent quirks.
 
-Mended are: times of the year 1970, from agents that wrote micro- or milliseconds; and function names of scripting
-languages, which mean little without their file. Functions whose ids are all 0 and dashes in sample types, both from
-.NET agents, are mended at every endpoint (:mod:`ingest.profiles.validate`).
+Timestamps in 1970, from agents that wrote microseconds or milliseconds, are replaced. Function names of scripting
+languages, which are ambiguous on their own, are prefixed with their file. Two quirks of .NET agents (all function ids
+0, dashes in sample types) are fixed for every endpoint in :mod:`ingest.profiles.validate`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _YEAR_NS = 365 * NS_PER_DAY
 
 
 class _TypeConfig(msgspec.Struct):
-    """Settings of one sample type from an agent; units, aggregation, cumulative and sampled have no effect."""
+    """An agent's settings for one sample type. Its units, aggregation, cumulative and sampled fields are ignored."""
 
     display_name: str = msgspec.field(default="", name="display-name")
 
@@ -40,9 +40,9 @@ class _TypeConfig(msgspec.Struct):
 def convert_pprof(
     data: bytes, type_config: bytes, spy_name: str, from_ns: int, limits: Limits
 ) -> list[ConvertedProfile]:
-    """Return the profile, gzipped or not in ``data``.
+    """Convert a pprof profile, which may be gzipped.
 
-    ``type_config`` is the agent's JSON object from the name of a sample type to what it says of it, or empty.
+    ``type_config`` is the agent's JSON object of settings by sample type name, or empty.
     """
     plain = read_pprof(data, limits)
     decoded = decode_pprof(plain)
@@ -63,7 +63,7 @@ def lacks_time(decoded: DecodedProfile) -> bool:
 
 
 def profile_name(decoded: DecodedProfile, display_names: Mapping[str, str]) -> str:
-    """Return the name for a profile; what its sender says of it comes first."""
+    """Return the name for a profile. The client's display names take precedence."""
     types = sample_types_of(decoded)
     is_block = not display_names and is_block_profile(decoded)
     return metric_name(types, BLOCK_DISPLAY_NAMES if is_block else display_names)
@@ -73,7 +73,7 @@ def read_pprof(data: bytes, limits: Limits) -> bytes:
     """Return the message in ``data``, which may be gzipped."""
     plain = gunzip_bounded(data, limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
-        # The same refusal that the profile would meet further on.
+        # Use the same reason as the later size check would.
         over = plain.reason is Reason.DECOMPRESSED_TOO_LARGE
         raise ConversionError(Rejection(Reason.PROFILE_SIZE_LIMIT, plain.message) if over else plain)
     return plain
@@ -87,7 +87,7 @@ def _pyspy_name(name: str, filename: str) -> str:
     return name if filename.startswith("/") else _file_and_name(name, filename)
 
 
-#: What the sample types of a block profile are called, in the words of agents that say it.
+#: The display names that agents send for the sample types of a block profile.
 BLOCK_DISPLAY_NAMES = {"contentions": "block_count", "delay": "block_duration"}
 
 _OF_GO = re.compile(r"(?:runtime|sync|internal/[a-z/]+)\.")
@@ -95,7 +95,7 @@ _UNLOCKS = re.compile(r"unlock|_LostContendedRuntimeLock", re.IGNORECASE)
 
 
 def is_block_profile(decoded: DecodedProfile) -> bool:
-    """Return whether the stacks of a profile end where goroutines of Go wait."""
+    """Return whether this is a Go block profile: its stacks end where goroutines wait, and none ends in an unlock."""
     if not BLOCK_DISPLAY_NAMES.keys() & {decoded.string(index) for index in decoded.types[:, 0].tolist()}:
         return False
     names = _leaf_functions(decoded)
@@ -103,7 +103,7 @@ def is_block_profile(decoded: DecodedProfile) -> bool:
 
 
 def _leaf_functions(decoded: DecodedProfile) -> list[str]:
-    """Return the functions in which stacks end, each once."""
+    """Return the distinct names of the leaf functions."""
     starts, lines = decoded.samples[:, 0], decoded.locations[:, 4]
     leaves = decoded.refs[starts[:-1][starts[1:] > starts[:-1]]]
     is_leaf = np.isin(decoded.locations[:-1, 0], leaves) & (lines[1:] > lines[:-1])

@@ -26,9 +26,9 @@ from ingest.time_units import NS_PER_SECOND
 
 LABEL_STACKS, ESTIMATED = "stacks", "estimated"
 
-#: Edges per file. Marshal's references could make many out of few bytes.
+#: Maximum number of edges per file. With marshal references, a few bytes can expand to many edges.
 _MAX_EDGES = 1 << 18
-#: Stacks that exist only to divide time in proportion.
+#: Maximum number of extra stacks for dividing time proportionally.
 _MAX_SPLITS = 1 << 13
 _MAX_SECONDS = 9e9
 _NO_FILE = "~"  #: the file of built-in functions
@@ -122,7 +122,9 @@ def _row(row: Any) -> tuple[int, int, int, dict[Any, Any]]:
 
 
 def _edge(numbers: Any, callee: FunctionStats) -> CallEdge:
-    """Return an edge. If the file has only a count of calls or samples, each stands for an equal part of the time."""
+    """Build an edge. If the file has only a call or sample count, the callee's time is divided evenly among
+    the calls.
+    """
     match numbers:
         case (int() as calls, int(), int() | float(), int() | float() as total):
             return CallEdge(max(calls, 0), _ns(total))

@@ -1,7 +1,7 @@
-"""Sessions of pyinstrument (``-r pyisession``, and ``-r session`` before): stacks with the time each was seen for.
+"""Converts pyinstrument sessions (``-r pyisession``, formerly ``-r session``), which list stacks with durations.
 
-A frame is ``function NUL file NUL line`` and after it attributes, each behind a byte 1: ``l`` is the line that ran. The
-time between two samples belongs to the stack of the first.
+A frame is ``function NUL file NUL line``, followed by attributes that each start with byte 1. The attribute ``l`` is
+the executing line. The time between two samples is attributed to the stack of the first.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ingest.time_units import NS_PER_SECOND
 
 _LINE = "l"
 _MAX_SECONDS = 9e9
-#: What stands at the root for the thread, in place of a file.
+#: The pseudo file name of the root frame, which represents the thread.
 _THREAD_FILE = "<thread>"
 
 
@@ -31,7 +31,7 @@ class _Session(msgspec.Struct):
 
 
 def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of time on the clock."""
+    """Convert a session to a wall-time profile."""
     session = decode_json(data, _Session)
     meaning = hints.timed("wall", _ns(session.min_interval))
     tree = StackTree((meaning.sample_type,), limits)
@@ -47,8 +47,8 @@ def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> lis
 
 def _frame(tree: StackTree, identifier: str) -> int:
     whole, *attributes = identifier.split("\x01")
-    name, _, place = whole.partition("\x00")
-    filename, _, first_line = place.partition("\x00")
+    name, _, location = whole.partition("\x00")
+    filename, _, first_line = location.partition("\x00")
     ran = next((one[1:] for one in attributes if one.startswith(_LINE)), first_line)
     if filename == _THREAD_FILE:
         return tree.frame(name)

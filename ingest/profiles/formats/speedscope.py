@@ -1,7 +1,7 @@
-"""The file format of speedscope: JSON with a table of frames and any number of evented or sampled profiles.
+"""Converts speedscope files: JSON with a frame table and any number of evented or sampled profiles.
 
-Described at https://www.speedscope.app/file-format-schema.json. Profiles of one name and unit are parts of one: they
-would be the same series at the same time, where equal ones are taken for a repeat of each other.
+The schema is at https://www.speedscope.app/file-format-schema.json. Profiles with the same name and unit are merged.
+Otherwise they would share a series and timestamp, and identical ones would be deduplicated.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LABEL_PROFILE_NAME = "profile_name"
 
 _UNIT_NS = {"seconds": NS_PER_SECOND, "milliseconds": 1_000_000, "microseconds": 1_000, "nanoseconds": 1}
 _OTHER_UNITS = ("none", "bytes")
-#: Beyond this no unit makes an int64 of a number.
+#: Larger numbers overflow int64 in every unit.
 _MAX_NUMBER = 1e19
 
 #: The format has no field for what a profile measures, so exporters such as austin2speedscope put it into the name.
@@ -81,18 +81,18 @@ class _File(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """Sum of the profiles that belong together."""
+    """The merged profiles of one name and unit."""
 
     meaning: Meaning
     tree: StackTree
-    frames: list[int]  #: the file's frames in the tree
+    frames: list[int]  #: the tree's frame index for each frame of the file
 
 
 def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, limits: Limits) -> list[ConvertedProfile]:
-    """Return a profile for each one in the file, with a label ``profile_name`` when it has a name.
+    """Convert an ``/ingest`` body to one profile per name and unit. A name becomes the ``profile_name`` label.
 
-    Values in a unit of time become nanoseconds, exactly; others are as with folded stacks. Of several profiles each
-    counts what its unit says, whatever the application's name ends with.
+    Time values are converted to nanoseconds exactly; other values are treated as in folded stacks. If there are several
+    profiles, each one's unit determines its type and the suffix of the application name is ignored.
     """
     file = _read(data)
     several = len(file.profiles) > 1
@@ -106,7 +106,7 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
 def convert_speedscope_file(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Return the profiles of a file that a person brings: each counts what its name, the hints or its unit says."""
+    """Convert an imported file. Each profile's type is determined by its name, the hints or its unit."""
 
     def meaning(unit: str) -> Meaning:
         if unit == "bytes":
@@ -133,7 +133,7 @@ def _convert(
     *,
     is_type_given: bool,
 ) -> list[ConvertedProfile]:
-    """Return the profiles of a file. A type from the client cannot merge measures that the file keeps apart."""
+    """Return the profiles of a file. If the file has several measures, their names override the client's type."""
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
@@ -218,7 +218,7 @@ def _converted(name: str, part: _Part, from_ns: int) -> ConvertedProfile:
 
 
 def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
-    """Add each sample's weight to its stack, which the file has from the root to the leaf."""
+    """Add each sample's weight to its stack. The file lists frames root first."""
     if len(profile.samples) != len(profile.weights):
         raise malformed(f"{len(profile.samples)} samples have {len(profile.weights)} weights")
     unit_ns = _scale(profile.unit, part.meaning)
@@ -241,13 +241,13 @@ def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
 
 
 def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
-    """Add the time between two events to the stack that is open then. Moments are rounded, so sums stay exact."""
+    """Add the time between consecutive events to the open stack. Timestamps are rounded first, so sums stay exact."""
     unit_ns = _scale(profile.unit, part.meaning)
-    # A node may stand for several frames where the tree was cut, so the frames are kept as well.
+    # (node, frame) pairs. The frame is needed because frames beyond the depth limit share one node.
     stack: list[tuple[int, int]] = []
-    moments = [_whole(event.at, unit_ns) for event in profile.events]
-    moments.append(max(_whole(profile.end, unit_ns), moments[-1] if moments else 0))
-    for event, (at, following) in zip(profile.events, pairwise(moments), strict=True):
+    timestamps = [_whole(event.at, unit_ns) for event in profile.events]
+    timestamps.append(max(_whole(profile.end, unit_ns), timestamps[-1] if timestamps else 0))
+    for event, (at, following) in zip(profile.events, pairwise(timestamps), strict=True):
         node = stack[-1][0] if stack else ROOT
         if event.type == "O":
             stack.append((part.tree.child(node, _frame(part, event.frame)), event.frame))
@@ -266,7 +266,7 @@ def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
 
 
 def _scale(unit: str, meaning: Meaning) -> int:
-    """Return the factor for numbers of the file before they are rounded."""
+    """Return the factor that is applied to the file's numbers before rounding."""
     return _UNIT_NS.get(unit, 1) if meaning.sample_type.unit == "nanoseconds" else 1
 
 

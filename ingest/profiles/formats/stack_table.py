@@ -1,4 +1,4 @@
-"""Stacks of named frames, collected one by one: what formats of text come down to."""
+"""Collects stacks of named frames, the common representation of all text formats."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ from ingest.profiles.stacks.columns import MAPPING_HAS_FUNCTIONS, SampleType
 
 _NO_TYPE = SampleType("", "")
 
-#: Values are kept as int64.
+#: Values are stored as int64.
 MAX_VALUE = (1 << 63) - 1
 
 
 class StackTable:
-    """Collects samples whose frames have a name, and a file and a line where the format knows them.
+    """Collects samples whose frames have a name and, optionally, a file and a line.
 
-    Equal frames are kept once, equal stacks as often as they are added: pushing sums them. What the table takes is
-    proportional to what is added.
+    Frames are interned. Equal stacks are not merged, because the push path sums them. Memory use is proportional to the
+    input.
     """
 
     def __init__(self, sample_types: Sequence[SampleType]) -> None:
-        """Make an empty table for samples of one value for each of ``sample_types``."""
+        """Create an empty table. Each sample has one value per entry of ``sample_types``."""
         self._types = tuple(sample_types)
         self._strings: dict[str, int] = {"": 0}
         self._functions: dict[tuple[int, int, int], int] = {}
@@ -48,22 +48,22 @@ class StackTable:
         return len(self._offsets) - 1
 
     def frame(self, name: str, filename: str = "", line: int = 0, start_line: int = 0) -> int:
-        """Return the index of a frame for :meth:`add`; ``line`` and ``start_line`` are int64, 0 = not known."""
+        """Return the index of a frame for :meth:`add`. ``line`` and ``start_line`` are int64, and 0 means unknown."""
         key = (self._string(name), self._string(filename), start_line)
         function = self._functions.setdefault(key, len(self._functions))
         return self._locations.setdefault((function, line), len(self._locations))
 
     def named(self, name: str) -> int:
-        """Return the index of a frame of which only the name is known."""
+        """Return the index of a frame that has only a name."""
         index = self._named.get(name)
         if index is None:
             index = self._named[name] = self.frame(name)
         return index
 
     def add(self, leaf_first: Iterable[int], values: Sequence[int], labels: Iterable[tuple[str, str]] = ()) -> None:
-        """Add a sample of frames from the leaf to the root; ``values`` are int64, one for each sample type.
+        """Add a sample. ``values`` has one int64 per sample type.
 
-        Raises ValueError when there are more or fewer, OverflowError when one is no int64.
+        Raises ValueError for the wrong number of values, and OverflowError if one does not fit in int64.
         """
         if len(values) != len(self._types):
             raise ValueError(f"{len(values)} values for {len(self._types)} sample types")
@@ -77,7 +77,7 @@ class StackTable:
     def message(
         self, period_type: SampleType = _NO_TYPE, period: int = 0, time_ns: int = 0, duration_ns: int = 0
     ) -> PprofMessage:
-        """Return the samples as a message with one mapping, which says that the functions are known."""
+        """Return the samples as a pprof message with a single mapping, which is marked as symbolized."""
         functions = np.array(list(self._functions), np.int64).reshape(-1, 3)
         locations = np.array(list(self._locations), np.int64).reshape(-1, 2)
         labels = np.array(self._labels, np.uint32).reshape(-1, 2)

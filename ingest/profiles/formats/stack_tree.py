@@ -1,8 +1,8 @@
-"""Stacks as a tree: equal stacks are summed while a file is read, so that memory follows what differs.
+"""A call tree that sums equal stacks while a file is read, so that memory grows only with distinct stacks.
 
-A node is a number, the root is 0. A stack is the path from the root to a node. The bounds are those a profile has
-anyway, applied before it is built: deeper frames are cut on the leaf side. One frame beyond the depth limit is
-retained, so that the distributor cuts and counts the stack as it does for any pprof profile.
+Nodes are integers, and the root is 0. A stack is the path from the root to a node. The usual profile limits are
+enforced while the tree is built, and deep stacks are truncated on the leaf side. One frame beyond the depth limit is
+retained, so that the distributor truncates and counts the stack as it does for any pprof profile.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from ingest.profiles.stacks.columns import SampleType
 
 ROOT = 0
 
-#: Most nodes of one profile. A node takes about 150 bytes. Real profiles have some ten for each sample.
+#: Maximum number of nodes per profile, at about 150 bytes each. Real profiles have tens of nodes per sample.
 MAX_NODES = 1 << 20
 _MAX_INDEX = (1 << 32) - 1
 _NO_TYPE = SampleType("", "")
 
 
 class StackTree:
-    """Sums the values of equal stacks. Frames and nodes are interned, so each costs its memory once."""
+    """Sums the values of equal stacks. Frames and nodes are interned."""
 
     def __init__(self, sample_types: Sequence[SampleType], limits: Limits) -> None:
-        """Make an empty tree for stacks of one value for each of ``sample_types``."""
+        """Create an empty tree. Each stack has one value per entry of ``sample_types``."""
         self._types = tuple(sample_types)
         self._limits = limits
         self._string_bytes = 0
@@ -39,14 +39,14 @@ class StackTree:
         self._depths = [0]
         self._values: dict[int, list[int]] = {}
         self._known: dict[tuple[str, str, int, int], int] = {}
-        self._places: list[tuple[str, str, int, int]] = []
+        self._frame_keys: list[tuple[str, str, int, int]] = []
 
     def __len__(self) -> int:
-        """Return the number of different stacks."""
+        """Return the number of distinct stacks."""
         return len(self._values)
 
     def frame(self, name: str, filename: str = "", line: int = 0, start_line: int = 0) -> int:
-        """Return the index of a frame; lines out of bounds are not known lines."""
+        """Return the index of a frame. Line numbers that are out of range are exported as unknown."""
         key = (name, filename, line, start_line)
         index = self._known.get(key)
         if index is None:
@@ -56,17 +56,17 @@ class StackTree:
                     f"the names in the file have more than {self._limits.max_profile_size_bytes} characters "
                     "(max_profile_size_bytes)"
                 )
-            index = self._known[key] = len(self._places)
-            self._places.append(key)
+            index = self._known[key] = len(self._frame_keys)
+            self._frame_keys.append(key)
         return index
 
     def read_names(self, layout_of: Callable[[Iterable[str]], Callable[[str], tuple[str, str, int]]]) -> None:
-        """Take the names apart that frames have so far, by what all of them look like: into name, file and line."""
-        read = layout_of(name for name, _, _, _ in self._places)
-        self._places = [(*read(name), 0) for name, _, _, _ in self._places]
+        """Split all frame names into function, file and line, using the parser that ``layout_of`` selects for them."""
+        read = layout_of(name for name, _, _, _ in self._frame_keys)
+        self._frame_keys = [(*read(name), 0) for name, _, _, _ in self._frame_keys]
 
     def child(self, node: int, frame: int) -> int:
-        """Return the node of ``frame`` called by ``node``; ``node`` itself at the greatest depth."""
+        """Return the child of ``node`` for ``frame``, or ``node`` itself at the depth limit."""
         key = node << 32 | frame
         found = self._children.get(key)
         if found is None:
@@ -83,19 +83,21 @@ class StackTree:
         return found
 
     def named_child(self, node: int, name: str) -> int:
-        """Return the node of a frame of which only the name is known."""
+        """Return the child of ``node`` for a frame that has only a name."""
         return self.child(node, self.frame(name))
 
     def parent(self, node: int) -> int:
-        """Return the caller of a node; the root's is the root."""
+        """Return the parent of a node. The root is its own parent."""
         return self._parents[node]
 
     def names(self, node: int, root: int = ROOT) -> list[str]:
         """Return the names of the frames of a stack, from below ``root`` to the leaf."""
-        return [self._places[frame][0] for frame in reversed(self._leaf_first(node))][self._depths[root] :]
+        return [self._frame_keys[frame][0] for frame in reversed(self._leaf_first(node))][self._depths[root] :]
 
     def add(self, node: int, *values: int) -> None:
-        """Add values to the stack that ends in ``node``; refuses negative ones."""
+        """Add values to the stack that ends in ``node``. Raises ConversionError for negative values and exceeded
+        limits.
+        """
         sums = self._values.get(node)
         if sums is None:
             if not any(values):
@@ -135,7 +137,7 @@ class StackTree:
         """Return the profile as columns."""
         references = sum(self._depths[node] for node in self._values)
         if references > self._limits.max_profile_size_bytes:
-            # Each takes a byte at least.
+            # Each frame reference takes at least one byte.
             raise too_large(
                 f"the stacks of the file have {references} frames together, more than the "
                 f"{self._limits.max_profile_size_bytes} bytes that a profile may have (max_profile_size_bytes)"
@@ -143,7 +145,7 @@ class StackTree:
         table = StackTable(self._types)
         frames = [
             table.frame(name, filename, *(one if 0 <= one <= _MAX_INDEX else 0 for one in lines))
-            for name, filename, *lines in self._places
+            for name, filename, *lines in self._frame_keys
         ]
         for node, values in self._values.items():
             table.add([frames[frame] for frame in self._leaf_first(node)], values)

@@ -1,15 +1,16 @@
-"""Bytes of text files as UTF-8, whatever an editor, a shell or a spreadsheet made of them.
+"""Normalizes text files to UTF-8, whichever editor, shell or spreadsheet wrote them.
 
-The rule, for every format of text:
+The same rules apply to all text formats:
 
-- A byte-order mark says the encoding and is no part of the text. If every second byte is 0, it is UTF-16 without one.
-- Anything else is UTF-8. A few broken characters, as tools leave them that cut names at a length, are written as their
-  bytes: ``<D0>``. Names that differ stay different.
-- Text with many broken characters is in another encoding. Nothing in it says in which, so files are refused; what
-  agents send is kept, with the bytes in place of the characters.
-- Of rules and other settings no byte is guessed: one that is no UTF-8 refuses them.
+- A byte order mark (BOM) determines the encoding and is removed. Without one, text in which every second byte is 0 is
+  UTF-16.
+- Anything else is UTF-8. A few invalid bytes, as left by tools that truncate names, are written in hex (``<D0>``), so
+  that distinct names stay distinct.
+- Text with many invalid bytes is in another, unknown encoding. Such files are rejected. Such data from agents is
+  accepted, with the bytes written in hex.
+- Rules and other settings are decoded strictly: any invalid byte rejects them.
 
-Lines end with a line feed, whatever they ended with; a carriage return may stand before it.
+Lines in the result end with LF or CRLF. Text that has only CR line endings is converted to LF.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import re
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.reasons import Reason, Rejection
 
-#: Marks and their encodings. That of UTF-32 begins with that of UTF-16.
+#: BOMs and their encodings. UTF-32 comes before UTF-16, whose BOM is a prefix of it.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -30,39 +31,41 @@ _MARKS = (
 )
 _UNMARKED = ((re.compile(rb"(?:[\t -~]\x00){4}"), "utf-16-le"), (re.compile(rb"(?:\x00[\t -~]){4}"), "utf-16-be"))
 
-#: How much of a file is looked at to tell text from anything else.
+#: How many leading bytes are checked to distinguish text from binary data.
 LOOKED_AT_BYTES = 1 << 16
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
-#: What ``surrogateescape`` makes of bytes that are no UTF-8.
+#: The base of the code points to which ``surrogateescape`` maps invalid bytes.
 _ESCAPED = 0xDC00
 _BROKEN = re.compile("[\udc80-\udcff]")
 _BROKEN_CHARACTER = re.compile("[\udc80-\udcff]+")
 _WHOLE = re.compile("[^\x00-\x7f\udc80-\udcff]")
-#: Fewer whole characters that are not ASCII for each broken one are those of another encoding.
+#: Text with fewer valid non-ASCII characters per invalid one is considered to be in another encoding.
 _WHOLE_PER_BROKEN = 4
 _PIECE_BYTES = 1 << 20
 
 
 def is_text(data: bytes) -> bool:
-    """Return whether the beginning of a file is text, without bytes that only binary formats have."""
+    """Return whether the start of a file is free of the control bytes that indicate a binary format."""
     return not _CONTROL.search(data[:LOOKED_AT_BYTES])
 
 
 def utf8_file(data: bytes) -> bytes:
-    """Return a text file as UTF-8 without a mark, any other file as it is; refuses text in an unknown encoding."""
+    """Return a text file as UTF-8 without BOM, and a binary file unchanged. Raises ConversionError for unknown
+    encodings.
+    """
     encoding, text = _encoding_of(data)
     return _utf8(text, encoding, reject_others=True) if encoding or is_text(text) else text
 
 
 def utf8_body(data: bytes) -> bytes:
-    """Return text that an agent sent as UTF-8 without a mark, whatever its encoding."""
+    """Return text from an agent as UTF-8 without BOM. Invalid UTF-8 is escaped, not rejected."""
     encoding, text = _encoding_of(data)
     return _utf8(text, encoding, reject_others=False)
 
 
 def settings_text(data: bytes) -> str | Rejection:
-    """Return a file of rules or other settings as text, whatever its mark says."""
+    """Strictly decode a rules or settings file, honouring its BOM."""
     encoding, text = _encoding_of(data)
     try:
         return text.decode(encoding or "utf-8")
@@ -74,7 +77,9 @@ def settings_text(data: bytes) -> str | Rejection:
 
 
 def settings_argument(text: str) -> str | Rejection:
-    """Return the same for a text of the command line or the environment, where Python escapes what is no UTF-8."""
+    """Like :func:`settings_text`, for an argument or environment variable, where invalid bytes are
+    surrogate escapes.
+    """
     broken = _BROKEN.search(text)
     if broken is None:
         return text.removeprefix("\ufeff")
@@ -83,12 +88,12 @@ def settings_argument(text: str) -> str | Rejection:
 
 
 def name_of(data: bytes) -> str:
-    """Return a name inside a binary format."""
+    """Decode a name from a binary format, writing invalid bytes in hex."""
     return _BROKEN.sub(_as_byte, data.decode("utf-8", "surrogateescape"))
 
 
 def _encoding_of(data: bytes) -> tuple[str, bytes]:
-    """Return the encoding, empty for UTF-8 and what is no text, and the text without its mark."""
+    """Return the encoding (empty for UTF-8 or binary data) and the data without its BOM."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return "" if encoding == "utf-8" else encoding, data[len(mark) :]
@@ -99,7 +104,7 @@ def _utf8(text: bytes, encoding: str, *, reject_others: bool) -> bytes:
     if encoding:
         text = _decoded(text, encoding)
     elif not _is_utf8(text):
-        text = _mended(text, reject_others=reject_others)
+        text = _escape_invalid(text, reject_others=reject_others)
     return text if b"\n" in text else text.replace(b"\r", b"\n")
 
 
@@ -107,14 +112,14 @@ def _decoded(text: bytes, encoding: str) -> bytes:
     try:
         return text.decode(encoding).encode()
     except UnicodeError as error:
-        place = f" at byte {error.start}" if isinstance(error, UnicodeDecodeError) else ""
-        raise malformed(f"the file begins as {encoding[:6].upper()} does and is damaged{place}") from None
+        position = f" at byte {error.start}" if isinstance(error, UnicodeDecodeError) else ""
+        raise malformed(f"the file begins as {encoding[:6].upper()} does and is damaged{position}") from None
 
 
 def _is_utf8(text: bytes) -> bool:
     if text.isascii():
         return True
-    # In pieces: a string takes up to four times the bytes.
+    # Decode in chunks, because a str can take four times the memory of its bytes.
     decoder = codecs.getincrementaldecoder("utf-8")()
     try:
         for start in range(0, len(text), _PIECE_BYTES):
@@ -124,7 +129,7 @@ def _is_utf8(text: bytes) -> bool:
     return True
 
 
-def _mended(text: bytes, *, reject_others: bool) -> bytes:
+def _escape_invalid(text: bytes, *, reject_others: bool) -> bytes:
     decoded = text.decode("utf-8", "surrogateescape")
     broken = [found.start() for found in _BROKEN_CHARACTER.finditer(decoded)]
     if reject_others and len(broken) * _WHOLE_PER_BROKEN > sum(1 for _ in _WHOLE.finditer(decoded)):

@@ -1,6 +1,6 @@
-"""Folded stacks that begin with the process or thread they are of.
+"""Parses folded stacks that are prefixed with their process or thread.
 
-These become frames at the root when a file has several, and are left out when all its stacks have the same.
+The prefixes become root frames if a file has several different ones, and are dropped otherwise.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from ingest.profiles.formats.stack_tree import ROOT, StackTree
 
 
 class ThreadStacks:
-    """The stacks of a file as nodes of a tree. Files repeat their stacks, so each is taken apart once."""
+    """Maps the stacks of a file to tree nodes. Results are cached, because files repeat stacks."""
 
     def __init__(self, tree: StackTree, thread: re.Pattern[bytes], data: bytes, read: Callable[[str], Place]) -> None:
-        """``thread`` matches the processes and threads of lines of ``data``, ``read`` takes names of frames apart."""
+        """``thread`` matches the process and thread prefix of a line of ``data``, and ``read`` parses a frame."""
         self._tree = tree
         self._thread = thread
         self._several = len({match[0] for match in thread.finditer(data)}) > 1
@@ -29,11 +29,11 @@ class ThreadStacks:
         return len(self._nodes)
 
     def __iter__(self) -> Iterator[bytes]:
-        """Yield the different stacks as written."""
+        """Yield the distinct raw stacks."""
         return iter(self._nodes)
 
     def node(self, stack: bytes) -> int:
-        """Return the node of a stack as written."""
+        """Return the tree node of a raw stack."""
         node = self._nodes.get(stack)
         if node is None:
             node = self._nodes[stack] = self._new_node(stack)

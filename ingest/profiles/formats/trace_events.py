@@ -1,13 +1,14 @@
-"""Trace events with the begin and end of calls, as py-spy's ``chrometrace``, viztracer, PyTorch and Hermes write them.
+"""Converts trace events to stacks, for py-spy's ``chrometrace``, viztracer, PyTorch and Hermes.
 
-A span is a complete event (``X``) or a pair of begin and end (``B``, ``E``). At any time, a thread's stack consists of
-its open spans, the longest outermost. For nested spans that is the call stack. It also keeps the total of spans that
-overlap, such as PyTorch's ``record_function``, which begins inside ``__enter__`` and ends inside ``__exit__``.
+A span is a complete event (``X``) or a begin/end pair (``B``, ``E``). At any time, a thread's stack consists of its
+open spans, with the longest outermost. For nested spans that is the call stack. This also preserves the totals of
+overlapping spans, such as PyTorch's ``record_function``, which begins inside ``__enter__`` and ends inside
+``__exit__``.
 
-Older versions of Hermes have ``samples`` instead. Each names a frame that leads to its callers, and lasts until the
-next sample of its thread.
+Older versions of Hermes write ``samples`` instead. Each sample references a frame, which links to its callers, and
+lasts until the next sample of its thread.
 
-Described at https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU.
+The format is described at https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU.
 """
 
 from __future__ import annotations
@@ -28,26 +29,27 @@ from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
 from ingest.time_units import NS_PER_US
 
-#: Beyond this no time in microseconds is an int64 of nanoseconds.
+#: Larger times in microseconds overflow int64 nanoseconds.
 _MAX_US = 9e15
 _MAX_NS = 1 << 63
 #: Spans that overlap by up to this much were nested or consecutive before their times were rounded.
 _ROUNDING_NS = 1000
-#: Frames per span that overlaps may move to another caller; beyond it the events are not calls.
+#: How many frames, per span, overlaps may move to another caller. Beyond this the events are rejected as not being
+#: calls.
 _MAX_MOVES_PER_SPAN = 100
 #: PyTorch's span around the whole recording.
 _BOOKKEEPING = "Trace"
 _ASYNC_BEGINS = ("b", "S")
 _UNNAMED = "(unnamed)"
-_JS_PLACE = re.compile(r"(.*)\((.+):([0-9]{1,9}):[0-9]+\)")
+_JS_LOCATION = re.compile(r"(.*)\((.+):([0-9]{1,9}):[0-9]+\)")
 
 #: Process and thread.
 Thread = tuple[int | str, int | str]
 _Time = int | float | str
 
 
-class _Place(msgspec.Struct):
-    """Place of a function, as far as the writer knows it: py-spy ``filename``, Hermes ``url``."""
+class _SourceLocation(msgspec.Struct):
+    """The source location in an event's arguments. py-spy writes ``filename``, and Hermes writes ``url``."""
 
     filename: str | None = None
     url: str | None = None
@@ -55,7 +57,7 @@ class _Place(msgspec.Struct):
 
 
 class SpanEvent(msgspec.Struct):
-    """An event of any kind, as far as spans need it."""
+    """The fields of a trace event that are needed to build spans."""
 
     ph: str = ""
     name: str = ""
@@ -69,14 +71,14 @@ class SpanEvent(msgspec.Struct):
 
 
 class StackFrame(msgspec.Struct):
-    """A frame of samples, with the key of its caller."""
+    """An entry of ``stackFrames``, with the key of its caller."""
 
     name: str = ""
     parent: int | str | None = None
 
 
 class StackSample(msgspec.Struct):
-    """A sample of a thread."""
+    """An entry of ``samples``; ``sf`` is the key of its leaf frame."""
 
     pid: int | str = 0
     tid: int | str = 0
@@ -91,7 +93,7 @@ class _Span(NamedTuple):
 
 
 def spans_of(events: Iterable[SpanEvent], tree: StackTree, skipped: Counter[str]) -> dict[Thread, list[_Span]]:
-    """Return the spans of each thread by their start, the outer ones first, and count in `skipped` what has none.
+    """Return each thread's spans, sorted by start with outer spans first. Unused events are counted in `skipped`.
 
     A span without an end lasts until the last event of its thread.
     """
@@ -147,7 +149,7 @@ class _SpanStack:
         self._rebuild(at)
 
     def advance(self, until_ns: int) -> None:
-        """Charge the time until then to the innermost spans, and close those that end."""
+        """Advance to `until_ns`, charging the time to the innermost spans and closing those that end."""
         while self._ends and self._ends[0][0] <= until_ns:
             end_ns, _, entry = heapq.heappop(self._ends)
             self._charge(end_ns)
@@ -179,7 +181,7 @@ def add_samples_of_frames(
     frames: Mapping[str, StackFrame],
     track_of: Mapping[Thread, Track | None],
 ) -> None:
-    """Add the time of samples whose stacks are frames that name their callers."""
+    """Add the time of samples whose stacks are chains of parent-linked frames."""
     nodes: dict[tuple[int, str], int] = {}
 
     def node(root: int, key: str) -> int:
@@ -212,13 +214,13 @@ def _add(tree: StackTree, node: int, start_ns: int, end_ns: int, track: Track | 
 
 def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) -> list[_Span]:
     """Return the spans of the events of one thread."""
-    moments = [_ns(event.ts) for event in events]
-    in_order = sorted(range(len(events)), key=moments.__getitem__)
+    timestamps_ns = [_ns(event.ts) for event in events]
+    in_order = sorted(range(len(events)), key=timestamps_ns.__getitem__)
     found: list[_Span] = []
-    open_: list[tuple[int, int, str]] = []  # place among the found, start, name
+    open_: list[tuple[int, int, str]] = []  # index into ``found``, start, name
     last_ns = 0
     for at in in_order:
-        event, start_ns = events[at], moments[at]
+        event, start_ns = events[at], timestamps_ns[at]
         last_ns = max(last_ns, start_ns)
         if event.ph == "X":
             duration = event.dur if event.dur is not None else event.tdur
@@ -230,8 +232,8 @@ def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) ->
             found.append(_Span(start_ns, start_ns, _frame(event, tree)))
         elif not _close(open_, found, event.name, start_ns):
             skipped["ends_without_begin"] += 1
-    for place, _, _ in open_:
-        found[place] = found[place]._replace(end_ns=last_ns)
+    for index, _, _ in open_:
+        found[index] = found[index]._replace(end_ns=last_ns)
         skipped["missing_ends"] += 1
     return [found[at] for at in sorted(range(len(found)), key=lambda at: (found[at].start_ns, -found[at].end_ns, at))]
 
@@ -239,29 +241,29 @@ def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) ->
 def _close(open_: list[tuple[int, int, str]], found: list[_Span], name: str, end_ns: int) -> bool:
     """End the innermost span of this name, or the innermost of all if `name` is empty. Returns whether there is one."""
     for back in range(len(open_) - 1, -1, -1):
-        place, _, opened = open_[back]
+        index, _, opened = open_[back]
         if not name or name == opened:
-            found[place] = found[place]._replace(end_ns=end_ns)
+            found[index] = found[index]._replace(end_ns=end_ns)
             del open_[back]
             return True
     return False
 
 
 def _frame(event: SpanEvent, tree: StackTree) -> int:
-    """Return the frame of an event. Where its place is not beside it, viztracer and py-spy have it in the name."""
+    """Return the frame of an event. If its arguments have no location, parse one from the name (viztracer, py-spy)."""
     try:
-        place = msgspec.json.decode(event.args, type=_Place)
+        location = msgspec.json.decode(event.args, type=_SourceLocation)
     except msgspec.MsgspecError:
-        place = _Place()
-    file = place.filename or place.url or ""
+        location = _SourceLocation()
+    file = location.filename or location.url or ""
     if not file:
         return tree.frame(*of_py_spy(event.name or _UNNAMED))
-    line = str(place.line or "")
+    line = str(location.line or "")
     return tree.frame(event.name or _UNNAMED, file, int(line) if line.isascii() and line.isdigit() else 0)
 
 
 def _js_frame(tree: StackTree, name: str) -> int:
-    found = _JS_PLACE.fullmatch(name)
+    found = _JS_LOCATION.fullmatch(name)
     return tree.frame(found[1] or _UNNAMED, found[2], int(found[3])) if found else tree.frame(name or _UNNAMED)
 
 

@@ -1,4 +1,4 @@
-"""Decompresses what agents compress with gzip, zstd or LZ4; the codec is detected by the first bytes."""
+"""Decompresses gzip, zstd and LZ4 uploads. The codec is detected by its magic number."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason, Rejection
 
-#: First bytes of a frame of each format; no pprof message and no recording begins with them.
+#: Frame magic numbers. No pprof message or JFR recording starts with them.
 _CODECS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\x04\x22\x4d\x18": "lz4"}
 _MAGIC_BYTES: Final = 4
 

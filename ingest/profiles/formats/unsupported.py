@@ -1,4 +1,4 @@
-"""Files that people bring and that are not read: what they are, and how to get one that is."""
+"""Recognizes unsupported file formats, so that the error can say what the file is and how to convert it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _DRAWING = "a drawing; upload the profile it was made from"
 _PICTURE = "a picture; upload the profile it was made from"
 _GO_TEXT = "Go's text for people to read; fetch the profile without debug= in its address"
 
-#: By how files begin.
+#: Descriptions by file prefix.
 _BEGINNINGS = (
     (b"\x04\x22\x4d\x18", _OF_MEMRAY),
     (b"memray", _OF_MEMRAY),
@@ -41,11 +41,12 @@ _BEGINNINGS = (
 )
 _TAR_AT, _TAR = 257, b"ustar"
 
-#: By what stands in the beginning. Words of the heap profilers are alike, so the more particular ones come first.
+#: Descriptions by a pattern at the start of the file. Heap profilers have similar headers, so specific patterns come
+#: first.
 _PATTERNS = tuple(
     (re.compile(pattern, re.IGNORECASE), what)
     for pattern, what in (
-        # Its first words are 0, 3, 0 and the period, each as wide as an address.
+        # The header words are 0, 3, 0 and the period, each of pointer size.
         (rb"\x00{8}\x03\x00{15}|\x00{4}\x03\x00{7}[^\x00]", f"a CPU profile {_OF_GPERFTOOLS}"),
         (
             rb"(?s)\x80[\x02-\x05].{0,20}line_profiler",
@@ -78,7 +79,7 @@ _PATTERNS = tuple(
 
 
 def describe(data: bytes) -> str:
-    """Return the name of a format that is not read, and the way out; empty for an unknown one."""
+    """Describe an unsupported format and how to convert it. Returns "" if the format is not recognized."""
     if data[_TAR_AT : _TAR_AT + len(_TAR)] == _TAR:
         return "a tar archive; unpack it"
     text = data[:1000].lstrip(b" \t\r\n")

@@ -1,4 +1,4 @@
-"""A request of Datadog's profilers as profiles with the labels of their series."""
+"""Converts an upload from a Datadog profiler to profiles with series labels."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _RECORDING = b"FLR\0"
 def convert_upload(
     parts: Sequence[tuple[str, bytes]], now_ns: int, limits: Limits
 ) -> list[ConvertedProfile] | Rejection:
-    """Return the profiles of a form, whose parts have names and contents, or why they cannot be read."""
+    """Return the profiles of a form given as (name, content) parts, or a rejection if it cannot be read."""
     for name, content in parts:
         if name == "event" and (rejection := check_json_values(content)) is not None:
             return rejection
@@ -31,11 +31,11 @@ def convert_upload(
         upload = read_upload(parts, now_ns)
         if not upload.files:
             return Rejection(Reason.NO_PROFILES, "The form has no profile: a pprof file or a recording of JFR.")
-        # All files are decompressed first: a form that exceeds its budget costs no conversion.
+        # Decompress all files first, so that a form over its size budget is rejected before any conversion.
         files = [(name, unpack(content, limits)) for name, content in upload.files]
         return [one for name, plain in files for one in _convert(name, plain, upload, limits)]
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
 
 
 def _convert(name: str, plain: bytes, upload: DatadogUpload, limits: Limits) -> list[ConvertedProfile]:

@@ -1,6 +1,7 @@
-"""Frames that stand for labels, as ``phlareweb.agent`` sent them while it was based on ddtrace.
+"""Converts marker frames to labels, for the ddtrace-based versions of ``phlareweb.agent``.
 
-That agent ran a request below a function named after its labels. Only programs that are not upgraded yet need this.
+Those versions ran each request inside a function that was named after the request's label set. Only programs that have
+not been upgraded need this.
 """
 
 from __future__ import annotations
@@ -15,16 +16,16 @@ from ingest.profiles.formats.jfr.rows import offsets_of
 from ingest.profiles.pprof.decode import DecodedProfile
 from ingest.profiles.stacks.columns import I64
 
-#: Columns of a sample that have its first reference and its first label, and of a location that has its first line.
+#: Columns with a sample's first location reference, a sample's first label, and a location's first line.
 _FIRST_REF, _FIRST_LABEL, _FIRST_LINE = 0, 2, 4
 _NO_SET: Final = 0  #: the index of the empty string
 
 
 def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> DecodedProfile:
-    """Return a profile without the frames whose function is named like one of ``sets``.
+    """Return the profile without the marker frames, whose function names are in ``sets``.
 
-    The name of a sample's innermost one becomes name and value of a label, unless a label of the sample names a set:
-    that one is of a region inside the request, and includes the labels of the request.
+    The name of a sample's innermost marker frame becomes both name and value of a new label. Samples that already have
+    a label naming a set get none: that label belongs to a region inside the request, and includes the request's labels.
     """
     is_frame, names = _frames(decoded, sets)
     if not len(names):
@@ -41,7 +42,7 @@ def with_frames_as_labels(decoded: DecodedProfile, sets: Collection[str]) -> Dec
 
 
 def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray, I64]:
-    """Return which references to locations stand for a set, and the string index of each one's name."""
+    """Return a mask of the location references that are marker frames, and the string index of each marker's name."""
     names = _set_names(decoded, decoded.functions[:, 1], sets)
     name_of_function = dict(zip(decoded.functions[names > 0, 0].tolist(), names[names > 0].tolist(), strict=True))
     first_lines = decoded.locations[:, _FIRST_LINE]
@@ -55,6 +56,6 @@ def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray,
 
 
 def _set_names(decoded: DecodedProfile, strings: I64, sets: Collection[str]) -> I64:
-    """Return string indexes with 0 in place of those that name no set."""
+    """Return ``strings`` with 0 in place of each index whose string is not in ``sets``."""
     named = [index for index in np.unique(strings).tolist() if decoded.string(index) in sets]
     return np.where(np.isin(strings, named), strings, _NO_SET)

@@ -1,8 +1,8 @@
-"""A pprof file of Datadog's profilers, which has a dozen sample types side by side, as a profile for each family.
+"""Splits a Datadog pprof file, which has about a dozen sample types, into one profile per family of types.
 
-Their samples have a time each, so that there are as many as moments: equal stacks with equal labels are summed before
-anybody counts them. Labels of samples become labels of series, as from all agents, so only those are kept that have few
-values: of names that number threads and tasks the numbers are left out.
+Datadog's samples are individually timestamped, so there are very many. Samples with equal stacks and labels are summed
+before any limit is checked. As for all agents, sample labels become series labels, so only low-cardinality labels are
+preserved and numbers are removed from thread and task names.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from ingest.profiles.stacks.columns import I64, SampleType
 
 _SPAN: Final = "span_id"
 _SENT_SPAN: Final = "span id"
-#: Labels that the profilers set, by the names that they have here.
+#: Maps the labels that Datadog's profilers set to the names under which they are stored.
 _LABELS: Final = {
     "thread name": "thread",
     "task name": "task",
@@ -42,11 +42,11 @@ _LABELS: Final = {
     "lock name": "lock",
     "event": "event",
 }
-#: Others that they set where any label may be one of the program.
+#: Other labels set by the profilers. They are dropped when the upload does not list its custom labels.
 _NOT_OF_THE_PROGRAM: Final = frozenset({"local root span id"})
-#: Labels whose values are names that may have a number.
+#: Labels whose values may contain a serial number.
 _NUMBERED: Final = frozenset({"thread", "task"})
-#: Labels by which the ddtrace-based versions of ``phlareweb.agent`` say which labels a sample has.
+#: Labels in which the ddtrace-based versions of ``phlareweb.agent`` send the name of a sample's label set.
 _STAND_FOR_SETS: Final = frozenset({"task", "endpoint"})
 _NUMBER: Final = re.compile(r"[0-9]+")
 #: Numbers of the pprof fields Profile.sample, Sample.label and Label.num.
@@ -58,17 +58,17 @@ _MAX_LOCATION: Final = 1 << 32
 
 @dataclass(frozen=True, slots=True)
 class _Samples:
-    """N samples whose stacks and labels differ, with a value for each sample type of the file."""
+    """N samples with distinct stacks and labels, each with one value per sample type of the file."""
 
-    member: I64  #: int64[N], a row of the file that has the stack
-    labels: Sequence[bytes]  #: of each: indexes of name and value, one after the other, int64 each
+    member: I64  #: int64[N], a sample of the file that has this stack
+    labels: Sequence[bytes]  #: per sample: alternating int64 string indexes of name and value
     values: I64  #: int64[N, T]
 
 
 def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Family, bytes]]:
-    """Return the messages that an uncompressed pprof file becomes, one for each family of sample types with a value.
+    """Convert an uncompressed pprof file to one pprof message per family that has non-zero values.
 
-    A file without any is an empty profile. Raises ConversionError.
+    If no family has any, return one empty profile. Raises ConversionError.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
@@ -93,7 +93,7 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
 
 
 def _families(decoded: DecodedProfile, name: str) -> dict[Family, dict[int, SampleType]]:
-    """Return the columns of each family with the types that they have here."""
+    """Group the value columns by family, and map each to the sample type under which it is stored."""
     families: dict[Family, dict[int, SampleType]] = {}
     for column, (kind, unit) in enumerate(decoded.types.tolist()):
         sent = SampleType(decoded.string(kind), decoded.string(unit))
@@ -131,7 +131,7 @@ def _message(
 
 
 def _period(decoded: DecodedProfile, family: Family) -> int:
-    """Return the file's period where it is about this family; of time, 1 ns says that there is none."""
+    """Return the file's period if it applies to this family, else 0. A time period of 1 ns means that it is unset."""
     kind, unit = (decoded.string(int(decoded.header[part])) for part in (wire.PERIOD_TYPE, wire.PERIOD_UNIT))
     period = int(decoded.header[wire.PERIOD])
     is_about = meaning_of(SampleType(kind, unit), "")[0].period_type == family.period_type
@@ -139,9 +139,9 @@ def _period(decoded: DecodedProfile, family: Family) -> int:
 
 
 def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str, int]) -> tuple[I64, I64]:
-    """Return the labels that are kept as int64[K, 2], name and value, and how many of them each label of the file is.
+    """Return the converted labels as int64[K, 2] (name, value), and how many of them each label of the file produced.
 
-    What has another text here is added to ``texts``, behind the strings of the file.
+    New strings are added to ``texts``. Their indexes follow those of the file's string table.
     """
 
     def index_of(text: str) -> int:
@@ -161,21 +161,23 @@ def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str,
 
 
 def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
-    """Return, for each label, the span id that it has as a number, else 0. The decoder reads only string values."""
+    """Return each label's numeric span id, or 0. This needs a second pass because the decoder reads only
+    string values.
+    """
     spans = np.zeros(len(decoded.labels), np.int64)
     keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]
-    places = np.flatnonzero(np.isin(decoded.labels[:, 0], keys) & (decoded.labels[:, 1] == 0))
-    if len(places) and upload.label_sets is None:
+    positions = np.flatnonzero(np.isin(decoded.labels[:, 0], keys) & (decoded.labels[:, 1] == 0))
+    if len(positions) and upload.label_sets is None:
         try:
             labels = Fields.of_message(decoded.raw.tobytes()).of(_SAMPLE_FIELD).inner().of(_LABEL_FIELD)
-            spans[places] = labels.at(places).inner().of(_NUMBER_FIELD, VARINT).numbers(len(places))
+            spans[positions] = labels.at(positions).inner().of(_NUMBER_FIELD, VARINT).numbers(len(positions))
         except MalformedMessageError as error:
             raise malformed(f"malformed profile: {error}") from error
     return spans
 
 
 def _labels_of(sent: str, text: str, upload: DatadogUpload) -> Mapping[str, str]:
-    """Return what a label of a sample is here: one, none, or those that its text stands for."""
+    """Convert one sample label. It is renamed, dropped, or expanded to the label set that it names."""
     name = _name_of(sent, upload.own_labels)
     if upload.label_sets is not None:
         if name == _SPAN:
@@ -187,7 +189,7 @@ def _labels_of(sent: str, text: str, upload: DatadogUpload) -> Mapping[str, str]
 
 
 def _name_of(sent: str, own: frozenset[str] | None) -> str:
-    """Return the name of a label, empty for one that is not kept."""
+    """Return the stored name of a label, or "" if it is dropped."""
     known = _LABELS.get(sent)
     if known:
         return known
@@ -196,7 +198,7 @@ def _name_of(sent: str, own: frozenset[str] | None) -> str:
 
 
 def _value_of(name: str, text: str) -> str:
-    """Return the value of a label, empty for one that says nothing."""
+    """Return the normalized value of a label, or "" if it carries no information."""
     if name == _SPAN:
         is_id = text.isascii() and text.isdigit() and len(text) <= len(str(_MAX_SPAN)) and int(text) < _MAX_SPAN
         return f"{int(text):016x}" if is_id else ""
@@ -206,7 +208,7 @@ def _value_of(name: str, text: str) -> str:
 
 
 def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts: I64) -> _Samples:
-    """Return the samples of a file, those with equal stacks and labels as one."""
+    """Sum the samples that have equal stacks and labels."""
     count, types = decoded.sample_count, decoded.type_count
     if (np.diff(decoded.samples[:, 1]) != types).any():
         raise malformed("malformed profile: a sample does not have a value for each sample type")
@@ -227,7 +229,9 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
 
 
 def _numbered(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
-    """Return a number for the rows between each two offsets, equal ones alike, and the rows of each number."""
+    """Deduplicate the slices of ``rows`` between consecutive offsets. Return each slice's id, and the bytes
+    of each id.
+    """
     data, width = np.ascontiguousarray(rows).tobytes(), _ID_BYTES * (rows.shape[1] if rows.ndim > 1 else 1)
     numbers: dict[bytes, int] = {}
     bounds = pairwise((offsets * width).tolist())

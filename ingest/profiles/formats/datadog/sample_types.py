@@ -1,7 +1,7 @@
-"""What the values of Datadog's profilers are called here.
+"""Maps Datadog's sample types to the stored profile types.
 
-Their names are those of libdatadog (``sample_type.rs``), of Go's runtime and of V8. Here they become the types that
-other agents send, so that pages and alerts find them; what no other agent counts keeps its name.
+The incoming names are those of libdatadog (``sample_type.rs``), the Go runtime and V8. They are mapped to the types
+that other agents send, so that pages and alerts find them. Types without an equivalent are stored under their own name.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _COUNT, _TIME, _BYTES = "count", "nanoseconds", "bytes"
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """Sample types that are one profile."""
+    """A group of sample types that are stored as one profile."""
 
     name: str  #: ``__name__``
     period_type: SampleType = _NONE
@@ -58,9 +58,9 @@ _KNOWN: Final[dict[str, tuple[Family, SampleType]]] = {
 
 
 def meaning_of(kind: SampleType, file_name: str) -> tuple[Family, SampleType]:
-    """Return how the values of a sample type in a file are stored.
+    """Return the family and sample type under which ``kind`` is stored.
 
-    Go counts waits at mutexes and those at channels in files whose types are the same.
+    The file name is needed because Go's mutex and block profiles have identical sample types.
     """
     family, known = _KNOWN.get(kind.name, (None, kind))
     if family is not None and kind.unit == known.unit:

@@ -1,10 +1,11 @@
-"""Adds the processor time that a sampler misses of short threads, where the agent says how much they took.
+"""Adds the CPU time of short-lived threads that the sampler missed, using the totals that the agent reports.
 
-Only ``phlareweb.agent`` did so, while it was based on ddtrace. Programs that are not upgraded yet need this.
+Only the ddtrace-based versions of ``phlareweb.agent`` report them, so only programs that have not been upgraded need
+this.
 
-A thread's time after its last sample is in no sample, and most threads that live for less than the sampler's period are
-never sampled. So each sampled thread gets its true time, and the time of the others goes to the short ones among them:
-one that lived for a fifth of a period stands for four more of its kind.
+The time after a thread's last sample is not sampled, and most threads that live for less than the sampling period are
+never sampled. So each sampled thread is scaled to its true time, and the time of unsampled threads is distributed among
+the short sampled ones: a thread that lived for a fifth of a period represents four more like it.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ _THREAD: Final = "thread name"
 
 
 def with_short_threads(decoded: DecodedProfile, values: I64, threads: Mapping[str, tuple[int, int]]) -> I64:
-    """Return ``values``, int64[samples, types], with all processor time of ``threads``.
+    """Return ``values``, int64[samples, types], scaled to include all CPU time of ``threads``.
 
-    These have their processor time and their lifetime in microseconds.
+    ``threads`` maps a thread name to its CPU time and lifetime in microseconds.
     """
     types = [decoded.string(kind) for kind in decoded.types[:, 0].tolist()]
     if not threads or not set(_TYPES) <= set(types):

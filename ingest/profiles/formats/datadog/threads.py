@@ -1,4 +1,6 @@
-"""The samples of wall time in a pprof file by thread or task, where each says when it ended, as Datadog's do."""
+"""Groups the wall-time samples of a pprof file by thread or task. Requires per-sample end times, which
+Datadog writes.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +19,17 @@ from ingest.profiles.reasons import Rejection
 
 LABEL_END: Final = "end_timestamp_ns"
 _WALL_TYPES: Final = ("wall-time", "wall")
-#: Fields of a profile, and of a sample.
+#: Numbers of the pprof fields Profile.sample and Sample.label.
 _SAMPLE, _LABEL = 2, 3
-#: The column of a location that has its first line.
+#: The column with a location's first line.
 _FIRST_LINE: Final = 4
 _UNKNOWN: Final = "[unknown]"
 
 
 def track_pprof(data: bytes, limits: Limits, tracks: Tracks) -> None:
-    """Note the samples of an uncompressed pprof file that have an end and a wall time. Raises ConversionError."""
+    """Add the samples that have an end time and a wall time to ``tracks``. ``data`` is uncompressed pprof. Raises
+    ConversionError.
+    """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
         raise ConversionError(decoded)
@@ -59,7 +63,7 @@ def track_pprof(data: bytes, limits: Limits, tracks: Tracks) -> None:
 
 
 def _labels(data: bytes, decoded: DecodedProfile) -> dict[int, dict[str, str | int]]:
-    """Return the labels of each sample that has any, with those that are numbers, which ``decoded`` lacks."""
+    """Return the labels by sample index, including the numeric labels that ``decoded`` lacks."""
     try:
         labels = Fields.of_message(data).of(_SAMPLE).inner().of(_LABEL)
         columns = labels.inner().columns(len(labels), 3)

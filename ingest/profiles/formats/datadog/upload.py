@@ -1,12 +1,12 @@
-"""What Datadog's profilers send beside their files: whose profiles these are, and of which time.
+"""Parses the metadata that Datadog's profilers send with their files: the tags and the time range.
 
-It is a JSON document ``event.json``, or in older clients fields of the form::
+The metadata is a JSON document, ``event.json``. Older clients send form fields instead::
 
     start, end (or recording-start, recording-end)    times in ISO 8601
     tags[]                                            name:value, once for each tag
 
-The files are the other parts of the form. Of tags those of the user and of the release become labels of the series;
-those that each process has of its own, or each upload, would make a series of each.
+The other parts of the form are the files. User tags and release tags become series labels. Tags that differ per
+process or per upload are dropped, because each value would create a new series.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from ingest.text.units import no_time, parse_time_ns
 _EVENT: Final = "event"
 _START, _END = ("start", "recording-start"), ("end", "recording-end")
 _TAGS: Final = frozenset({"tags[]", "tags"})
-#: The name of a file in a form without ``event.json``.
+#: Matches the names of file parts in a form without ``event.json``.
 _FILE: Final = re.compile(r"data\[(.*)\]|chunk-data|data")
-#: How the names of profiles end, where they have an end; others are metrics, traces and lists of packages.
+#: File extensions of profiles. Other files are metrics, traces and package lists.
 _PROFILE_ENDINGS: Final = frozenset({"", ".pprof", ".jfr", ".pb", ".gz"})
 
-#: Tags that have another name here.
+#: Tags that are stored under a different label name.
 _LABEL_OF_TAG: Final = {
     "service": LABEL_SERVICE_NAME,
     "git.repository_url": LABEL_REPOSITORY,
     "git.commit.sha": LABEL_REVISION,
 }
 _RUNTIME_ID: Final = "runtime-id"
-#: What the client for Node sends for a tag that is not set.
+#: The value that the Node client sends for an unset tag.
 _UNSET: Final = "undefined"
 #: Tags that the profilers add about themselves, the process or the upload.
 _OF_THE_PROFILER: Final = re.compile(
@@ -65,39 +65,41 @@ class _Event(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class DatadogUpload:
-    """One request of a profiler."""
+    """One upload from a Datadog profiler."""
 
     start_ns: int
     end_ns: int
-    labels: Mapping[str, str]  #: of the series
-    own_labels: frozenset[str] | None  #: labels of samples that the program has set; None = all it does not know
-    files: tuple[tuple[str, bytes], ...]  #: profiles by their names, as sent
-    #: The labels that a name of a task or endpoint stands for. Sent by versions of ``phlareweb.agent`` that are based
-    #: on ddtrace, whose sampler knows only such names, and numbers threads where others have spans.
+    labels: Mapping[str, str]  #: series labels
+    own_labels: frozenset[str] | None  #: names of the program's custom sample labels; None means any unknown label
+    files: tuple[tuple[str, bytes], ...]  #: (file name, content) of each profile, as sent
+    #: Label sets by task or endpoint name. Sent by the ddtrace-based versions of ``phlareweb.agent``, whose sampler
+    #: records only such names and uses the span id to number threads.
     label_sets: Mapping[str, Mapping[str, str]] | None = None
-    #: From that agent too: processor time and lifetime in microseconds of threads that began and ended, by name.
+    #: Also from that agent: CPU time and lifetime in microseconds, by name, of the threads that started and ended.
     short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
 
 
 def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUpload:
-    """Return what the parts of a form say; raises ConversionError."""
+    """Parse the parts of a form. Raises ConversionError."""
     event = next((content for name, content in parts if name == _EVENT), None)
-    said = decode_json(event, _Event) if event is not None else _event_of(parts)
+    metadata = decode_json(event, _Event) if event is not None else _event_of(parts)
     files = ((_file_name(name), content) for name, content in parts if name != _EVENT and _is_file(name, event))
-    tags = _pairs(said.tags_profiler.split(","))
+    tags = _pairs(metadata.tags_profiler.split(","))
     return DatadogUpload(
-        start_ns=_moment(said.start, now_ns),
-        end_ns=_moment(said.end, now_ns),
+        start_ns=_timestamp_ns(metadata.start, now_ns),
+        end_ns=_timestamp_ns(metadata.end, now_ns),
         labels=_labels_of(tags),
-        own_labels=None if "go" in (said.family, tags.get("runtime")) else frozenset(said.custom_attributes or ()),
+        own_labels=None
+        if "go" in (metadata.family, tags.get("runtime"))
+        else frozenset(metadata.custom_attributes or ()),
         files=tuple([one for one in files if PurePath(one[0]).suffix in _PROFILE_ENDINGS]),
-        label_sets=said.label_sets,
-        short_threads=said.short_threads or {},
+        label_sets=metadata.label_sets,
+        short_threads=metadata.short_threads or {},
     )
 
 
 def _event_of(parts: Sequence[tuple[str, bytes]]) -> _Event:
-    """Return the event that the fields of an older client stand for."""
+    """Build an event from the form fields of an older client."""
     fields = {name: content.decode("utf-8", "replace") for name, content in reversed(parts) if not _FILE.match(name)}
     tags = [content.decode("utf-8", "replace") for name, content in parts if name in _TAGS]
     start, end = (next((fields[name] for name in names if name in fields), "") for names in (_START, _END))
@@ -113,7 +115,7 @@ def _file_name(name: str) -> str:
     return (match[1] or "") if match else name
 
 
-def _moment(text: str, now_ns: int) -> int:
+def _timestamp_ns(text: str, now_ns: int) -> int:
     timestamp_ns = parse_time_ns(text, now_ns) if text else now_ns
     if timestamp_ns is None:
         raise ConversionError(Rejection(Reason.BAD_REQUEST, f"start or end: {no_time(text)}"))
@@ -126,7 +128,7 @@ def _pairs(tags: Iterable[str]) -> dict[str, str]:
 
 
 def _labels_of(tags: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of the series; which process it was is told as other agents tell it."""
+    """Convert tags to series labels. The runtime id becomes the session id label that other agents send."""
     labels = {_LABEL_OF_TAG.get(name, name): value for name, value in tags.items() if not _OF_THE_PROFILER.match(name)}
     session = tags.get(_RUNTIME_ID, "").replace("-", "")[:_SESSION_DIGITS]
     return {**labels, LABEL_SESSION_ID: session} if session else labels

@@ -1,4 +1,4 @@
-"""One chunk as columns: its events, and the constants they lead to."""
+"""Reads one JFR chunk into columns: its events and the constants that they reference."""
 
 from __future__ import annotations
 
@@ -30,29 +30,29 @@ from ingest.profiles.formats.jfr.metadata import read_metadata
 from ingest.profiles.formats.jfr.texts import reference_at, text_at
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Index of settings in the first column of the events, behind those of EVENT_TYPES.
+#: The event kind of settings, which follows the indexes of EVENT_TYPES.
 SETTING = len(EVENT_TYPES)
-#: The first index of events that are only counted.
+#: The first event kind of events that are only counted.
 _OTHERS = SETTING + 1
 _STACK_ONLY = {STACK_FIELD: Slot(kernels.FIRST, SlotKind.REFERENCE)}
-#: Super type of all events, which have no constants.
+#: The supertype of all event classes. These have no constant pools.
 _EVENT_CLASS = "jdk.jfr.Event"
 _NOT_READABLE = -1
-#: Constants and frames are rarely smaller; when they are, the pools are read again with as much room as they need.
+#: Size estimates for preallocation. If the arrays turn out too small, the pools are read again with the exact sizes.
 _BYTES_PER_CONSTANT, _BYTES_PER_FRAME = 16, 6
 
 
 class ConstantPool:
-    """The constants of one pool: two columns that are found by key."""
+    """The constants of one pool: two value columns, looked up by key."""
 
     def __init__(self, rows: I64) -> None:
-        """Take the rows of one pool, int64[n, CONSTANT_COLUMNS]; of a key that comes twice the last row counts."""
+        """Index the rows of one pool, int64[n, CONSTANT_COLUMNS]. The last row of a duplicate key wins."""
         order = np.argsort(rows[:, 1], kind="stable")
         self._keys = rows[order, 1]
         self._values = rows[order, 2:]
 
     def find(self, keys: I64) -> I64:
-        """Return the row of each key's constant, -1 when it is not there."""
+        """Return the row of each key, or -1 if it is missing."""
         if not len(self._keys):
             return np.full(len(keys), -1, np.int64)
         found = np.searchsorted(self._keys, keys, side="right") - 1
@@ -67,18 +67,18 @@ class ConstantPool:
 
 @dataclass(frozen=True, slots=True)
 class ChunkColumns:
-    """The needed columns of one chunk."""
+    """The columns of one chunk that the conversion needs."""
 
-    data: bytes  #: the whole recording, which positions of strings refer to
+    data: bytes  #: the whole recording; string positions are offsets into it
     is_plain: bool
     events: I64  #: int64[E, EVENT_COLUMNS]; the first column is an index into EVENT_TYPES, or SETTING
     correlations: I64  #: int64[C, CORRELATION_COLUMNS]
     pools: Mapping[Pool, ConstantPool]
     frames: I64  #: int64[F, FRAME_COLUMNS], leaf first in each stack
-    sample_types: tuple[int, ...]  #: ids of the classes of execution samples
-    wall_sample_types: tuple[int, ...]  #: the same of samples of wall time that have settings of their own
+    sample_types: tuple[int, ...]  #: class ids of execution samples
+    wall_sample_types: tuple[int, ...]  #: class ids of wall-time samples that have their own settings
     ticks_per_second: int
-    passed_over: Mapping[str, int]  #: events with a stack that are not read, by the name of their class
+    passed_over: Mapping[str, int]  #: counts of unsupported events that have a stack, by class name
 
     def text(self, position: int) -> str:
         """Return the string at ``position``, from the pool when it is a reference."""
@@ -89,10 +89,10 @@ class ChunkColumns:
         return text_at(self.data, position, self.is_plain) if position >= 0 else ""
 
     def texts(self, *positions: I64) -> dict[int, str]:
-        """Return the string at each of the positions; -1 is an empty one."""
+        """Return the strings at the given positions. Position -1 is the empty string."""
         data, is_compressed, texts = self.data, not self.is_plain, {-1: ""}
         for position in {one for column in positions for one in column.tolist()} - {-1}:
-            # what nearly all symbols are: less than 128 bytes of UTF-8
+            # Fast path for nearly all symbols: UTF-8 of less than 128 bytes.
             if is_compressed and data[position] == number.UTF8 and data[position + 1] < 128:
                 start = position + 2
                 texts[position] = data[start : start + data[position + 1]].decode("utf-8", "replace")
@@ -102,8 +102,9 @@ class ChunkColumns:
 
 
 def read_chunk(data: bytes, chunk: ChunkExtent, *, timed: bool = False) -> ChunkColumns:
-    """Read one chunk of ``data``; raises ConversionError. Events that are ``timed`` have time and thread in place of
-    values.
+    """Read one chunk of ``data``. With ``timed``, events have their timestamp and thread instead of their values.
+
+    Raises ConversionError.
     """
     raw = np.frombuffer(data, np.uint8)
     classes = read_metadata(data, raw, chunk.metadata, chunk.end, chunk.is_plain)
@@ -128,7 +129,7 @@ def _ids_of(classes: Mapping[int, JfrClass], *names: str) -> tuple[int, ...]:
 
 
 class _Layouts:
-    """The classes a kernel may meet, ascending by id, with the steps of each."""
+    """Collects the compiled layouts (steps) of the classes that a kernel may encounter, sorted by id."""
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
         self._classes = classes
@@ -137,7 +138,7 @@ class _Layouts:
         self._steps: list[Step] = []
 
     def add(self, type_id: int, slots: Mapping[str, Slot], kind: int) -> None:
-        """Add a class; one that cannot be read is kept as such, and is an error once a value of it is met."""
+        """Add a class. An unreadable layout is only marked, and becomes an error when a value of that class occurs."""
         first = len(self._steps)
         try:
             self._steps += compile_class(self._classes, type_id, slots, first, self._budget)
@@ -155,7 +156,7 @@ class _Layouts:
 def _read_events(
     raw: U8, chunk: ChunkExtent, classes: Mapping[int, JfrClass], timed: bool
 ) -> tuple[I64, I64, I64, dict[str, int]]:
-    """Return the tables of events, correlations and checkpoints, and how many events with stacks are not in them."""
+    """Return the tables of events, correlations and checkpoints, and the counts of skipped events that have a stack."""
     layouts = _Layouts(classes)
     wanted = {one.name: (index, TIMED_SLOTS if timed else one.slots) for index, one in enumerate(EVENT_TYPES)}
     wanted[SETTING_NAME] = (SETTING, SETTING_SLOTS)
@@ -163,7 +164,7 @@ def _read_events(
         if one.name in wanted:
             index, slots = wanted[one.name]
             layouts.add(type_id, slots, index)
-    # The others are read as far as their stack: one that says where it happened could have been in a profile.
+    # For unsupported events, read only the stack reference: those with a stack are reported as dropped.
     others = [one for one in classes.values() if one.name not in wanted and _has_stack(one)]
     for kind, one in enumerate(others, _OTHERS):
         layouts.add(one.type_id, _STACK_ONLY, kind)
@@ -174,12 +175,12 @@ def _read_events(
     types, table = types[is_readable], table[is_readable]
     has_labels = np.array([one.has_labels for one in EVENT_TYPES] + [False] * (1 + len(others)), np.uint8)[table[:, 2]]
     report = np.zeros(kernels.REPORT_SIZE, np.int64)
-    place = chunk.events, chunk.end, chunk.is_plain
-    _raise_for(kernels.count_events(raw, *place, types, has_labels, report), report, "an event")
+    extent = chunk.events, chunk.end, chunk.is_plain
+    _raise_for(kernels.count_events(raw, *extent, types, has_labels, report), report, "an event")
     events = np.empty((int(report[kernels.EVENTS]), kernels.EVENT_COLUMNS), np.int64)
     correlations = np.empty((int(report[kernels.CORRELATIONS]), kernels.CORRELATION_COLUMNS), np.int64)
     checkpoints = np.empty((int(report[kernels.CHECKPOINTS]), 2), np.int64)
-    status = kernels.read_events(raw, *place, types, table, steps, events, correlations, checkpoints, report)
+    status = kernels.read_events(raw, *extent, types, table, steps, events, correlations, checkpoints, report)
     _raise_for(status, report, "an event")
     is_other = events[:, 0] >= _OTHERS
     counts = np.bincount(events[is_other & (events[:, 1] != 0), 0] - _OTHERS, minlength=len(others)).tolist()
@@ -216,6 +217,6 @@ def _read_pools(
 
 
 def _raise_for(status: int, report: I64, what: str) -> None:
-    """Raise the refusal of what a kernel reports."""
+    """Raise ConversionError if a kernel returned an error status."""
     if status != number.OK:
         raise damaged(status, int(report[kernels.ERROR_POSITION]), what)

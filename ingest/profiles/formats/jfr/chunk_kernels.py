@@ -1,23 +1,23 @@
-"""Kernels that read the events and the constant pools of a chunk into columns, by the layouts of its metadata.
+"""Kernels that read a chunk's events and constant pools into columns, using the layouts from its metadata.
 
-Events are walked twice: counted first, then, once Python has made arrays of exactly those sizes, filled in. Pools are
-walked once into arrays of a likely size, and again when there was more. All counts come from records that are really in
-the bytes, so what is allocated stays proportional to the chunk: the dearest record is a constant, at least a byte long,
-which takes 32 bytes.
+Events take two passes: the first counts them, and the second fills arrays of exactly that size. Pools are read into
+arrays of an estimated size, and read again if those were too small. All counts come from records that are actually
+present, so allocations stay proportional to the chunk size. The worst case is a one-byte constant, which takes 32
+bytes.
 
-An event is its size in bytes as ``int``, all of it included, the id of its class as ``long``, and its fields. A
-checkpoint is an event of class 1:
+An event consists of its total size in bytes as ``int``, its class id as ``long``, and its fields. A checkpoint is an
+event of class 1:
 
 =========  ====  ===================================================================
 start      long  ticks
 duration   long  ticks
-delta      long  to the checkpoint before, in bytes; not needed here, all are found
+delta      long  offset of the previous checkpoint; unused, as all are scanned
 mask       byte
-pools      int   how many follow
+pools      int   number of pools that follow
 =========  ====  ===================================================================
 
-and each pool is the id of its class as ``long``, a number of constants as ``int``, and for each its key as ``long`` and
-its value.
+Each pool consists of its class id as ``long``, the number of constants as ``int``, and for each constant its key as
+``long`` and its value.
 """
 
 from __future__ import annotations
@@ -48,28 +48,28 @@ CHECKPOINT = 1
 SLOTS = 8
 FIRST, SECOND, THIRD, CONTEXT, SPAN, SPAN_NAME, TRACE_HIGH, TRACE_LOW = range(SLOTS)
 
-#: Columns of the event table: kind of the class, three slots, 1 + row of the correlations or 0.
+#: Columns of the event table: kind, three slots, and the correlation row plus 1 (0 for none).
 EVENT_COLUMNS = 5
 #: Columns of the correlations: context, span, span name, and the two halves of the trace id.
 CORRELATION_COLUMNS = 5
-#: Columns of the constants: kind of pool, key, and two slots; of a stack the range of its frames.
+#: Columns of the constants: pool kind, key, and two slots. For a stack, the slots are its range of frames.
 CONSTANT_COLUMNS = 4
 #: Columns of the frames: key of the method, line.
 FRAME_COLUMNS = 2
 
-#: Columns of the table of classes: first step, step after the last, kind (0: not wanted).
+#: Columns of the class table: first step, end step (exclusive), kind (0 to skip the class).
 CLASS_COLUMNS = 3
-#: A constant of this kind gets the range of its frames.
+#: The pool kind of stack traces.
 STACK_KIND = 1
 
-#: Layout of the report: where something is wrong, what it is about, and what was counted.
+#: Fields of the report array: the position and class of an error, then the counts.
 ERROR_POSITION, SUBJECT, EVENTS, CORRELATIONS, CHECKPOINTS, CONSTANTS, FRAMES = range(7)
 REPORT_SIZE = 7
 
 
 @kernel
 def _index_of(types: I64, wanted: Any) -> Any:
-    """Return the position of ``wanted`` in ascending ``types``, -1 when it is not there."""
+    """Return the index of ``wanted`` in the sorted array ``types``, or -1."""
     low, high = 0, len(types)
     while low < high:
         middle = (low + high) >> 1
@@ -90,13 +90,13 @@ def _follow(
     step: int,
     last: int,
     slots: I64,
-    turns: I64,
+    remaining: I64,
     frames: I64,
     used: int,
 ) -> Any:
-    """Read one value by ``steps[step:last]`` into ``slots``; return (position after it, frames used).
+    """Read one value into ``slots`` by running ``steps[step:last]``. Return (end position, frames used).
 
-    ``turns`` is scratch. A frame is written while ``frames`` has room and counted in any case.
+    ``remaining`` is scratch space. Frames beyond the capacity of ``frames`` are counted but not written.
     """  # fmt: skip
     depth = 0
     while step < last:
@@ -107,7 +107,7 @@ def _follow(
                 value, position = read_fixed(raw, position, end, argument)
                 if position < 0:
                     return position, used
-            else:  # read_varint in place: a call counts references to its array, which takes longer than the loop
+            else:  # read_varint, inlined: a call's reference counting costs more than the loop
                 wide = np.uint64(0)
                 shift = np.uint64(0)
                 while True:
@@ -140,13 +140,13 @@ def _follow(
             length, position = read_number(raw, position, end, plain, INT)
             if position < 0:
                 return position, used
-            # each element takes a byte at least, unless it has no fields: then there is nothing to go past
+            # Each element takes at least one byte. Elements without fields need no reading.
             if length < 0 or length > end - position:
                 return -BAD_ARRAY, used
             if length == 0 or argument == step:
                 step = argument + 1
             else:
-                turns[depth] = length
+                remaining[depth] = length
                 depth += 1
         else:
             if slot >= 0:
@@ -154,8 +154,8 @@ def _follow(
                     frames[used, 0] = slots[FIRST]
                     frames[used, 1] = slots[SECOND]
                 used += 1
-            turns[depth - 1] -= 1
-            if turns[depth - 1] > 0:
+            remaining[depth - 1] -= 1
+            if remaining[depth - 1] > 0:
                 step = argument + 1
             else:
                 depth -= 1
@@ -164,18 +164,18 @@ def _follow(
 
 @inlined_kernel
 def _small(raw: U8, position: int, end: int, plain: bool) -> Any:
-    """Return the compressed integer at ``position`` when it is one byte, as most sizes and ids are, else -1.
+    """Fast path: return the compressed integer at ``position`` if it is one byte, as most sizes and ids are, else -1.
 
-    Pasted in, because a call of :func:`read_number` for each event takes longer than all the rest of counting it.
+    Inlined, because calling :func:`read_number` per event costs more than the rest of the counting pass.
     """
     return np.int64(raw[position]) if not plain and position < end and raw[position] < 128 else np.int64(-1)
 
 
 @checked_kernel
 def count_events(raw: U8, position: int, end: int, plain: bool, types: I64, correlated: U8, report: I64) -> Any:
-    """Count events of wanted classes and checkpoints between ``position`` and ``end`` into the report.
+    """Count the checkpoints and the events of wanted classes between ``position`` and ``end`` into ``report``.
 
-    types: int64[T], ids of the wanted classes, ascending. correlated: uint8[T], 1 where the class has a correlation.
+    types: int64[T], sorted ids of the wanted classes. correlated: uint8[T], 1 if the class has a correlation.
     """
     while position < end:
         report[ERROR_POSITION] = position
@@ -214,13 +214,13 @@ def read_events(
     checkpoints: I64,
     report: I64,
 ) -> Any:
-    """Fill the tables with what :func:`count_events` counted; return a status.
+    """Fill the tables, which are sized by :func:`count_events`, and return a status.
 
-    events: int64[E, EVENT_COLUMNS]. correlations: int64[C, CORRELATION_COLUMNS], rows only for events that have one.
-    checkpoints: int64[K, 2], where the content of each starts and ends. The report counts again, from 0.
+    events: int64[E, EVENT_COLUMNS]. correlations: int64[C, CORRELATION_COLUMNS], with rows only for events that have
+    one; the report receives their actual count. checkpoints: int64[K, 2], the start and end of each one's content.
     """  # fmt: skip
     slots = np.zeros(SLOTS, np.int64)
-    turns = np.zeros(MAX_ARRAYS, np.int64)
+    remaining = np.zeros(MAX_ARRAYS, np.int64)
     frames = np.zeros((0, FRAME_COLUMNS), np.int64)
     event = correlation = checkpoint = 0
     while position < end:
@@ -248,7 +248,7 @@ def read_events(
             continue
         slots[:] = 0
         after, _ = _follow(
-            raw, after, stop, plain, steps, classes[index, 0], classes[index, 1], slots, turns, frames, 0
+            raw, after, stop, plain, steps, classes[index, 0], classes[index, 1], slots, remaining, frames, 0
         )
         if after < 0:
             report[SUBJECT] = type_id
@@ -279,12 +279,12 @@ def read_pools(
     frames: I64,
     report: I64,
 ) -> Any:
-    """Read the constant pools of all checkpoints; return a status.
+    """Read the constant pools of all checkpoints, and return a status.
 
-    Counts constants of wanted pools and frames into the report, from 0, and writes as many as the tables have room for.
+    The report receives the total counts of wanted constants and frames. Only as many as fit are written to the tables.
     """  # fmt: skip
     slots = np.zeros(SLOTS, np.int64)
-    turns = np.zeros(MAX_ARRAYS, np.int64)
+    remaining = np.zeros(MAX_ARRAYS, np.int64)
     used = constant = 0
     for row in range(len(checkpoints)):
         position, end = checkpoints[row, 0], checkpoints[row, 1]
@@ -315,7 +315,7 @@ def read_pools(
                     return _at(report, start, -position)
                 slots[:] = 0
                 first_frame = used
-                position, used = _follow(raw, position, end, plain, steps, first, last, slots, turns, frames, used)
+                position, used = _follow(raw, position, end, plain, steps, first, last, slots, remaining, frames, used)
                 if position < 0:
                     return _at(report, start, -position)
                 if kind == 0:
@@ -333,13 +333,13 @@ def read_pools(
 
 @kernel
 def _at(report: I64, position: int, status: int) -> Any:
-    """Note where ``status`` was met and return it."""
+    """Record the position of an error, and return its status."""
     report[ERROR_POSITION] = position
     return status
 
 
 def warm_up() -> None:
-    """Compile every kernel for the dtypes of real use: views of messages are read-only."""
+    """Compile the kernels for the types used in production, where the input is a read-only view."""
     raw = np.frombuffer(bytes(16), np.uint8)
     report = np.zeros(REPORT_SIZE, np.int64)
     types = np.zeros(1, np.int64)

@@ -1,7 +1,7 @@
-"""A JFR recording, with the labels that go with it, as pprof profiles: one for each kind of event in it.
+"""Converts a JFR recording and its labels to pprof profiles, one per kind of event.
 
-How events become profiles is said in :mod:`ingest.profiles.formats.jfr.event_types`. Equal stacks with equal labels are
-summed. Where this differs from Pyroscope: ``docs/decisions.md``.
+:mod:`ingest.profiles.formats.jfr.event_types` defines how events map to profiles. Samples with equal stacks and labels
+are summed. See ``docs/decisions.md`` for the differences from Pyroscope.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ingest.profiles.pprof.message import encode_message
 from ingest.profiles.reasons import Rejection
 from ingest.time_units import NS_PER_SECOND
 
-#: What the profiler sampled by, when the recording says so.
+#: The profiler's sampling event, if the recording states it.
 _LABEL_EVENT = "jfr_event"
 _GUESSED_INTERVAL = (
     "The recording does not state its sampling interval, so 10 ms is assumed. Set the sample rate if it differs."
@@ -33,30 +33,27 @@ _GUESSED_INTERVAL = (
 def convert_jfr(
     data: bytes, labels_part: bytes, parameters: IngestParameters, limits: Limits
 ) -> list[ConvertedProfile]:
-    """Return a profile for each kind of event that occurs in a recording; an empty one of cpu when there is none.
+    """Return one profile per kind of event in a recording, or an empty CPU profile if there is none.
 
-    ``data`` and ``labels_part`` may be gzipped; neither may have more than ``max_profile_size_bytes`` decompressed. The
-    labels are a LabelsSnapshot message, or empty. A kind of which no event has a known stack becomes a profile without
-    samples. Raises ConversionError.
+    ``data`` and ``labels_part`` may be gzipped; each is limited to ``max_profile_size_bytes`` after decompression.
+    ``labels_part`` is a LabelsSnapshot message, or empty. A kind whose events all lack a known stack yields a profile
+    without samples. Raises ConversionError.
     """
-    said_ns = _period_ns(parameters.sample_rate) if parameters.says_sample_rate else None
+    period_ns = _period_ns(parameters.sample_rate) if parameters.says_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))
-    recording = read_recording(_gunzipped(data, limits), limits.max_profile_size_bytes, said_ns)
+    recording = read_recording(_gunzipped(data, limits), limits.max_profile_size_bytes, period_ns)
     return _profiles(recording, read_labels(_gunzipped(labels_part, limits)), times, limits)
 
 
 def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profiles of a recording that somebody brings as a file, not compressed; its own times count.
-
-    Raises ConversionError.
-    """
+    """Convert an imported, uncompressed recording, using the timestamps in the file. Raises ConversionError."""
     recording = read_recording(data, limits.max_profile_size_bytes, _period_ns(hints.sample_rate) or None)
     times = Times(hints.timestamp_ns(recording.start_ns), recording.duration_ns)
     return _profiles(recording, LabelsSnapshot(), times, limits)
 
 
 def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of each kind; the first says which events are in none."""
+    """Return one profile per kind. The counts of dropped events are attached to the first."""
     label_sets, max_bytes = LabelSets(recording, labels), limits.max_profile_size_bytes
     first, *others = [_converted(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
     is_guessed = not recording.is_interval_known and not recording.has_cpu_time and SAMPLE in recording.events.kind
@@ -64,12 +61,12 @@ def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits
 
 
 def _period_ns(sample_rate: int) -> int:
-    """Return the time that one sample stands for; 0 when there is no rate."""
+    """Return the sampling period, or 0 if the rate is unset."""
     return NS_PER_SECOND // sample_rate if sample_rate else 0
 
 
 def _gunzipped(part: bytes, limits: Limits) -> bytes:
-    """Return a part decompressed when it is gzip."""
+    """Decompress a part if it is gzipped."""
     plain = gunzip_bounded(part, limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
         raise ConversionError(plain)
@@ -79,7 +76,6 @@ def _gunzipped(part: bytes, limits: Limits) -> bytes:
 def _converted(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
 ) -> ConvertedProfile:
-    """Return the profile of one kind."""
     message = message_of(recording, label_sets, kind, times, max_bytes)
     event = ((_LABEL_EVENT, recording.event_setting),) if recording.event_setting else ()
     return ConvertedProfile(((LABEL_NAME, kind.name), *event), encode_message(message))

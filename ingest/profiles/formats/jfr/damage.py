@@ -1,4 +1,4 @@
-"""Turns errors of the kernels in a damaged recording into a refusal."""
+"""Converts the kernels' error statuses to ConversionError."""
 
 from __future__ import annotations
 
@@ -15,5 +15,5 @@ _MESSAGES = {
 
 
 def damaged(status: int, position: int, what: str) -> ConversionError:
-    """Return the refusal for a status; ``position`` counts from the start of the recording."""
+    """Return the error for a kernel status. ``position`` is an offset from the start of the recording."""
     return malformed(f"{_MESSAGES[status]} (at byte {position} of {what})")

@@ -1,4 +1,4 @@
-"""A kernel that numbers equal keys alike, without sorting them."""
+"""A kernel that assigns dense ids to keys with a hash table, without sorting them."""
 
 from __future__ import annotations
 
@@ -9,18 +9,19 @@ import numpy as np
 from ingest.jit.decorators import kernel
 from ingest.profiles.stacks.columns import I64
 
-#: 2 to the 64 by the golden ratio: its products spread keys that follow each other.
+#: Fibonacci hashing: 2**64 divided by the golden ratio. Spreads consecutive keys.
 _SPREAD = np.uint64(0x9E3779B97F4A7C15)
-#: Slots looked at for each key before the kernel gives up: keys can be made to meet in one slot.
+#: Average probes per key after which the kernel gives up, because crafted keys can all collide.
 _MAX_PROBES = 16
 
 
 @kernel
 def number_keys(keys: I64, table: I64, shift: int, firsts: I64, numbers: I64) -> Any:
-    """Number the distinct keys by their first appearance; return how many there are, or -1 when too many collide.
+    """Number the distinct keys in order of first appearance. Return their count, or -1 if there are too many
+    collisions.
 
-    keys: int64[n]. table: int64[2 ** (64 - shift)], filled with -1, more than n slots. firsts: int64[n], gets the index
-    of the first of each distinct key. numbers: int64[n], gets the number of each key.
+    keys: int64[n]. table: int64[2 ** (64 - shift)], filled with -1, more than n slots. firsts: int64[n], receives the
+    index of each distinct key's first occurrence. numbers: int64[n], receives the id of each key.
     """
     count = 0
     mask = len(table) - 1
@@ -45,6 +46,6 @@ def number_keys(keys: I64, table: I64, shift: int, firsts: I64, numbers: I64) ->
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     keys = np.zeros(1, np.int64)
     number_keys(keys, np.full(2, -1, np.int64), 63, keys.copy(), keys.copy())

@@ -1,7 +1,7 @@
 """Supported events, with their fields, profiles and constant pools.
 
-The names of events and fields are the JDK's (its ``metadata.xml``) and async-profiler's; profile types and units are
-those of Pyroscope's Java agent and server, so that its users find the same ones here.
+Event and field names come from the JDK (``metadata.xml``) and async-profiler. Profile types and units match those of
+Pyroscope's Java agent and server.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from ingest.profiles.formats.jfr import chunk_kernels as chunk
 from ingest.profiles.formats.jfr.layouts import Slot, SlotKind
 from ingest.profiles.stacks.columns import SampleType
 
-#: The field of events that leads to their stack.
+#: The event field that references the stack trace.
 STACK_FIELD = "stackTrace"
 
 
 class Pool(IntEnum):
-    """The constant pools that are wanted; the kind of their constants in the tables of the kernels."""
+    """The constant pools that are read. The values identify a constant's pool in the kernels' tables."""
 
     STACK = chunk.STACK_KIND
     METHOD = 2
@@ -30,7 +30,7 @@ class Pool(IntEnum):
     THREAD = 7
 
 
-#: Class of each pool and where its fields go.
+#: By class name: the pool, and the slot of each field.
 POOLS: Mapping[str, tuple[Pool, Mapping[str, Slot]]] = {
     "jdk.types.StackTrace": (
         Pool.STACK,
@@ -64,24 +64,24 @@ STATES = {"STATE_RUNNABLE": ThreadState.RUNNABLE, "STATE_SLEEPING": ThreadState.
 
 
 class EventCondition(Enum):
-    """On which condition an event counts."""
+    """The condition under which an event contributes to a profile."""
 
     ALWAYS = auto()
-    #: The state of the thread is known and not sleeping, and no other samples tell more of CPU time.
+    #: The thread state is known and not sleeping, and the recording has no better source of CPU time.
     AWAKE = auto()
-    ALONE = auto()  #: no other samples tell more of CPU time
-    OF_WALL = auto()  #: the sample is one of wall time
-    RUNNABLE_IN_WALL_MODE = auto()  #: and the profiler takes no others
+    ALONE = auto()  #: the recording has no better source of CPU time
+    OF_WALL = auto()  #: the sample measures wall time
+    RUNNABLE_IN_WALL_MODE = auto()  #: the thread is runnable, and the profiler takes only wall-time samples
 
 
 @dataclass(frozen=True, slots=True)
 class ProfileKind:
-    """One profile that a recording becomes."""
+    """One of the profiles that a recording is converted to."""
 
     name: str  #: ``__name__``
     sample_types: tuple[SampleType, ...]  #: with two, the first counts events and the second sums their values
     period_type: SampleType
-    is_time: bool = False  #: values are samples and become nanoseconds by the sample rate
+    is_time: bool = False  #: sample counts are converted to nanoseconds using the sample rate
 
 
 _NANOSECONDS, _COUNT, _BYTES = "nanoseconds", "count", "bytes"
@@ -93,7 +93,7 @@ def _sizes(prefix: str, period_type: SampleType) -> ProfileKind:
 
 
 def _objects(prefix: str) -> ProfileKind:
-    """Return a kind as the heap profiles of other languages have it."""
+    """Return a memory kind with the same sample types as the heap profiles of other languages."""
     types = SampleType(f"{prefix}_objects", _COUNT), SampleType(f"{prefix}_space", _BYTES)
     return ProfileKind("memory", types, SampleType("space", _BYTES))
 
@@ -124,14 +124,14 @@ LIVE = ProfileKind("memory", (SampleType("live", _COUNT),), SampleType("objects"
 
 @dataclass(frozen=True, slots=True)
 class EventType:
-    """One class of events."""
+    """A JFR event class and the profiles that it contributes to."""
 
     name: str
     feeds: tuple[tuple[ProfileKind, EventCondition], ...]
-    value_field: str = ""  #: without one the value is 1
-    is_ticks: bool = False  #: the value is a time in ticks of the recording's clock, to become nanoseconds
+    value_field: str = ""  #: if empty, the value is 1
+    is_ticks: bool = False  #: the value is in clock ticks, and is converted to nanoseconds
     has_labels: bool = False  #: it may carry a context, a span and a trace
-    weight_field: str = ""  #: a float: as many events as this one stands for, each with its value
+    weight_field: str = ""  #: a float field: the number of events that this one represents
 
     @property
     def slots(self) -> dict[str, Slot]:
@@ -154,11 +154,11 @@ _LABEL_SLOTS = {
     "traceIdLo": Slot(chunk.TRACE_LOW, SlotKind.NUMBER),
 }
 
-#: The class whose settings say how often the profiler samples.
+#: The class whose settings contain the sampling interval.
 SAMPLE_NAME = "jdk.ExecutionSample"
 WALL_SAMPLE_NAME = "profiler.WallClockSample"
 CPU_TIME_SAMPLE_NAME = "jdk.CPUTimeSample"
-#: The same of Datadog's profiler, whose two kinds of samples have settings of their own.
+#: Datadog's equivalents. Each of the two has its own settings.
 DATADOG_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME = "datadog.ExecutionSample", "datadog.MethodSample"
 
 EVENT_TYPES: tuple[EventType, ...] = (
@@ -195,7 +195,7 @@ SAMPLE, WALL_SAMPLE, CPU_TIME_SAMPLE, DATADOG_WALL_SAMPLE = (
     for name in (SAMPLE_NAME, WALL_SAMPLE_NAME, CPU_TIME_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME)
 )
 
-#: Samples of time, which can be drawn in its order, and what is read of them and of their threads for that.
+#: The event types that flame charts show, and the event and thread fields that are read for them.
 TIMED_SAMPLES = tuple(index for index, one in enumerate(EVENT_TYPES) if any(kind.is_time for kind, _ in one.feeds))
 TIMED_SLOTS = {
     STACK_FIELD: Slot(chunk.FIRST, SlotKind.REFERENCE),
@@ -211,10 +211,10 @@ TIMED_POOLS = {
     ),
 }
 
-#: The event that holds one setting of the profiler, by its name and value.
+#: The event that carries the name and value of one profiler setting.
 SETTING_NAME = "jdk.ActiveSetting"
 SETTING_SLOTS = {
     "name": Slot(chunk.FIRST, SlotKind.TEXT),
     "value": Slot(chunk.SECOND, SlotKind.TEXT),
-    "id": Slot(chunk.THIRD, SlotKind.NUMBER),  # of the class of events that it is a setting of
+    "id": Slot(chunk.THIRD, SlotKind.NUMBER),  # id of the event class that the setting applies to
 }

@@ -1,8 +1,8 @@
-"""Names that the JVM, libraries and agents make up anew in each process, made equal again.
+"""Normalizes names that the JVM, libraries and agents generate differently in each process.
 
-Without this each start of a program would bring functions of its own: a flame graph would fall apart, and what is
-stored would grow. The rules are those of Pyroscope, so that a recording has the same functions there and here; that of
-hidden classes also knows the ``+`` with which the JDK's own recorder writes their addresses.
+Otherwise every restart would add new functions, which would fragment flame graphs and increase storage. The rules are
+Pyroscope's, so that a recording has the same functions in both systems. The rule for hidden classes also accepts the
+``+`` that the JDK's own recorder writes before their addresses.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import re
 
 _HEX = "[0-9a-f]+"
 
-#: Patterns of a whole name, and what its first group is followed by.
+#: Pairs of a pattern for the whole name and the suffix that is appended to its first group.
 _RULES: tuple[tuple[re.Pattern[str], str], ...] = (
     # jdk/internal/reflect/GeneratedMethodAccessor31
     (re.compile(r"(jdk/internal/reflect/GeneratedMethodAccessor)[0-9]+"), "_"),
@@ -41,12 +41,12 @@ _RULES: tuple[tuple[re.Pattern[str], str], ...] = (
 
 
 def may_differ(name: str) -> bool:
-    """Return whether a rule can hold for a name; for nearly all none can, which is found out quickly."""
+    """Return whether any rule might match. This cheap check excludes nearly all names."""
     return "$$" in name or ".so" in name or "GeneratedMethodAccessor" in name
 
 
 def without_generated_parts(name: str) -> str:
-    """Return the name of a class or a method with what differs from process to process replaced by ``_``."""
+    """Replace the process-specific part of a class or method name with ``_``."""
     for pattern, ending in _RULES:
         match = pattern.fullmatch(name)
         if match is not None:

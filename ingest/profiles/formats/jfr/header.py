@@ -36,13 +36,13 @@ _MAGIC = b"FLR\0"
 _VERSIONS = (1, 2)
 _IS_COMPRESSED = 1
 
-#: The JDK starts a chunk every 12 MB; the agent's uploads of ten seconds are one.
+#: The JDK starts a new chunk every 12 MB. The agent's ten-second uploads have one chunk.
 MAX_CHUNKS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class ChunkExtent:
-    """Extent of a chunk; positions count from the start of the recording."""
+    """The extent and clock of a chunk. Positions are offsets from the start of the recording."""
 
     start: int
     events: int  #: position of the first event

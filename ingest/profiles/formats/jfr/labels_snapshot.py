@@ -1,12 +1,12 @@
-"""The labels that go with a recording: what the numbers in its events stand for.
+"""Parses the labels that accompany a recording. They resolve the context and string ids in its events.
 
-Agents send them beside the recording as a protobuf message ``LabelsSnapshot``::
+Agents send them as the protobuf message ``LabelsSnapshot``::
 
     map<int64, Context> contexts = 1;    // by the context id of an event
     map<int64, string> strings = 2;
     message Context { map<int64, int64> labels = 1; }    // key and value of a label, both in strings
 
-A map is a repeated message of a key (field 1) and a value (field 2), of which the last one with a key counts.
+A map is encoded as repeated messages with a key (field 1) and a value (field 2). The last entry for a key wins.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from dataclasses import dataclass, field
 
 from ingest.profiles.formats.errors import ConversionError, malformed
 
-#: Contexts, labels of contexts and strings together. Agents have a handful; the reader is plain Python.
+#: Limit on contexts, labels and strings combined. Agents send only a few, and the parser is pure Python.
 MAX_ENTRIES = 100_000
 
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 _FIXED_BYTES = {_FIXED64: 8, _FIXED32: 4}
 _MAX_VARINT_BYTES = 10
 
-#: A field: its number, and a number or the range of its content.
+#: A field value: a number, or the byte range of its content.
 _Value = int | tuple[int, int]
 
 
@@ -36,8 +36,8 @@ class LabelsSnapshot:
 
 
 def read_labels(data: bytes) -> LabelsSnapshot:
-    """Read a message, not compressed; raises ConversionError. Labels whose name or value is missing or empty are left
-    out.
+    """Parse an uncompressed message. Labels with a missing or empty name or value are dropped. Raises
+    ConversionError.
     """
     reader = _Reader(data)
     strings: dict[int, str] = {}
@@ -63,14 +63,14 @@ def read_labels(data: bytes) -> LabelsSnapshot:
 
 
 class _Reader:
-    """Reads one message; raises ConversionError."""
+    """A minimal protobuf reader. Its methods raise ConversionError."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._entries_left = MAX_ENTRIES
 
     def fields(self, place: tuple[int, int]) -> Iterator[tuple[int, _Value]]:
-        """Yield the fields between two positions; those of fixed size are gone past."""
+        """Yield the fields in a byte range, skipping fixed-size ones."""
         position, end = place
         while position < end:
             tag, position = self._varint(position, end)
@@ -90,7 +90,7 @@ class _Reader:
                 raise _damage(position)
 
     def entry(self, value: _Value) -> tuple[int, _Value]:
-        """Return key and value of an entry of a map; what is not there is 0."""
+        """Return the key and value of a map entry. Missing ones default to 0."""
         self._entries_left -= 1
         if self._entries_left < 0:
             raise malformed(f"the labels have more than {MAX_ENTRIES} entries")

@@ -1,20 +1,19 @@
-"""Layout of the values of a class, compiled from the metadata into steps that a kernel follows.
+"""Compiles the class descriptions in a chunk's metadata into steps that a kernel executes.
 
-JFR describes itself: each chunk names its classes and their fields, and a reader has to go by that. A class becomes a
-list of steps in the order of its fields, with the fields of nested classes in place. Fields that are wanted go into
-slots of a row; all others are gone past.
+JFR is self-describing: each chunk declares its classes and their fields. A class is compiled to a list of steps in
+field order, with nested classes inlined. Wanted fields are stored in the slots of a row; all others are skipped.
 
 A step is three numbers, (operation, slot or -1, argument):
 
 =========  =========================================================================
 operation  argument
 =========  =========================================================================
-INTEGER    bytes it takes when plain: 2, 4 or 8
-BYTES      bytes it always takes: 1 (boolean, byte), 4 (float) or 8 (double); the slot
-           gets the bits of a float
-STRING     nothing; the slot gets the position of the string
-ARRAY      the step of its END. A length as ``int`` comes first
-END        the step of its ARRAY; with slot 0 each turn writes a row of the frames
+INTEGER    size in bytes if uncompressed: 2, 4 or 8
+BYTES      fixed size in bytes: 1 (boolean, byte), 4 (float) or 8 (double); the slot
+           receives the bits of a float
+STRING     unused; the slot receives the position of the string
+ARRAY      index of its END step. The data starts with the length as ``int``
+END        index of its ARRAY step; with slot 0, each element writes a frame row
 =========  =========================================================================
 """
 
@@ -27,12 +26,12 @@ from enum import Enum, auto
 
 INTEGER, BYTES, STRING, ARRAY, END = range(5)
 
-#: Fields that are gone through for all classes of a chunk together, those of nested classes with each use: so many, and
-#: so many for each field that is described. In practice it is one for each.
+#: Budget of fields compiled per chunk, where a nested class counts at each use: a base amount, plus an amount per
+#: declared field. Real recordings need one per declared field.
 _FREE_FIELDS, _FIELDS_PER_FIELD = 1024, 8
-#: Classes inside of classes, in practice 2.
+#: Maximum nesting depth of classes; 2 in practice.
 MAX_NESTING = 16
-#: Arrays inside of arrays, in practice 1.
+#: Maximum nesting depth of arrays; 1 in practice.
 MAX_ARRAYS = 4
 
 _INTEGERS = {"short": 2, "char": 2, "int": 4, "long": 8}
@@ -43,18 +42,18 @@ Step = tuple[int, int, int]
 
 
 class SlotKind(Enum):
-    """Kind of field that a slot takes; a field of another kind leaves it 0."""
+    """The kind of field that a slot accepts. A field of another kind leaves the slot at 0."""
 
     NUMBER = auto()  #: an integer
     FLOAT = auto()  #: the 32 bits of a float
     REFERENCE = auto()  #: the key of a value in a constant pool
     TEXT = auto()  #: the position of a string
-    ROWS = auto()  #: an array of nested values, each of which is a row of its own
+    ROWS = auto()  #: an array of nested values, each written as its own row
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """Place for the value of a wanted field."""
+    """The destination of a wanted field's value."""
 
     index: int
     want: SlotKind
@@ -62,17 +61,15 @@ class Slot:
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One field of a class."""
-
     name: str
     type_id: int
-    is_reference: bool  #: the value is the key of a value in the constant pool of the type
+    is_reference: bool  #: the value is a key into the constant pool of the type
     is_array: bool
 
 
 @dataclass(frozen=True, slots=True)
 class JfrClass:
-    """One class of the metadata. It lists all its fields itself, those of its super type as well."""
+    """A class from the metadata. ``fields`` includes inherited fields."""
 
     type_id: int
     name: str
@@ -81,18 +78,18 @@ class JfrClass:
 
 
 class LayoutError(ValueError):
-    """A class refers to a type that is not there, or to itself, or there are too many fields together."""
+    """A class refers to an undefined type or to itself, or the field budget is exhausted."""
 
 
 class FieldBudget:
-    """The fields that may still be gone through: classes inside of classes can double and double."""
+    """Limits the number of fields compiled, which can grow exponentially with nested classes."""
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
-        """Allow for some times as many as the classes describe."""
+        """Size the budget as a multiple of the number of declared fields."""
         self._left = _FREE_FIELDS + _FIELDS_PER_FIELD * sum(len(one.fields) for one in classes.values())
 
     def take(self, kind: JfrClass) -> None:
-        """Count one field of a class."""
+        """Charge one field of a class. Raises LayoutError if the budget is exhausted."""
         self._left -= 1
         if self._left < 0:
             raise LayoutError(f"there is no room for the fields of class {kind.name!r}")
@@ -101,9 +98,10 @@ class FieldBudget:
 def compile_class(
     classes: Mapping[int, JfrClass], type_id: int, slots: Mapping[str, Slot], first_step: int, budget: FieldBudget
 ) -> list[Step]:
-    """Return the steps of a value of class ``type_id``, numbered from ``first_step``; LayoutError when it has none.
+    """Return the steps that read a value of class ``type_id``, numbered from ``first_step``. Raises LayoutError.
 
-    ``slots`` names wanted fields, nested ones with dots, as ``frames.method``; the value itself is ``""``.
+    ``slots`` is keyed by field name. Nested fields have dotted names such as ``frames.method``, and the value itself is
+    ``""``.
     """
     compiler = _Compiler(classes, slots, first_step, budget)
     _add_value(compiler, type_id, "", slots.get(""), 0, 0)
@@ -123,7 +121,6 @@ class _Compiler:
 
 
 def _add_value(compiler: _Compiler, type_id: int, path: str, slot: Slot | None, nesting: int, arrays: int) -> None:
-    """Add the steps of one value."""
     kind = compiler.classes.get(type_id)
     if kind is None:
         raise LayoutError(f"there is no class {type_id}")
@@ -143,7 +140,6 @@ def _add_value(compiler: _Compiler, type_id: int, path: str, slot: Slot | None, 
 
 
 def _add_field(compiler: _Compiler, field: Field, path: str, nesting: int, arrays: int) -> None:
-    """Add the steps of one field."""
     slot = compiler.slots.get(path)
     if not field.is_array:
         _add_element(compiler, field, path, slot, nesting, arrays)

@@ -1,10 +1,10 @@
-"""The metadata event of a chunk: its classes and their fields.
+"""Parses the metadata event of a chunk, which declares its classes and their fields.
 
-It is an event of class 0: size (``int``), class (``long``), start, duration and id of the metadata (``long`` each), a
-number of strings (``int``), the strings, and one element, the root. An element is a name, a number of attributes, a
-name and a value for each, and a number of elements inside of it, which follow; all are ``int``, names and values are
-indexes of strings. Below ``root`` is ``metadata``, below that a ``class`` each, and in it its ``field`` elements; what
-else there is (annotations, settings, the region) is gone past.
+The event has class 0. It consists of its size (``int``); class, start, duration and metadata id (``long`` each); a
+string count (``int``) and the strings; and the root element. An element is a name, an attribute count, a name and value
+per attribute, a child count, and the children. All of these are ``int``; names and values are string indexes. The
+hierarchy is ``root`` > ``metadata`` > ``class`` > ``field``. Other elements (annotations, settings, the region) are
+skipped.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from ingest.profiles.stacks.columns import U8
 
 _METADATA = 0
 
-#: Bytes of one metadata event. The JDK's own takes about 100 kB compressed and 400 kB plain.
+#: The JDK's own metadata event takes about 100 kB with compressed integers and 400 kB without.
 MAX_METADATA_BYTES = 2 << 20
-#: Decimal digits of an id; more would not be a ``long``.
+#: An id with more decimal digits might not fit in a ``long``.
 _MAX_ID_DIGITS = 18
 
 _MESSAGES = {
@@ -34,9 +34,7 @@ _MESSAGES = {
 
 
 def read_metadata(data: bytes, raw: U8, position: int, end: int, plain: bool) -> dict[int, JfrClass]:
-    """Return the classes by id of the metadata event at ``position`` of a chunk up to ``end``; raises
-    ConversionError.
-    """
+    """Parse the metadata event at ``position`` and return its classes by id. Raises ConversionError."""
     size, after = number.read_number(raw, position, end, plain, number.INT)
     if after < 0 or size <= after - position or size > end - position:
         raise damaged(number.BAD_EVENT_SIZE, position, "the metadata")
@@ -71,7 +69,9 @@ def read_metadata(data: bytes, raw: U8, position: int, end: int, plain: bool) ->
 
 
 def _classes(rows: list[list[int]], texts: list[str]) -> dict[int, JfrClass]:
-    """Return the classes of the rows, each of which is followed by its fields. The last text is for what is missing."""
+    """Build the classes from ``rows``, where each class is followed by its fields. ``texts[-1]`` is for missing
+    attributes.
+    """
     classes: dict[int, JfrClass] = {}
     fields: list[Field] = []
     for is_field, type_id, name, super_type, field_type, is_reference, dimension in rows:
@@ -88,7 +88,7 @@ def _classes(rows: list[list[int]], texts: list[str]) -> dict[int, JfrClass]:
 
 
 def _number(text: str) -> int:
-    """Return the number that a string says; Refused when it says none."""
+    """Parse a non-negative integer. Raises ConversionError."""
     if not text.isascii() or not text.isdigit() or len(text) > _MAX_ID_DIGITS:
         raise malformed(f"the metadata has {text[:40]!r} where a number is expected")
     return int(text)

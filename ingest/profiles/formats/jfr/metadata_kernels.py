@@ -1,7 +1,7 @@
-"""A kernel that finds the classes and their fields among the elements of a metadata event.
+"""A kernel that extracts the classes and fields from the elements of a metadata event.
 
-A JVM describes some two hundred classes with thousands of annotations, in every chunk: all but the classes and fields
-are gone past here.
+In every chunk, a JVM declares about two hundred classes with thousands of annotations. The kernel skips everything
+except classes and fields.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ import numpy as np
 from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64
 
-#: Statuses.
+#: Error statuses.
 CUT_OFF, UNKNOWN_STRING, TOO_DEEP = -1, -2, -3
 
-#: Elements inside of elements; in practice root, metadata, class, field, annotation.
+#: Maximum nesting depth of elements. Real files have five levels: root, metadata, class, field, annotation.
 MAX_DEPTH = 16
 
-#: Names of elements that matter, and of their attributes that do, as positions in the arrays of their strings.
+#: The relevant element and attribute names, in the order of the kernel's ``names`` and ``keys`` arrays.
 NAMES = ("metadata", "class", "field")
 KEYS = ("id", "name", "superType", "class", "constantPool", "dimension")
 
-#: Columns of a row: 0 for a class and 1 for a field, then the string of each attribute of KEYS, -1 when it is missing.
+#: Columns of a row: 0 for a class or 1 for a field, then the string index of each attribute in KEYS (-1 if missing).
 COLUMNS = 1 + len(KEYS)
 
 _METADATA, _CLASS, _FIELD = range(len(NAMES))
@@ -32,10 +32,10 @@ _CLASS_DEPTH, _FIELD_DEPTH = 3, 4
 
 @checked_kernel
 def find_classes(numbers: I64, strings: int, names: I64, keys: I64, rows: I64) -> Any:
-    """Write a row for each class and each field; return how many, or a status.
+    """Write one row per class and per field. Return the row count, or a negative status.
 
-    numbers: int64[n], the elements. strings: how many there are. names, keys: the strings of NAMES and KEYS, -1 when
-    there is none. rows: int64[m, COLUMNS], m at least n // 3, the elements there can be.
+    numbers: int64[n], the elements. strings: the size of the string table. names, keys: the string indexes of NAMES and
+    KEYS, -1 if absent. rows: int64[m, COLUMNS], where m is at least n // 3, the maximum number of elements.
     """
     waiting = np.zeros(MAX_DEPTH + 1, np.int64)
     depth = waiting[1] = 1
@@ -46,8 +46,8 @@ def find_classes(numbers: I64, strings: int, names: I64, keys: I64, rows: I64) -
             depth -= 1
             continue
         waiting[depth] -= 1
-        room = len(numbers) - position - 3
-        if room < 0 or numbers[position + 1] < 0 or numbers[position + 1] > room // 2:
+        available = len(numbers) - position - 3
+        if available < 0 or numbers[position + 1] < 0 or numbers[position + 1] > available // 2:
             return CUT_OFF
         name, first = numbers[position], position + 2
         last = first + 2 * numbers[position + 1]
@@ -79,6 +79,6 @@ def find_classes(numbers: I64, strings: int, names: I64, keys: I64, rows: I64) -
 
 
 def warm_up() -> None:
-    """Compile the kernel for the dtypes of real use."""
+    """Compile the kernel for the dtypes used in production."""
     names, keys = np.zeros(len(NAMES), np.int64), np.zeros(len(KEYS), np.int64)
     find_classes(np.zeros(3, np.int64), 1, names, keys, np.zeros((1, COLUMNS), np.int64))

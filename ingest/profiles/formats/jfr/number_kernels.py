@@ -1,16 +1,16 @@
-"""The smallest steps of reading JFR: a number, a string, and a list of numbers.
+"""Kernels that read JFR primitives: numbers, strings and lists of numbers.
 
-A chunk writes its integers either compressed or plain, as bit 0 of its features says:
+Bit 0 of a chunk's features selects the integer encoding:
 
-* compressed: 7 bits a byte, the lowest first, bit 7 set when another byte follows; the ninth byte, if it comes to that,
-  has 8 bits. At most 9 bytes, always 64 bits; a negative ``int`` may come as 32 or as 64 bits.
+* compressed: 7 bits per byte, least significant first, with bit 7 set if another byte follows. The ninth byte has 8
+  bits, so 64 bits take at most 9 bytes. A negative ``int`` may be written as 32 or 64 bits.
 * plain: big endian, 2 bytes for ``short`` and ``char``, 4 for ``int``, 8 for ``long``.
 
-``boolean`` and ``byte`` are one byte, ``float`` 4 and ``double`` 8 bytes, big endian, in both. A string is one byte of
-encoding and what follows from it: 0 null, 1 empty, 2 a reference (``long``) into the pool of strings, 3 UTF-8 and
-5 ISO 8859-1 (a length in bytes as ``int``, then the bytes), 4 UTF-16 (a number of ``char``, then these).
+In both, ``boolean`` and ``byte`` take one byte, ``float`` 4 and ``double`` 8, big endian. A string starts with an
+encoding byte: 0 null, 1 empty, 2 a reference (``long``) into the string pool, 3 UTF-8 and 5 ISO 8859-1 (a byte length
+as ``int``, then the bytes), 4 UTF-16 (a length, then that many ``char``).
 
-A negative position that a kernel returns is a status with its sign turned.
+On error, a kernel returns the negated status in place of a position.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ import numpy as np
 from ingest.jit.decorators import checked_kernel
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Statuses of reading; each is a way in which bytes can fail to be a recording.
+#: Statuses that the kernels return.
 OK, CUT_OFF, BAD_STRING, BAD_EVENT_SIZE, UNKNOWN_POOL, BAD_ARRAY = range(6)
 
-#: Bytes of the types of integers when they are plain.
+#: Sizes in bytes of the integer types in the plain encoding.
 SHORT, INT, LONG = 2, 4, 8
 
 #: Encodings of strings.
@@ -114,7 +114,7 @@ def find_strings(raw: U8, position: int, end: int, plain: bool, starts: I64) -> 
 
 @checked_kernel
 def read_numbers(raw: U8, position: int, end: int, plain: bool, numbers: I64) -> Any:
-    """Read ``int`` up to ``end`` or until ``numbers`` is full; return (how many, position after the last)."""
+    """Read ``int`` values up to ``end`` or until ``numbers`` is full. Return (count, end position)."""
     count = 0
     while position < end and count < len(numbers):
         value, after = read_number(raw, position, end, plain, INT)
@@ -127,7 +127,7 @@ def read_numbers(raw: U8, position: int, end: int, plain: bool, numbers: I64) ->
 
 
 def warm_up() -> None:
-    """Compile every kernel for the dtypes of real use: views of messages are read-only."""
+    """Compile the kernels for the types used in production, where the input is a read-only view."""
     raw = np.frombuffer(bytes(16), np.uint8)
     numbers = np.zeros(2, np.int64)
     find_strings(raw, 0, 16, False, numbers)

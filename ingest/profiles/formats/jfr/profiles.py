@@ -1,4 +1,4 @@
-"""From the events of a recording to the columns of a pprof message."""
+"""Converts the events of a recording to the columns of a pprof message."""
 
 from __future__ import annotations
 
@@ -23,10 +23,11 @@ from ingest.profiles.pprof.message import (
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, MAPPING_HAS_FUNCTIONS
 
-#: References from samples to locations and labels, as a multiple of the bytes a profile may have. What is above that
-#: size is refused when it is pushed; this bounds the work until then: a short recording can use one deep stack often.
+#: Maximum number of location and label references, per byte of the profile size limit. A larger profile would be
+#: rejected on push anyway. This bounds the work before that, because a short recording can reference one deep stack
+#: many times.
 _MAX_REFERENCES_RATIO = 4
-#: Labels of all distinct sets together: many events can name one large context, each with a span of its own.
+#: Maximum number of labels across all distinct sets. Many events can combine one large context with different spans.
 _MAX_LABEL_PAIRS = 1 << 20
 _MASK_64 = (1 << 64) - 1
 
@@ -41,7 +42,7 @@ class Times:
 
 @dataclass(frozen=True, slots=True)
 class _Sums:
-    """N samples: equal stacks with equal labels summed."""
+    """N samples, after summing those with equal stacks and labels."""
 
     stack: I64  #: int64[N]
     label_set: I64  #: int64[N]
@@ -49,14 +50,14 @@ class _Sums:
 
 
 class LabelSets:
-    """The labels of the events of a recording; set 0 is empty.
+    """The distinct label sets of a recording's events. Set 0 is empty.
 
-    Agents number contexts as requests come and go, so that many of them stand for the same labels: these are one set,
-    or a busy program would have more samples than a profile may have.
+    Agents allocate context ids per request, so many ids have the same labels. Without deduplication, a busy program
+    would exceed the sample limit.
     """
 
     def __init__(self, recording: Recording, labels: LabelsSnapshot) -> None:
-        """Name what the correlations of the events stand for; raises ConversionError when there is too much of it."""
+        """Resolve the events' correlations to label sets. Raises ConversionError if there are too many labels."""
         rows, of_row = np.unique(recording.correlations, axis=0, return_inverse=True)
         known: dict[tuple[tuple[str, str], ...], int] = {(): 0}
         numbers: list[int] = []
@@ -73,20 +74,20 @@ class LabelSets:
         self._of_correlation = np.concatenate((np.zeros(1, np.int64), np.array(numbers, np.int64)[of_row.reshape(-1)]))
 
     def of(self, correlation: I64) -> I64:
-        """Return the set of each event by its correlation."""
+        """Return each event's label set index, given its correlation."""
         return self._of_correlation[correlation]
 
 
 def kinds_in(recording: Recording) -> list[ProfileKind]:
-    """Return the kinds of profile that the events of a recording become, in the order of the table of events.
+    """Return the profile kinds that a recording produces, in the order of EVENT_TYPES.
 
-    One without such events is a cpu profile without samples, so that its sender is told that it was empty.
+    A recording without supported events produces an empty CPU profile, so that the client learns that it was empty.
     """
     kinds: list[ProfileKind] = []
     for index, event_type in enumerate(EVENT_TYPES):
         of_type = recording.events.kind == index
         for kind, when in event_type.feeds:
-            if kind not in kinds and bool((of_type & _holds(recording, when)).any()):
+            if kind not in kinds and bool((of_type & _satisfies(recording, when)).any()):
                 kinds.append(kind)
     return kinds or [CPU]
 
@@ -94,7 +95,7 @@ def kinds_in(recording: Recording) -> list[ProfileKind]:
 def message_of(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
 ) -> PprofMessage:
-    """Return the profile of one kind; raises ConversionError when it would be far above ``max_bytes``."""
+    """Build the profile of one kind. Raises ConversionError if it would far exceed ``max_bytes``."""
     sums = _summed(recording, label_sets, kind)
     starts, ends = recording.stack_offsets[sums.stack], recording.stack_offsets[sums.stack + 1]
     used_sets, sample_set = used_of(sums.label_set, len(label_sets.sets))
@@ -130,8 +131,8 @@ def message_of(
     )
 
 
-def _holds(recording: Recording, when: EventCondition) -> Mask:
-    """Return a mask of the events for which a condition holds."""
+def _satisfies(recording: Recording, when: EventCondition) -> Mask:
+    """Return a mask of the events that satisfy a condition."""
     events = recording.events
     if recording.has_cpu_time and when in (
         EventCondition.AWAKE,
@@ -150,14 +151,14 @@ def _holds(recording: Recording, when: EventCondition) -> Mask:
 
 
 def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _Sums:
-    """Return the samples of one kind; events without a known stack are left out, as Pyroscope does."""
+    """Sum the samples of one kind. As in Pyroscope, events without a known stack are skipped."""
     events = recording.events
     chosen = np.zeros(len(events.kind), bool)
     has_value = np.zeros(len(events.kind), bool)
     for index, event_type in enumerate(EVENT_TYPES):
         for fed, when in event_type.feeds:
             if fed is kind:
-                of_type = (events.kind == index) & _holds(recording, when)
+                of_type = (events.kind == index) & _satisfies(recording, when)
                 chosen |= of_type
                 has_value |= of_type & bool(event_type.value_field)
     rows = np.flatnonzero(chosen & (events.stack >= 0))
@@ -167,7 +168,7 @@ def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _
         values = np.concatenate((events.count[rows].reshape(1, -1), values))
     scale = events.period_ns[rows] if kind.is_time else np.ones(len(rows), np.int64)
     _check_sums(values, scale)
-    # What is negative is left out when it is pushed, so it must not hide in a sum.
+    # Negative values are dropped on push, so they must not be summed with positive ones.
     keys = (label_set * len(recording.stack_offsets) + stack) * 2 + (values[-1] < 0)
     found, sample = distinct(keys)
     sums = np.zeros((len(values), len(found)), np.int64)
@@ -178,13 +179,13 @@ def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _
 
 
 def _check_sums(values: I64, scale: I64) -> None:
-    """Raise ConversionError when a sum of values might not be an int64."""
+    """Raise ConversionError if a sum could overflow int64."""
     if float((np.abs(values.astype(np.float64)) * np.maximum(scale, 1)).sum(axis=1).max()) >= float(1 << 63):
         raise malformed("the values of the recording are too large to be summed")
 
 
 def _labels_of(correlation: Sequence[int], labels: LabelsSnapshot) -> tuple[tuple[str, str], ...]:
-    """Return the labels that the numbers of an event stand for."""
+    """Resolve the ids of one correlation to labels."""
     context, span, span_name, trace_high, trace_low = correlation
     found = list(labels.contexts.get(context, ()))
     if span:
@@ -197,14 +198,14 @@ def _labels_of(correlation: Sequence[int], labels: LabelsSnapshot) -> tuple[tupl
 
 
 def _strings(functions: Iterable[bytes], labels: Iterable[str]) -> StringTable:
-    """Return the empty string, the names of the functions, and the texts of labels."""
+    """Build the string table: the empty string, then function names, then label names and values."""
     texts = [b"", *functions, *(text.encode("utf-8", "replace") for text in labels)]
     sizes = np.fromiter(map(len, texts), np.int64, len(texts))
     return StringTable(offsets_of(sizes), np.frombuffer(b"".join(texts), np.uint8))
 
 
 def _functions(count: int) -> FunctionColumns:
-    """Return functions that are named by strings 1 to ``count``."""
+    """Return ``count`` functions whose names are the strings 1 to ``count``."""
     names = np.arange(1, count + 1, dtype=np.uint32)
     return FunctionColumns(names, np.zeros(count, np.uint32), np.zeros(count, np.uint32), np.zeros(count, np.int64))
 

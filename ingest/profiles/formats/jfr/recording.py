@@ -1,7 +1,7 @@
-"""A whole recording: the events of all its chunks with one numbering of functions, locations and stacks.
+"""Merges the chunks of a recording into one set of events, functions, locations and stacks.
 
-Keys of constants hold within their chunk only, so the same key may mean another stack in the next one. What chunks have
-in common is found by content: functions by name, locations by function and line, stacks by their locations.
+Constant keys are valid only within their chunk, so the same key may mean a different stack in the next one. Chunks are
+therefore merged by content: functions by name, locations by function and line, and stacks by their locations.
 """
 
 from __future__ import annotations
@@ -35,28 +35,28 @@ from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE
 from ingest.profiles.stacks.columns import I64
 from ingest.time_units import NS_PER_SECOND
 
-#: A location is its function and its line in one number.
+#: A location is encoded as one integer: the function index, then this many bits for the line.
 _LINE_BITS = 32
 _LOCATION_BYTES = 8
-#: Bytes of all names together, as a multiple of what a profile may have: a short recording can give one long name to
-#: many methods. Real ones stay below their own size.
+#: Limit on the total size of all names, as a multiple of the profile size limit. A short recording can reuse one long
+#: name for many methods. In real recordings the names are smaller than the file.
 _MAX_NAMES_RATIO = 8
 _MAX_NS = (1 << 63) - 1
 _MOST_FLOAT_NS = float((1 << 63) - 1024)
-#: Settings of a chunk that are read one by one; a profiler writes one at its start.
+#: Maximum number of settings per chunk that are read individually. A profiler writes them once, at its start.
 _MAX_SETTINGS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
 class Events:
-    """E events that profiles are made of, in the order of the recording."""
+    """The E supported events of a recording, in file order."""
 
     kind: I64  #: int64[E], index into EVENT_TYPES
-    stack: I64  #: int64[E], index into the stacks, -1 = not known
-    count: I64  #: int64[E], events that each stands for; 1 unless it is one of a sample
-    value: I64  #: int64[E], of all of these together
-    period_ns: I64  #: int64[E], what each one of the value stands for in profiles of time
-    state: I64  #: int64[E], State
+    stack: I64  #: int64[E], index into the stacks; -1 if unknown
+    count: I64  #: int64[E], number of events that each represents; 1 unless it has a sampling weight
+    value: I64  #: int64[E], total value of the represented events
+    period_ns: I64  #: int64[E], nanoseconds per unit of ``value`` in time profiles
+    state: I64  #: int64[E], ThreadState
     in_wall_mode: I64  #: int64[E], 1 while the profiler samples wall time only
     is_wall: I64  #: int64[E], 1 for samples of wall time
     correlation: I64  #: int64[E], 1 + row of the correlations, 0 = none
@@ -64,27 +64,28 @@ class Events:
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """Content of a recording that profiles are made of."""
+    """The parts of a recording that are needed to build profiles."""
 
-    start_ns: int  #: Unix time, 0 = the recording says none
+    start_ns: int  #: Unix time; 0 if the recording has none
     duration_ns: int
-    event_setting: str  #: what the profiler sampled by, ``jfr_event``; empty when it does not say
-    functions: tuple[bytes, ...]  #: class, dot, method in UTF-8
+    event_setting: str  #: the profiler's sampling event, for the ``jfr_event`` label; empty if unknown
+    functions: tuple[bytes, ...]  #: ``Class.method`` in UTF-8
     location_function: I64  #: int64[L], index into the functions
-    location_line: I64  #: int64[L], 0 = not known
+    location_line: I64  #: int64[L], 0 if unknown
     stack_offsets: I64  #: int64[S+1], offsets into ``stack_locations``; first is 0
     stack_locations: I64  #: int64[R], leaf first
     events: Events
-    has_cpu_time: bool  #: there are samples of CPU time, so that what others say of it would count it twice
+    has_cpu_time: bool  #: there are CPU time samples, so using other samples for CPU time would count it twice
     correlations: I64  #: int64[C, CORRELATION_COLUMNS]
-    dropped: Mapping[str, int]  #: events with a stack that are in no profile, by the name of their class
+    dropped: Mapping[str, int]  #: counts of the events that are in no profile, by class name
     is_interval_known: bool  #: from the settings in the recording, or from the client
 
 
-def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> Recording:
-    """Read a recording, not compressed; raises ConversionError. ``max_bytes`` is what a profile may have.
+def read_recording(data: bytes, max_bytes: int, client_period_ns: int | None = None) -> Recording:
+    """Read an uncompressed recording. Raises ConversionError.
 
-    ``said_ns`` is what one sample stands for where somebody says it beside the recording, see :class:`ProfilerRun`.
+    ``max_bytes`` is the profile size limit. ``client_period_ns`` is the sampling period if the client specified one;
+    see :class:`ProfilerRun`.
     """
     tables = _Tables(_MAX_NAMES_RATIO * max_bytes)
     chunks = list(chunks_of(data))
@@ -92,7 +93,7 @@ def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> R
     starts = offsets_of(np.array([len(part.correlations) for part in parts])).tolist()
     for part, start in zip(parts, starts, strict=False):
         part.events[_CORRELATION, part.events[_CORRELATION] > 0] += start
-    runs = np.array([run.row(said_ns) for run in tables.runs], np.int64)
+    runs = np.array([run.row(client_period_ns) for run in tables.runs], np.int64)
     events = _events(np.concatenate([part.events for part in parts], axis=1), runs)
     has_cpu_time = bool(((events.kind == CPU_TIME_SAMPLE) & (events.stack >= 0)).any())
     estimates = int(((events.kind == SAMPLE) & (events.stack >= 0) & (events.is_wall == 0)).sum())
@@ -114,17 +115,17 @@ def read_recording(data: bytes, max_bytes: int, said_ns: int | None = None) -> R
         has_cpu_time=has_cpu_time,
         correlations=np.concatenate([part.correlations for part in parts]),
         dropped=dict(tables.dropped),
-        is_interval_known=said_ns is not None or any(run.is_described for run in tables.runs),
+        is_interval_known=client_period_ns is not None or any(run.is_described for run in tables.runs),
     )
 
 
 @dataclass(frozen=True, slots=True)
 class TimedSamples:
-    """The samples of CPU and wall time of a recording."""
+    """The CPU and wall-time samples of a recording, with threads and timestamps."""
 
     rows: I64  #: int64[n, 4]: index into EVENT_TYPES, thread, stack, nanoseconds since the start of the first chunk
     threads: list[str]
-    stacks: list[list[str]]  #: names of functions, from the root
+    stacks: list[list[str]]  #: function names, root first
 
 
 def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
@@ -152,7 +153,7 @@ def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
 
 
 def _thread_names(chunk: ChunkColumns, keys: I64) -> list[str]:
-    """Return the name that Java has for each thread, else that of the system, else its key."""
+    """Return each thread's Java name, falling back to its OS name and then to its key."""
     pool = chunk.pools[Pool.THREAD]
     found = (pool.column(column, pool.find(keys), -1) for column in (0, 1))
     java, system = (np.where(positions == 0, -1, positions) for positions in found)  # 0: the class lacks the field
@@ -162,15 +163,15 @@ def _thread_names(chunk: ChunkColumns, keys: I64) -> list[str]:
 
 
 def _events(columns: I64, runs: I64) -> Events:
-    """Return the events; ``runs`` has what :meth:`ProfilerRun.row` says of each, int64[N, 4]."""
+    """Build the events. ``runs`` is int64[N, 4], with one :meth:`ProfilerRun.row` per run."""
     kind, stack, count, value, state, run, correlation = columns
     in_wall_mode, has_wall_beside, period_ns, wall_period_ns = runs[run].T
-    # Beside others, samples of wall time are those that say what the thread did.
-    says_state = (state == ThreadState.RUNNABLE) | (state == ThreadState.SLEEPING)
+    # When wall time is sampled alongside another event, the wall-time samples are those with a thread state.
+    has_state = (state == ThreadState.RUNNABLE) | (state == ThreadState.SLEEPING)
     is_wall = (
         (kind == WALL_SAMPLE)
         | (kind == DATADOG_WALL_SAMPLE)
-        | (kind == SAMPLE) & ((in_wall_mode | has_wall_beside & says_state) != 0)
+        | (kind == SAMPLE) & ((in_wall_mode | has_wall_beside & has_state) != 0)
     )
     return Events(
         kind=kind,
@@ -196,40 +197,41 @@ _CORRELATION = 6
 
 @dataclass(slots=True)
 class _Tables:
-    """Content of the chunks that were read so far."""
+    """Accumulates the tables of the chunks read so far."""
 
     name_bytes_left: int
     runs: list[ProfilerRun] = field(default_factory=lambda: [ProfilerRun()])
     dropped: Counter[str] = field(default_factory=Counter)
     functions: dict[str, int] = field(default_factory=dict)
-    stacks: dict[bytes, int] = field(default_factory=dict)  #: by their locations, int64 each
+    stacks: dict[bytes, int] = field(default_factory=dict)  #: stack index by its locations, packed as int64
 
     def add(self, chunk: ChunkColumns) -> _Part:
-        """Take over what the events of a chunk lead to."""
+        """Add the stacks and functions that a chunk's events reference, and return the events."""
         rows = chunk.events
         is_setting = rows[:, 0] == SETTING
         run = self._follow_settings(chunk, np.flatnonzero(is_setting))[~is_setting]
-        kept = rows[~is_setting]
-        kind, stack = kept[:, 0], self.stacks_of(chunk, kept[:, 1])
+        event_rows = rows[~is_setting]
+        kind, stack = event_rows[:, 0], self.stacks_of(chunk, event_rows[:, 1])
         self.dropped.update(chunk.passed_over)
         without_stack = np.bincount(kind[stack < 0], minlength=len(EVENT_TYPES)).tolist()
         self.dropped.update({one.name: count for one, count in zip(EVENT_TYPES, without_stack, strict=True) if count})
-        count, value = _weighted(kind, _in_nanoseconds(chunk, kind, kept[:, 2]), kept[:, 3])
-        columns = kind, stack, count, value, _states_of(chunk, kept[:, 3]), run, kept[:, 4]
+        count, value = _weighted(kind, _in_nanoseconds(chunk, kind, event_rows[:, 2]), event_rows[:, 3])
+        columns = kind, stack, count, value, _states_of(chunk, event_rows[:, 3]), run, event_rows[:, 4]
         return _Part(np.stack(columns), chunk.correlations)
 
     def _follow_settings(self, chunk: ChunkColumns, settings: I64) -> I64:
-        """Return the run of each event; ``settings`` are the rows of settings.
+        """Return the run index of each event. ``settings`` are the row indexes of the setting events.
 
-        What the profiler samples by holds for the events that follow, and begins a run. Its intervals hold for all of a
-        run, since the JDK writes them behind the samples; those of a chunk hold for the next until that has others.
+        An ``event`` setting starts a new run, which covers the events that follow it. Interval settings apply to their
+        whole run, because the JDK writes them after the samples. Settings carry over to the next chunk until it
+        overrides them.
         """
         names, class_ids = chunk.events[settings, 1], chunk.events[settings, 3]
         of_samples = np.isin(class_ids, chunk.sample_types)
-        rows = {name: settings[_are(chunk, names, name) & of_samples] for name in SAMPLE_SETTINGS}
+        rows = {name: settings[_equals(chunk, names, name) & of_samples] for name in SAMPLE_SETTINGS}
         if (of_wall := np.isin(class_ids, chunk.wall_sample_types)).any():
-            rows[WALL_INTERVAL] = settings[_are(chunk, names, INTERVAL) & of_wall]
-        rows[EVENT_SETTING] = settings[_are(chunk, names, EVENT_SETTING)]
+            rows[WALL_INTERVAL] = settings[_equals(chunk, names, INTERVAL) & of_wall]
+        rows[EVENT_SETTING] = settings[_equals(chunk, names, EVENT_SETTING)]
         if sum(map(len, rows.values())) > _MAX_SETTINGS:
             raise malformed(f"the recording has more than {_MAX_SETTINGS} settings of what the profiler samples")
         first = len(self.runs)
@@ -243,7 +245,7 @@ class _Tables:
         return first + np.searchsorted(rows[EVENT_SETTING], np.arange(len(chunk.events)), side="right")
 
     def stacks_of(self, chunk: ChunkColumns, keys: I64) -> I64:
-        """Return the stack of each event; frames whose method is not known are left out of it."""
+        """Return the stack index of each event. Frames with an unknown method are omitted."""
         used, inverse = distinct(keys)
         pool = chunk.pools[Pool.STACK]
         rows = pool.find(used)
@@ -263,7 +265,7 @@ class _Tables:
         return np.array(found, np.int64)[inverse]
 
     def _functions_of(self, chunk: ChunkColumns, keys: I64) -> I64:
-        """Return the function of each frame by the key of its method; -1 when the method or its class is not known."""
+        """Return the function index for each method key, or -1 if the method or its class is unknown."""
         used, inverse = distinct(keys)
         methods, classes, symbols = (chunk.pools[pool] for pool in (Pool.METHOD, Pool.CLASS, Pool.SYMBOL))
         method_rows = methods.find(used)
@@ -286,17 +288,17 @@ class _Tables:
 
 
 def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
-    """Return the values of events, those that are ticks as nanoseconds."""
+    """Return the event values, with ticks converted to nanoseconds."""
     if chunk.ticks_per_second in (0, NS_PER_SECOND):
         return value
     is_ticks = np.array([one.is_ticks for one in EVENT_TYPES])[kind]
     time_ns = np.rint(value * (NS_PER_SECOND / chunk.ticks_per_second))
-    # What is out of range stays too large to be summed, and is refused as that.
+    # Clipped values still fail the later overflow check.
     return np.where(is_ticks, np.clip(time_ns, -_MOST_FLOAT_NS, _MOST_FLOAT_NS).astype(np.int64), value)
 
 
 def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
-    """Return how many events each one stands for, and the value of all of these."""
+    """Return the number of events that each event represents, and their total value."""
     is_sampled = np.array([bool(one.weight_field) for one in EVENT_TYPES])[kind]
     if not is_sampled.any():
         return np.ones_like(value), value
@@ -307,16 +309,17 @@ def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
     return count, np.where(is_sampled, total, value)
 
 
-def _are(chunk: ChunkColumns, positions: I64, text: str) -> Mask:
-    """Return a mask of the strings that are ``text``, which is ASCII.
+def _equals(chunk: ChunkColumns, positions: I64, text: str) -> Mask:
+    """Return a mask of the strings at ``positions`` that equal the ASCII string ``text``.
 
-    Recordings have hundreds of settings, nearly all written as bytes: these are compared without a look at each.
+    Recordings have hundreds of settings, nearly all with byte-encoded names. Those are compared in bulk, without
+    decoding.
     """
     raw = np.frombuffer(chunk.data, np.uint8)
     wanted = np.frombuffer(len(text).to_bytes(INT if chunk.is_plain else 1, "big") + text.encode(), np.uint8)
     encodings = raw[positions]
-    places = np.minimum(positions[:, None] + np.arange(1, len(wanted) + 1), len(raw) - 1)
-    same = ((encodings == UTF8) | (encodings == LATIN1)) & (raw[places] == wanted).all(axis=1)
+    byte_offsets = np.minimum(positions[:, None] + np.arange(1, len(wanted) + 1), len(raw) - 1)
+    same = ((encodings == UTF8) | (encodings == LATIN1)) & (raw[byte_offsets] == wanted).all(axis=1)
     others = np.flatnonzero((encodings == UTF16) | (encodings == REFERENCE))
     if len(others) > _MAX_SETTINGS:
         raise malformed(f"the recording has more than {_MAX_SETTINGS} settings whose names are not written as bytes")
@@ -325,7 +328,7 @@ def _are(chunk: ChunkColumns, positions: I64, text: str) -> Mask:
 
 
 def _states_of(chunk: ChunkColumns, keys: I64) -> I64:
-    """Return the State of each event by the key of its thread state."""
+    """Return the ThreadState for each thread state key."""
     used, inverse = distinct(keys)
     pool = chunk.pools[Pool.STATE]
     positions = pool.column(0, pool.find(used), -1).tolist()

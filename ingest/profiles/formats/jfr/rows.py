@@ -1,4 +1,4 @@
-"""Rows of tables by the thousand: ranges of them, and which are used."""
+"""Vectorized helpers for row ranges and for deduplicating rows."""
 
 from __future__ import annotations
 
@@ -8,19 +8,18 @@ from numpy.typing import NDArray
 from ingest.profiles.formats.jfr.distinct_kernels import number_keys
 from ingest.profiles.stacks.columns import I64
 
-#: A choice of rows.
 Mask = NDArray[np.bool_]
 
 
 def offsets_of(sizes: I64) -> I64:
-    """Return the start of each of several ranges that lie one after the other, and the end of the last one."""
+    """Return the start offsets of consecutive ranges of the given sizes, followed by the end of the last."""
     offsets = np.zeros(len(sizes) + 1, np.int64)
     np.cumsum(sizes, out=offsets[1:])
     return offsets
 
 
 def rows_of(starts: I64, ends: I64) -> I64:
-    """Return the indexes from each start up to its end, one range after the other."""
+    """Return the concatenation of ``range(start, end)`` for each pair of start and end."""
     sizes = ends - starts
     offsets = np.repeat(starts - np.cumsum(sizes) + sizes, sizes)
     return offsets + np.arange(len(offsets))
@@ -38,8 +37,8 @@ def distinct(keys: I64) -> tuple[I64, I64]:
 
 
 def used_of(indexes: I64, count: int) -> tuple[I64, I64]:
-    """Return the rows, of ``count``, that occur in ``indexes``, ascending, and for each index its position
-    among them.
+    """Return the sorted distinct values of ``indexes``, which are below ``count``, and each index's position among
+    them.
     """
     is_used = np.zeros(count, bool)
     is_used[indexes] = True

@@ -1,8 +1,8 @@
-"""Sampling interval of a profiler, from its settings.
+"""Derives a profiler's sampling intervals from its settings.
 
-async-profiler samples by one event, ``event``, every ``interval``, and wall time beside it every ``wall``; or, where
-the event is ``wall`` itself, nothing else. An interval of 0 is its default: 10 ms, of wall time 50 ms. The JDK has a
-``period``.
+async-profiler samples one event (``event``) every ``interval``, and optionally wall time every ``wall``. If the event
+is ``wall``, it samples nothing else. An interval of 0 selects the default: 10 ms, or 50 ms for wall time. The JDK's
+setting is called ``period``.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-#: The setting that says what the profiler samples by.
+#: The setting that names the sampling event.
 EVENT_SETTING = "event"
 _WALL = "wall"
-#: Settings of execution samples that say how often they are taken: async-profiler's two, and the JDK's.
+#: The interval settings of execution samples: two from async-profiler, and one from the JDK.
 SAMPLE_SETTINGS = INTERVAL, WALL_INTERVAL, _ = "interval", "wall", "period"
 
 _DEFAULT_NS = 10_000_000
@@ -24,12 +24,12 @@ _DEFAULT_WALL_NS = 50_000_000
 class ProfilerRun:
     """Settings of one run of a profiler."""
 
-    event: str = ""  #: what the profiler samples by; empty when it does not say
-    interval_ns: int = 0  #: between two samples of ``event``; 0 = not said, or the default
-    wall_ns: int | None = None  #: the same of wall time, None when it has no interval of its own
+    event: str = ""  #: the sampling event; empty if unknown
+    interval_ns: int = 0  #: sampling interval of ``event``; 0 if unset or the default
+    wall_ns: int | None = None  #: sampling interval of wall time; None if it has no separate interval
 
     def say(self, name: str, value: str) -> None:
-        """Take over one of SAMPLE_SETTINGS; of one that is said twice the last counts."""
+        """Apply one of SAMPLE_SETTINGS. If a setting is repeated, the last value wins."""
         if name == WALL_INTERVAL:
             self.wall_ns = parsed_ns(value)
         else:
@@ -40,19 +40,19 @@ class ProfilerRun:
         """Whether the recording has any setting for this run; otherwise the default interval is a guess."""
         return bool(self.event or self.interval_ns) or self.wall_ns is not None
 
-    def row(self, said_ns: int | None) -> tuple[bool, bool, int, int]:
-        """Return whether there are samples of wall time only, whether beside others, and what one of each stands for.
+    def row(self, client_period_ns: int | None) -> tuple[bool, bool, int, int]:
+        """Return (samples only wall time, also samples wall time, period of ``event``, period of wall time).
 
-        First the nanoseconds of samples of ``event``, then those of wall time. ``said_ns`` is what somebody says beside
-        the recording: it is about ``event`` and comes before the settings.
+        Periods are in nanoseconds. ``client_period_ns`` is the client's period for ``event``, and overrides the
+        settings.
         """
         is_wall = self.event == _WALL
         has_own = self.wall_ns is not None
-        wall_ns = self.wall_ns or _DEFAULT_WALL_NS if has_own else self._period_ns(said_ns, _DEFAULT_WALL_NS)
-        return is_wall, has_own and not is_wall, self._period_ns(said_ns, _DEFAULT_NS), wall_ns
+        wall_ns = self.wall_ns or _DEFAULT_WALL_NS if has_own else self._period_ns(client_period_ns, _DEFAULT_WALL_NS)
+        return is_wall, has_own and not is_wall, self._period_ns(client_period_ns, _DEFAULT_NS), wall_ns
 
-    def _period_ns(self, said_ns: int | None, default_ns: int) -> int:
-        return (self.interval_ns or default_ns) if said_ns is None else said_ns
+    def _period_ns(self, client_period_ns: int | None, default_ns: int) -> int:
+        return (self.interval_ns or default_ns) if client_period_ns is None else client_period_ns
 
 
 _DURATION = re.compile(r"([0-9]{1,15}) ?(ns|us|ms|s|m|h|d)?", re.ASCII)
@@ -64,9 +64,9 @@ _UNITS_NS = {
 
 
 def parsed_ns(text: str) -> int:
-    """Return the nanoseconds of ``20 ms``, as the JDK writes it, or ``10000000``, as async-profiler does; else 0.
+    """Parse a duration such as ``20 ms`` (JDK) or ``10000000`` (async-profiler) to nanoseconds, capped to int64.
 
-    No duration is longer than an int64 holds. The JDK also says ``everyChunk`` and the like, which is no duration.
+    Returns 0 for anything else, such as the JDK's ``everyChunk``.
     """
     match = _DURATION.fullmatch(text)
     return min(int(match[1]) * _UNITS_NS[match[2] or "ns"], _MAX_NS) if match else 0

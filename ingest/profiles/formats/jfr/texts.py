@@ -1,4 +1,4 @@
-"""Strings of a recording, decoded where they are wanted."""
+"""Decodes the strings of a recording on demand."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ _UTF16_UNIT_BYTES = 2
 
 
 def text_at(data: bytes, position: int, plain: bool) -> str:
-    """Return the string that starts at ``position``, which a kernel has gone past before.
+    """Decode the string at ``position``, whose bounds a kernel must already have checked.
 
-    Damaged characters become U+FFFD. A null string and one that is a reference into a pool are empty;
-    see :func:`reference_at`.
+    Invalid characters become U+FFFD. Null strings and pool references yield ""; see :func:`reference_at`.
     """
     encoding = data[position]
     if encoding not in (number.UTF8, number.UTF16, number.LATIN1):
@@ -23,7 +22,7 @@ def text_at(data: bytes, position: int, plain: bool) -> str:
         return data[start : start + size].decode("latin-1")
     content = data[start : start + size]
     if not plain and content.isascii():
-        return content.decode("ascii")  # each byte is a character of its own; the JDK writes most names like this
+        return content.decode("ascii")  # one byte per character; the JDK writes most names this way
     units = bytearray()
     for _ in range(size):
         unit, start = _number_at(data, start, plain, number.SHORT)
@@ -32,7 +31,7 @@ def text_at(data: bytes, position: int, plain: bool) -> str:
 
 
 def reference_at(data: bytes, position: int, plain: bool) -> int | None:
-    """Return the key in the pool of strings when the string at ``position`` is a reference, else None."""
+    """Return the string pool key if the string at ``position`` is a reference, else None."""
     if data[position] != number.REFERENCE:
         return None
     key, _ = _number_at(data, position + 1, plain, number.LONG)
@@ -40,7 +39,7 @@ def reference_at(data: bytes, position: int, plain: bool) -> int | None:
 
 
 def _number_at(data: bytes, position: int, plain: bool, size: int) -> tuple[int, int]:
-    """Return an integer and the position after it; plainer than the kernel, and quicker for a single call."""
+    """Return an integer and the position after it. For a single value this is faster than calling the kernel."""
     if plain:
         return int.from_bytes(data[position : position + size], "big", signed=True), position + size
     value = shift = 0

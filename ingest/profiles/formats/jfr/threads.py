@@ -1,4 +1,4 @@
-"""The samples of a recording by thread and time, which profiles do not keep."""
+"""Groups the samples of a recording by thread and time, for flame charts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.profiles.limits import Limits
 
 
 def track_jfr(data: bytes, limits: Limits, tracks: Tracks) -> None:
-    """Note the samples of CPU and wall time; a thread has a track for each class of them. Raises ConversionError."""
+    """Add the CPU and wall-time samples to ``tracks``, one track per thread and event class. Raises ConversionError."""
     samples = read_timed_samples(data, limits.max_profile_size_bytes)
     tree = StackTree((), limits)
     nodes = [_node(tree, names) for names in samples.stacks]

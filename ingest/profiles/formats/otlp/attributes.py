@@ -1,8 +1,8 @@
-"""Attributes of OpenTelemetry as labels.
+"""Converts OpenTelemetry attributes to labels.
 
-A label is a text, so what becomes one is a text, a number without fraction, a truth value, or a list of one of these.
-Everything else (fractions, bytes, longer lists, maps) would be different for every sample or unreadable, and is left
-out. Names in double underscores belong to the server and are left out as well.
+Strings, integers, booleans and single-element arrays of these become labels. Other values (floats, bytes, longer
+arrays, maps) would have high cardinality or be unreadable, and are dropped. So are names with a double-underscore
+prefix, which is reserved for the server.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from ingest.profiles.formats.message_fields import MalformedMessageError, walk
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 
-#: Most bytes of a resource or a scope: its attributes are read one by one.
+#: Maximum size of a resource or scope, whose attributes are parsed one by one in Python.
 MAX_ATTRIBUTES_BYTES = 1 << 16
 
-TextOf = Callable[[int], str]  #: a string of the dictionary by its index
+TextOf = Callable[[int], str]  #: looks up a dictionary string by index
 
 
 def read_attributes(
@@ -41,7 +41,7 @@ def read_attributes(
 
 
 def value_text(data: bytes, start: int, end: int, text_of: TextOf) -> str | None:
-    """Return the ``AnyValue`` in ``data[start:end]`` as the value of a label; None when it cannot be one."""
+    """Return the ``AnyValue`` in ``data[start:end]`` as a label value, or None if it cannot be converted."""
     try:
         return _value(data, start, end, text_of)
     except MalformedMessageError:

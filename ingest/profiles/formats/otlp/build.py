@@ -1,4 +1,4 @@
-"""From samples of a request to the columns of one pprof message, with what they use of the dictionary and no more."""
+"""Builds the columns of one pprof message from OTLP samples, copying only the dictionary entries that they use."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from ingest.profiles.stacks.columns import (
     U32,
 )
 
-#: Attributes of a mapping that identify its file, the best first.
+#: Mapping attributes that identify the binary, in order of preference.
 BUILD_ID_KEYS = (
     "process.executable.build_id.gnu",
     "process.executable.build_id.go",
@@ -35,12 +35,12 @@ _SYMBOLIZED = MAPPING_HAS_FUNCTIONS | MAPPING_HAS_FILENAMES | MAPPING_HAS_LINE_N
 
 _SPAN_ID_BYTES, _TRACE_ID_BYTES = 8, 16
 
-LabelOf = Callable[[int], tuple[str, str] | None]  #: the label that an attribute of the dictionary becomes
+LabelOf = Callable[[int], tuple[str, str] | None]  #: converts a dictionary attribute to a label
 
 
 @dataclass(frozen=True, slots=True)
 class Tables:
-    """The part of a message that comes from samples and dictionary."""
+    """The tables of a pprof message that are built from the samples and the dictionary."""
 
     strings: StringTable
     functions: FunctionColumns
@@ -50,12 +50,12 @@ class Tables:
 
 
 def location_count(stacks: OtlpStacks, stack: I64) -> int:
-    """Return the number of locations in all stacks of samples together."""
+    """Return the total number of locations in the given stacks."""
     return int((stacks.offsets[stack + 1] - stacks.offsets[stack]).sum())
 
 
 def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSamples, label_of: LabelOf) -> Tables:
-    """Return the tables of a message of these samples, each with one value."""
+    """Build the pprof tables for these single-valued samples."""
     location_offsets, picked = _items(stacks.offsets, samples.stack)
     locations, sample_location = _distinct(stacks.locations[picked], len(dictionary.locations))
     line_offsets, picked_lines = _items(dictionary.line_offsets, locations)
@@ -63,9 +63,9 @@ def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSample
     functions, line_function = _distinct(lines[:, 0], len(dictionary.functions))
     mapping_of = dictionary.locations[locations, 0]
     is_mapped = (mapping_of != 0) | dictionary.has_first_mapping
-    mappings, places = _distinct(mapping_of[is_mapped], len(dictionary.mappings))
+    mappings, positions = _distinct(mapping_of[is_mapped], len(dictionary.mappings))
     location_mapping = np.zeros(len(locations), np.uint32)
-    location_mapping[is_mapped] = places + 1
+    location_mapping[is_mapped] = positions + 1
 
     names = dictionary.functions[functions]
     mapping = dictionary.mappings[mappings]
@@ -98,22 +98,22 @@ def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSample
 
 
 class _Texts:
-    """The string table under construction: strings of the dictionary, then texts that are not in it."""
+    """Builds the string table: the used dictionary strings, followed by new strings."""
 
     def __init__(self, dictionary: Dictionary, used: I64) -> None:
         self._dictionary = dictionary
-        self._used = used  # indexes of strings of the dictionary, the first is 0
+        self._used = used  # dictionary string indexes, starting with 0
         self._texts: dict[str, int] = {"": 0}
 
     def index(self, text: str) -> int:
-        """Return the index of a text."""
+        """Return the index of a string, adding it if necessary."""
         known = self._texts.get(text)
         if known is None:
             known = self._texts[text] = len(self._used) + len(self._texts) - 1
         return known
 
     def table(self) -> StringTable:
-        """Return all strings; the first is empty whatever the dictionary begins with."""
+        """Return the table. Its first string is always empty, even if the dictionary's is not."""
         spans = self._dictionary.strings
         starts, ends = spans[:, self._used] if spans.shape[1] else np.zeros((2, 1), np.int64)
         sizes = ends - starts
@@ -147,7 +147,7 @@ def _labels(dictionary: Dictionary, samples: OtlpSamples, label_of: LabelOf, tex
 
 
 def _by_sample(count: int, sample: I64, key: I64, value: I64) -> tuple[I64, U32, U32]:
-    """Return labels, those with a key, in the order of their samples."""
+    """Group the labels by sample, dropping those without a key. Return offsets, keys and values."""
     order = np.flatnonzero(key)
     order = order[np.argsort(sample[order], kind="stable")]
     offsets = np.zeros(count + 1, np.int64)
@@ -166,27 +166,29 @@ def _build_id(dictionary: Dictionary, mapping: int, label_of: LabelOf) -> str:
 
 
 def _flags(mappings: int, bare: U32) -> U32:
-    """Return the flags of each mapping: it counts as symbolized unless it is one of those with a bare location."""
+    """Return each mapping's flags. A mapping is symbolized unless it is in ``bare`` (it has a location
+    without lines).
+    """
     flags = np.full(mappings + 1, _SYMBOLIZED, np.uint32)
     flags[bare] = 0
     return flags[1:]
 
 
 def _distinct(indexes: I64, bound: int) -> tuple[I64, U32]:
-    """Return the distinct ``indexes``, sorted, and where each one is among them; all are below ``bound``, or 0.
+    """Return the sorted distinct ``indexes``, and the position of each index among them. All are below ``bound``, or 0.
 
-    Marking them in a table is quicker than sorting, also when a few meet a table of thousands.
+    Marking them in a table is faster than sorting, even for a few indexes into a table of thousands.
     """
     is_used = np.zeros(max(bound, 1), np.bool_)
     is_used[indexes] = True
     distinct = is_used.nonzero()[0]
-    places = np.empty(len(is_used), np.uint32)
-    places[distinct] = np.arange(len(distinct))
-    return distinct, places[indexes]
+    positions = np.empty(len(is_used), np.uint32)
+    positions[distinct] = np.arange(len(distinct))
+    return distinct, positions[indexes]
 
 
 def _items(offsets: I64, rows: I64) -> tuple[I64, I64]:
-    """Return, of the lists that ``offsets`` bound, those of ``rows``: new offsets, and the indexes of the items."""
+    """Select ``rows`` from the lists delimited by ``offsets``. Return the new offsets and the indexes of the items."""
     sizes = offsets[rows + 1] - offsets[rows]
     bounds = np.zeros(len(rows) + 1, np.int64)
     np.cumsum(sizes, out=bounds[1:])

@@ -1,13 +1,13 @@
-"""OpenTelemetry profiles as pprof: one message for each profile and service.
+"""Converts OpenTelemetry profiles to pprof, one message per profile and service.
 
-What becomes of a profile, after Pyroscope's rules where they lose nothing:
+The conversion follows Pyroscope's rules, except where they lose data:
 
-* A sample attribute ``service.name`` divides a profile: an agent of a whole host sends many services in one.
+* The sample attribute ``service.name`` splits a profile, because a host-wide agent sends many services in one.
 * The service is that attribute, else the resource's ``service.name``, else ``unknown_service:<executable>``.
-* Attributes of resource, scope and profile become labels of the series, those of samples labels of samples; see
+* Resource, scope and profile attributes become series labels, and sample attributes become sample labels; see
   :mod:`ingest.profiles.formats.otlp.attributes`. A link becomes ``span_id`` and ``trace_id``.
-* Values of a sample are added up; without values each of its timestamps counts one.
-* Names: :mod:`ingest.profiles.formats.otlp.naming`.
+* The values of a sample are summed. If it has none, each of its timestamps counts as 1.
+* Profile names are chosen by :mod:`ingest.profiles.formats.otlp.naming`.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ from ingest.profiles.stacks.columns import I64, SampleType
 LABEL_OTEL = "__otel__"
 
 SERVICE_NAME, EXECUTABLE_NAME = "service.name", "process.executable.name"
-#: Duration of a profile that does not say its own.
+#: Used for profiles without a duration.
 DEFAULT_DURATION_NS = 10_000_000_000
 
-#: Fields with the attributes of a resource and of a scope.
+#: Numbers of the fields Resource.attributes and InstrumentationScope.attributes.
 _RESOURCE_ATTRIBUTES, _SCOPE_ATTRIBUTES = 1, 3
 
-#: Bytes of profiles that a byte of a request may become: all profiles of a request share its dictionary, and each gets
-#: a copy of what it uses. Real requests become one to three times as large.
+#: Maximum ratio of output size to request size. Profiles share the request's dictionary, but each output gets a copy of
+#: the entries that it uses. Real requests have a ratio of 1 to 3.
 MAX_GROWTH = 16
-#: Whatever their growth, profiles below this together are taken.
+#: Output up to this total size is accepted regardless of the ratio.
 _GROWTH_FLOOR_BYTES = 16 << 20
 
 _MAX_VALUE = (1 << 63) - 1
@@ -48,25 +48,25 @@ _MAX_VALUE = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class ConvertedRequest:
-    """Converted profiles of a request, and rejected ones."""
+    """The converted and the rejected profiles of a request."""
 
     profiles: tuple[ConvertedProfile, ...]
-    sources: tuple[int, ...]  #: for each of ``profiles`` the number of the sent profile that it is a part of
-    rejected: tuple[tuple[int, Rejection], ...]  #: numbers of the sent profiles that could not be read, and why
-    empty: int  #: sent profiles without any sample
-    profile_count: int  #: profiles sent
+    sources: tuple[int, ...]  #: for each of ``profiles``, the index of its source profile in the request
+    rejected: tuple[tuple[int, Rejection], ...]  #: index and rejection of each unreadable profile
+    empty: int  #: number of profiles without samples
+    profile_count: int  #: number of profiles in the request
 
 
 def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Rejection:
     """Convert an uncompressed ``ExportProfilesServiceRequest``.
 
-    ``max_profile_bytes`` bounds the locations of one profile before they are written, at a byte each.
+    ``max_profile_bytes`` is checked before a profile is encoded, assuming one byte per location reference.
     """
     decoded = decode_request(data)
     if isinstance(decoded, Rejection):
         return decoded
     converter = _Converter(decoded, max_profile_bytes)
-    room_bytes = max(_GROWTH_FLOOR_BYTES, MAX_GROWTH * len(data))
+    budget_bytes = max(_GROWTH_FLOOR_BYTES, MAX_GROWTH * len(data))
     profiles: list[ConvertedProfile] = []
     sources: list[int] = []
     rejected: list[tuple[int, Rejection]] = []
@@ -78,8 +78,8 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
             continue
         empty += not converted
         for one in converted:
-            room_bytes -= len(one.pprof)
-            if room_bytes < 0:
+            budget_bytes -= len(one.pprof)
+            if budget_bytes < 0:
                 return _too_much_growth(len(data))
             profiles.append(one)
             sources.append(number)
@@ -87,7 +87,7 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
 
 
 class _Converter:
-    """Converts the profiles of one request, keeping what they share."""
+    """Converts the profiles of one request, caching the labels that they share."""
 
     def __init__(self, decoded: DecodedRequest, max_profile_bytes: int) -> None:
         self._decoded = decoded
@@ -99,7 +99,9 @@ class _Converter:
         self._services, self._service_of = self._find_services()
 
     def _find_services(self) -> tuple[list[str], I64]:
-        """Return the services that attributes of samples name, and which one each attribute names; 0 is none."""
+        """Return the service names in the dictionary's attributes, and each attribute's index into them (0
+        for none).
+        """
         keys = self._dictionary.attribute_keys
         is_service = np.isin(
             keys, [key for key in np.unique(keys).tolist() if self._dictionary.text(key) == SERVICE_NAME]
@@ -111,7 +113,7 @@ class _Converter:
         return list(services), service_of
 
     def convert(self, profile: OtlpProfile) -> list[ConvertedProfile] | Rejection:
-        """Return a message for each service of a profile; none when it has no samples."""
+        """Return one message per service of a profile, or an empty list if it has no samples."""
         samples = self._samples(profile.samples)
         if samples is None or isinstance(samples, Rejection):
             return samples or []
@@ -137,7 +139,7 @@ class _Converter:
         ]
 
     def _samples(self, rows: slice) -> OtlpSamples | Rejection | None:
-        """Return samples whose references all hold, or which of them does not; None when there are none."""
+        """Return the samples at ``rows``, a rejection if one is invalid, or None if there are none."""
         if rows.start == rows.stop:
             return None
         sent, problems = self._decoded.samples, self._decoded.problems[rows]
@@ -163,7 +165,7 @@ class _Converter:
         return name_profile(sample_type, period_type, profile.period)
 
     def _series_labels(self, profile: OtlpProfile) -> dict[str, str] | Rejection:
-        """Return the labels of resource, scope and profile; where two have a name the outer one's value stands."""
+        """Merge the labels of resource, scope and profile. On a conflict, the outermost value wins."""
         labels: dict[str, str] = {}
         for (start, end), field in ((profile.resource, _RESOURCE_ATTRIBUTES), (profile.scope, _SCOPE_ATTRIBUTES)):
             read = self._shared.get((start, end))
@@ -182,7 +184,7 @@ class _Converter:
         return labels
 
     def _by_service(self, samples: OtlpSamples, labels: dict[str, str]) -> Iterator[tuple[str, OtlpSamples]]:
-        """Divide samples by the service that they name; the others belong to the service of the resource."""
+        """Split samples by their service attribute. Samples without one belong to the resource's service."""
         executable = labels.get(EXECUTABLE_NAME)
         unnamed = f"{DEFAULT_SERVICE_NAME}:{executable}" if executable else DEFAULT_SERVICE_NAME
         default = labels.get(SERVICE_NAME) or unnamed
@@ -224,7 +226,7 @@ class _Converter:
         return ConvertedProfile(tuple({**labels, **own}.items()), encode_message(message))
 
     def _label_of(self, attribute: int) -> tuple[str, str] | None:
-        """Return the label for an attribute of the dictionary; None for one that is empty or cannot be one."""
+        """Return the label for a dictionary attribute, or None if it is empty or cannot be converted."""
         if attribute not in self._labels:
             is_there = attribute < self._dictionary.attribute_count
             self._labels[attribute] = self._read_label(attribute) if is_there else None
@@ -238,11 +240,13 @@ class _Converter:
 
 
 def _taken(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -> OtlpSamples:
-    """Return the samples at ``rows``, with those of their attributes that are labels."""
-    kept = np.flatnonzero(is_label & np.isin(sample, rows))
+    """Return the samples at ``rows``, with only the attributes that ``is_label`` selects."""
+    selected = np.flatnonzero(is_label & np.isin(sample, rows))
     offsets = np.zeros(len(rows) + 1, np.int64)
-    np.cumsum(np.bincount(np.searchsorted(rows, sample[kept]), minlength=len(rows)), out=offsets[1:])
-    return OtlpSamples(samples.stack[rows], samples.link[rows], samples.value[rows], samples.attributes[kept], offsets)
+    np.cumsum(np.bincount(np.searchsorted(rows, sample[selected]), minlength=len(rows)), out=offsets[1:])
+    return OtlpSamples(
+        samples.stack[rows], samples.link[rows], samples.value[rows], samples.attributes[selected], offsets
+    )
 
 
 def _malformed(why: str) -> Rejection:

@@ -1,6 +1,6 @@
-"""Decode an OpenTelemetry profiles request into columns, with nothing judged yet but the bytes themselves.
+"""Decodes an OpenTelemetry profiles request into columns. References between tables are not validated here.
 
-Fields have the numbers of ``opentelemetry/proto/profiles/v1development/profiles.proto``.
+Field numbers are those of ``opentelemetry/proto/profiles/v1development/profiles.proto``.
 """
 
 from __future__ import annotations
@@ -20,18 +20,19 @@ from ingest.profiles.pprof.varint_kernels import FIXED64, LOW, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U8
 
-#: Most bytes of a request. Exporters send a few hundred kilobytes; hostile bytes take some hundred megabytes of memory.
+#: Exporters send a few hundred kilobytes. A malicious request of the maximum size takes a few hundred megabytes of
+#: memory.
 MAX_REQUEST_BYTES = 32 << 20
-#: Most profiles of a request. An agent sends one or two for each process of its host.
+#: Maximum number of profiles per request. An agent sends one or two per process on its host.
 MAX_PROFILES = 1 << 14
-#: Fields of the request, of its resources and of their scopes, each of which has a few per profile.
+#: Maximum number of fields in the request, its resources and their scopes. Each level has a few per profile.
 _MAX_ENVELOPE_FIELDS = 16 * MAX_PROFILES
-#: Most rows of one table, and most samples of all profiles together.
+#: Maximum number of rows per table, and of samples per request.
 MAX_ROWS = 1 << 20
-#: Most attributes of the dictionary, whose values are read one by one.
+#: Maximum number of dictionary attributes, whose values are parsed one by one in Python.
 MAX_ATTRIBUTES = 1 << 17
 
-#: What can be wrong with a sample.
+#: Descriptions of invalid samples, by problem code.
 PROBLEMS: Final = ("", "has neither values nor timestamps", "has values beyond 64 bits")
 _NO_VALUE, _OVERFLOW = 1, 2
 
@@ -40,13 +41,13 @@ _MAX: Final = (1 << 63) - 1
 
 @dataclass(frozen=True, slots=True)
 class Dictionary:
-    """The tables that all profiles share. Indexes are the sender's and unchecked.
+    """The tables that all profiles of a request share. Indexes come from the client and are not validated.
 
-    A span is where something begins and ends in the request; spans are int64[2, n].
+    A span is a start and end offset into the request; arrays of spans are int64[2, n].
     """
 
     data: bytes  #: the whole request
-    raw: U8  #: the same, read-only
+    raw: U8  #: a read-only view of ``data``
     strings: I64  #: spans
     mappings: I64  #: int64[M, 4]: start, limit, offset, filename
     mapping_attributes: I64
@@ -55,8 +56,8 @@ class Dictionary:
     lines: I64  #: int64[, 2]: function, line
     line_offsets: I64  #: int64[L + 1]
     functions: I64  #: int64[F, 4]: name, system name, filename, start line
-    trace_ids: I64  #: spans, one a link
-    span_ids: I64  #: spans, one a link
+    trace_ids: I64  #: spans, one per link
+    span_ids: I64  #: spans, one per link
     attribute_keys: I64  #: int64[A]
     attribute_values: I64  #: spans
     stacks: I64  #: locations, leaf first
@@ -74,16 +75,16 @@ class Dictionary:
 
     @property
     def has_first_location(self) -> bool:
-        """Return whether index 0 is a location: its references are not set only when there is no location."""
+        """Whether location 0 is a real location. If it is empty, a reference to it means unset."""
         return bool(self.locations[:1].any() or self.line_offsets[1:2].any())
 
     @property
     def has_first_mapping(self) -> bool:
-        """Return whether index 0 is a mapping."""
+        """Whether mapping 0 is a real mapping and not the empty placeholder."""
         return bool(self.mappings[:1].any())
 
     def text(self, index: int) -> str:
-        """Return a string of the table; one out of range is empty, damaged UTF-8 becomes U+FFFD."""
+        """Return a string by index, or "" if the index is out of range. Invalid UTF-8 becomes U+FFFD."""
         if not 0 <= index < len(self.strings.T):
             return ""
         start, end = self.strings[:, index].tolist()
@@ -91,7 +92,7 @@ class Dictionary:
 
 
 class OtlpProfile(NamedTuple):
-    """A profile as sent. Its texts are indexes of strings."""
+    """One profile of a request. Strings are indexes into the dictionary."""
 
     resource: Sequence[int]  #: the span of its message
     scope: Sequence[int]
@@ -101,7 +102,7 @@ class OtlpProfile(NamedTuple):
     time_ns: int
     duration_ns: int
     samples: slice
-    attributes: slice  #: of ``DecodedRequest.profile_attributes``
+    attributes: slice  #: a slice of ``DecodedRequest.profile_attributes``
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,13 +118,11 @@ class OtlpSamples:
 
 @dataclass(frozen=True, slots=True)
 class DecodedRequest:
-    """A request as sent."""
-
     dictionary: Dictionary
     profiles: Sequence[OtlpProfile]
     profile_attributes: I64
     samples: OtlpSamples  #: of all profiles
-    problems: I64  #: int64[N], which of PROBLEMS each sample has
+    problems: I64  #: int64[N], each sample's index into PROBLEMS
 
 
 def decode_request(data: bytes) -> DecodedRequest | Rejection:
@@ -132,8 +131,8 @@ def decode_request(data: bytes) -> DecodedRequest | Rejection:
         return Rejection(Reason.BODY_TOO_LARGE, f"The request is larger than {MAX_REQUEST_BYTES} bytes.")
     try:
         return _decode(data)
-    except ConversionError as refused:
-        return refused.rejection
+    except ConversionError as error:
+        return error.rejection
     except MalformedMessageError as why:
         return Rejection(Reason.MALFORMED_PROFILE, f"The request is not an ExportProfilesServiceRequest: {why}.")
 
@@ -166,7 +165,7 @@ def _decode(data: bytes) -> DecodedRequest:
 
 
 def _dictionary(data: bytes, tables: Fields) -> Dictionary:
-    """Return the tables of the dictionary. One that comes in pieces is put together, as protobuf has it."""
+    """Decode the dictionary. If the field occurs several times, the parts are merged, as protobuf specifies."""
 
     raw = tables.raw
     names = "mappings", "locations", "functions", "links", "strings", "attributes", "stacks"
@@ -184,19 +183,19 @@ def _dictionary(data: bytes, tables: Fields) -> Dictionary:
 
 
 class _Table(NamedTuple):
-    """The rows of one table as messages, with no more of them than it takes to read these."""
+    """The byte spans of one table's rows, which take less memory than their parsed fields."""
 
     raw: U8
     spans: I64
 
     @classmethod
     def of(cls, sent: Fields, number: int, name: str, most: int) -> _Table:
-        """Return the messages with this number. Raises ConversionError where they are more than are read."""
-        places = sent.places(number)
-        if len(places) > most:
-            why = f"The dictionary of the request has {len(places)} {name}, at most {most} are read."
+        """Select the messages with this field number. Raises ConversionError if there are more than ``most``."""
+        positions = sent.places(number)
+        if len(positions) > most:
+            why = f"The dictionary of the request has {len(positions)} {name}, at most {most} are read."
             raise ConversionError(Rejection(Reason.BODY_TOO_LARGE, why))
-        return cls(sent.raw, sent.spans.take(places, axis=1))
+        return cls(sent.raw, sent.spans.take(positions, axis=1))
 
     @property
     def rows(self) -> int:
@@ -238,7 +237,9 @@ def _stacks(sent: _Table) -> tuple[I64, I64]:
 
 
 def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpProfile], I64]:
-    """Return the profiles that these fields are of, and their attributes. ``spans`` are of resources and scopes."""
+    """Build the profiles from their fields, and return them with their attributes. ``spans`` locate resources and
+    scopes.
+    """
     count = spans.shape[1]
     types, period_types = (
         Fields.inside(fields.raw, fields.of(number).spans_of(count)).columns(count, 2) for number in (1, 5)
@@ -262,7 +263,9 @@ def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpPro
 
 
 def _samples(samples: Fields, dictionary: Dictionary) -> tuple[OtlpSamples, I64]:
-    """Return the columns of the samples, by the numbers of their revision, and which of PROBLEMS each has."""
+    """Decode the samples using their revision's field numbers. Return the columns, and each sample's index into
+    PROBLEMS.
+    """
     count, fields = len(samples), samples.inner()
     times = fields.repeated(5, FIXED64)
     time_bytes = np.diff(times.spans, axis=0)[0]

@@ -1,4 +1,4 @@
-"""Names of OpenTelemetry's profiles: what they measure decides, for a profile itself has none."""
+"""Derives a name for an OpenTelemetry profile, which has none, from what it measures."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ingest.profiles.labels.profile_type import SEPARATOR
 from ingest.profiles.stacks.columns import SampleType
 
-#: Sample types that other clients send under these names, so that dashboards find them.
+#: Maps sample types to the profile names that other clients use, so that existing dashboards find them.
 _KNOWN = {
     "cpu": "process_cpu",
     "off_cpu": "off_cpu",
@@ -18,7 +18,7 @@ _KNOWN = {
     "inuse_space": "memory",
     "goroutine": "goroutines",
 }
-#: On-CPU samples as OpenTelemetry's eBPF profiler takes them: how often a stack was seen.
+#: The sample type and period type of on-CPU samples from OpenTelemetry's eBPF profiler.
 _CPU_SAMPLES = (SampleType("samples", "count"), SampleType("cpu", "nanoseconds"))
 _CPU = SampleType("cpu", "nanoseconds")
 _NONE = SampleType("", "")
@@ -26,7 +26,7 @@ _NONE = SampleType("", "")
 
 @dataclass(frozen=True, slots=True)
 class OtlpProfileType:
-    """Profile type of an OpenTelemetry profile in this database."""
+    """The profile type under which an OpenTelemetry profile is stored."""
 
     name: str  #: ``__name__``
     sample_type: SampleType
@@ -36,11 +36,11 @@ class OtlpProfileType:
 
 
 def name_profile(sample_type: SampleType, period_type: SampleType, period: int) -> OtlpProfileType:
-    """Return the name of a profile; a period of 0 is none.
+    """Return the profile type. A period of 0 means unset.
 
-    Samples counted in periods of CPU time become that time, as from all other profilers. Otherwise the name is what the
-    sample type is known under, else its period type, else the sample type itself. Colons, which separate the parts of a
-    profile type, become underscores.
+    CPU sample counts are converted to CPU time, as for all other profilers. Otherwise the name is the conventional one
+    for the sample type, falling back to the period type and then to the sample type. Colons separate the parts of a
+    profile type, so they become underscores.
     """
     if period == 0:
         period_type = _NONE

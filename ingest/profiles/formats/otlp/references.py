@@ -1,7 +1,7 @@
-"""Checks the references of a request: everything a sample leads to must be in the tables.
+"""Validates a request's references: everything that a sample refers to must exist in the tables.
 
-A profile that leads anywhere else is refused rather than mended: nobody can say what it meant, and it may be one that
-was read by the numbers of another revision.
+A profile with a dangling reference is rejected, not repaired. Its meaning is unknown, and it may have been decoded with
+the field numbers of the wrong revision.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ Bools = npt.NDArray[np.bool_]
 
 @dataclass(frozen=True, slots=True)
 class OtlpStacks:
-    """The stacks without the locations that are not set."""
+    """The stacks of a request, with unset locations removed."""
 
     offsets: I64  #: int64[K + 1], offsets into ``locations``
     locations: I64  #: indexes of locations, leaf first
-    is_sound: Bools  #: bool[K], everything that the stack leads to is there
+    is_sound: Bools  #: bool[K], whether all references of the stack are valid
 
 
 def sound_stacks(dictionary: Dictionary) -> OtlpStacks:
@@ -36,20 +36,20 @@ def sound_stacks(dictionary: Dictionary) -> OtlpStacks:
     locations &= _all_of(dictionary.line_offsets, lines)
     stacks = _all_of(dictionary.stack_offsets, _leads_to(dictionary.stacks, locations))
     is_set = (dictionary.stacks != 0) | dictionary.has_first_location
-    kept = np.concatenate((np.zeros(1, np.int64), np.cumsum(is_set, dtype=np.int64)))
-    return OtlpStacks(kept[dictionary.stack_offsets], dictionary.stacks[is_set], stacks)
+    set_offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(is_set, dtype=np.int64)))
+    return OtlpStacks(set_offsets[dictionary.stack_offsets], dictionary.stacks[is_set], stacks)
 
 
 def _all_below(columns: I64, bound: int) -> Bools:
-    """Return for each row whether all its numbers are indexes below ``bound``; 0 always is, because it
-    means: not set.
-    """
+    """Return whether all values of each row are valid indexes below ``bound``. 0 means unset and is always valid."""
     sound: Bools = np.logical_and.reduce((columns >= 0) & (columns < max(bound, 1)), axis=1)
     return sound
 
 
 def _leads_to(references: I64, targets: Bools, none_is_sound: bool = False) -> Bools:
-    """Return whether each reference has a valid target; without any targets 0 may still mean: not set."""
+    """Return whether each reference has a valid target. With ``none_is_sound``, 0 is valid even if the
+    table is empty.
+    """
     if not len(targets):
         targets = np.full(1, none_is_sound, np.bool_)
     inside = (references >= 0) & (references < len(targets))

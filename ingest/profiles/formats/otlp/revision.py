@@ -1,7 +1,7 @@
-"""Detects the revision of the messages in a request.
+"""Detects which OTLP revision a request uses.
 
-OpenTelemetry's profiles are still in development and renumber fields from release to release. A dictionary of the whole
-request came with OTLP 1.7, stacks with 1.8; what a sample holds was renumbered with 1.10:
+OpenTelemetry profiles are still in development, and fields are renumbered between releases. OTLP 1.7 introduced the
+request-wide dictionary, 1.8 introduced stacks, and 1.10 renumbered the fields of a sample:
 
 =================  ==========  ============
 field of a sample  1.8, 1.9    since 1.10
@@ -13,9 +13,9 @@ link                        4             3
 timestamps                  5             5
 =================  ==========  ============
 
-The link is a number and all others are lists, which protobuf packs, so fields 3 and 4 give a revision away. Where they
-are not there, or a sender writes lists number by number, that revision holds by which the samples make sense: each has
-a value, and what is an attribute or a link is in the dictionary.
+The link is a scalar and the other renumbered fields are packed lists, so the wire types of fields 3 and 4 identify the
+revision. If those are absent, or the client does not pack its lists, the revision is the one under which the samples
+are valid: each has a value, and its attributes and link are in the dictionary.
 
 Source: https://github.com/open-telemetry/opentelemetry-proto, ``profiles.proto`` of v1.7.0 to v1.11.0.
 """
@@ -35,7 +35,7 @@ from ingest.profiles.stacks.columns import I64
 
 
 class Revision(NamedTuple):
-    """The numbers of those fields of a sample that were renumbered."""
+    """The field numbers of a sample that differ between revisions."""
 
     attributes: int
     link: int
@@ -45,7 +45,7 @@ class Revision(NamedTuple):
 #: OTLP 1.10 and later; 1.8 and 1.9.
 CURRENT, PREVIOUS = Revision(2, 3, 4), Revision(3, 4, 2)
 
-#: What requests of releases before 1.8 are answered.
+#: The rejection for requests from releases before 1.8.
 TOO_OLD: Final = Rejection(
     Reason.MALFORMED_PROFILE,
     "The request is of an OTLP release before 1.8, whose profiles are not read; update the sender.",
@@ -58,18 +58,16 @@ _NEITHER: Final = Rejection(
 
 @dataclass(frozen=True, slots=True)
 class RevisionSamples:
-    """The samples of a request, whatever their revision."""
+    """The raw sample fields of a request, from which its revision is detected."""
 
     fields: Fields
-    time_count: I64  #: int64[N], how many timestamps each has
-    attribute_count: int  #: of the dictionary, as the next two
+    time_count: I64  #: int64[N], number of timestamps per sample
+    attribute_count: int  #: size of the dictionary's table, like the next two
     link_count: int
     stack_count: int
 
     def revision(self) -> Revision:
-        """Return the revision that the samples show; the current one when they could be of both. Raises
-        ConversionError.
-        """
+        """Return the revision of the samples, or the current one if both fit. Raises ConversionError."""
         kinds = self.fields.kinds()
         if any(number == 6 for number, _ in kinds) or ((2, VARINT) in kinds and not self.stack_count):
             raise ConversionError(TOO_OLD)
@@ -86,14 +84,16 @@ class RevisionSamples:
         return bool(np.diff(self.fields.of(revision.link, VARINT).message).all())
 
     def _makes_sense(self, revision: Revision) -> bool:
-        """Return whether each sample has a value, with one timestamp each if any, and different, existing
-        attributes.
+        """Return whether all samples are valid under ``revision``.
+
+        Each must have values or timestamps (equally many if it has both), distinct existing attributes and an existing
+        link.
         """
         count = len(self.time_count)
         attributes, offsets = self.fields.repeated(revision.attributes).lists(count)
         _, value_offsets = self.fields.repeated(revision.values).lists(count)
         link, value_count = self.fields.of(revision.link, VARINT).first, np.diff(value_offsets)
-        twice = np.flatnonzero(attributes[1:] == attributes[:-1]) + 1  # neighbours suffice
+        twice = np.flatnonzero(attributes[1:] == attributes[:-1]) + 1  # checking adjacent duplicates is enough
         return bool(
             ((attributes > 0) & (attributes < self.attribute_count)).all()
             and np.isin(twice, offsets).all()

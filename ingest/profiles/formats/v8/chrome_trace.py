@@ -1,12 +1,12 @@
-"""Recordings of Chrome's Performance panel and of Node's trace events, as far as V8 wrote CPU profiles into them.
+"""Converts traces from Chrome's Performance panel and Node's trace events, using the V8 CPU profiles in them.
 
-A list of events, on its own or as ``traceEvents``. ``Profile`` begins the profile of a thread, each ``ProfileChunk`` of
-the same process and id adds nodes and samples to it, ``CpuProfile`` of older versions has one whole. The other events
-of Chrome are tasks. Where the events are another program's, their spans are its functions, see
-:mod:`ingest.profiles.formats.trace_events`.
+A trace is a list of events, either bare or under ``traceEvents``. ``Profile`` starts a thread's profile, and each
+``ProfileChunk`` with the same process and id adds nodes and samples to it. Older versions write one complete
+``CpuProfile``. Chrome's other events are tasks and are ignored. In traces from other programs, spans are treated as
+function calls; see :mod:`ingest.profiles.formats.trace_events`.
 
-Chrome drops events when its buffer is full. Nodes that a lost chunk had stand as ``(missing)`` in the profile, so that
-its time is whole, and are counted as dropped.
+Chrome drops events when its buffer is full. Nodes from a lost chunk appear as ``(missing)``, so that the total time is
+preserved, and are counted as dropped.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _PROFILE_EVENTS = ("Profile", "ProfileChunk", "CpuProfile")
 _THREAD_NAME = "thread_name"
 _MISSING = CallFrame("(missing)")
 _DROPPED_NODES = "missing_nodes"
-#: In the categories of what Chrome records itself: its spans are tasks of the browser, not functions.
+#: Occurs in the categories of Chrome's own traces, whose spans are browser tasks and not functions.
 _OF_CHROME = "devtools"
 _MAX_START_US = 9e15
 
@@ -64,7 +64,7 @@ class _CpuProfile(msgspec.Struct, rename="camel"):
     nodes: list[Node] = []
     samples: list[int] = []
     time_deltas: list[int | float] = []
-    start_time: object = None  #: microseconds; sums do without it, so it may be anything
+    start_time: object = None  #: microseconds; not needed for sums, so any type is accepted
 
 
 class _Data(msgspec.Struct, rename="camel"):
@@ -82,7 +82,7 @@ class _Named(msgspec.Struct):
 
 
 class _Thread(msgspec.Struct):
-    """The profile of one thread as its chunks add up to it."""
+    """The profile of one thread, assembled from its chunks."""
 
     pid: int | str
     tid: int | str
@@ -95,7 +95,7 @@ class _Thread(msgspec.Struct):
 def convert_chrome_trace(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Return the profile of time on the clock; threads are frames at the root when there are several."""
+    """Convert a trace to a wall-time profile. If there are several threads, each becomes a root frame."""
     is_list = data.lstrip()[:1] == b"["
     trace = _Trace(decode_json(closed_array(data), list[_Event])) if is_list else decode_json(data, _Trace)
     meaning = hints.timed("wall")
@@ -122,7 +122,7 @@ def _notes(trace: _Trace, dropped: Counter[str]) -> tuple[str, ...]:
 
 
 def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> Counter[str] | None:
-    """Add the CPU profiles of V8 and return what is missing in them; None when there are none."""
+    """Add the V8 CPU profiles and return the counts of missing items, or None if the trace has no CPU profile."""
     threads = [one for one in _threads(trace.trace_events) if one.samples]
     if not threads:
         return None
@@ -153,7 +153,7 @@ def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None, skipped: C
 def _roots(
     trace: _Trace, tree: StackTree, threads: Sequence[Thread], tracks: Tracks | None
 ) -> list[tuple[int, Track | None]]:
-    """Return the root of each thread's stacks, below its name when there are several threads, and its track."""
+    """Return each thread's root node and track. If there are several threads, each root is a frame with its name."""
     if len(threads) == 1:
         return [(ROOT, tracks.track("", tree, ROOT) if tracks else None)]
     names = {
@@ -169,9 +169,9 @@ def _roots(
 
 
 def _missing_nodes(thread: _Thread) -> list[Node]:
-    """Return a node below the root for each that samples or other nodes name and no chunk has.
+    """Return a placeholder child of the root for each node that is referenced but not defined in any chunk.
 
-    A thread of which no sample has its node is left as it is: then more than a chunk is wrong.
+    If none of the sampled nodes is defined, the damage is more than a lost chunk, and no placeholders are returned.
     """
     known = {node.id for node in thread.nodes}
     if known.isdisjoint(thread.samples):
@@ -185,7 +185,7 @@ def _threads(events: list[_Event]) -> list[_Thread]:
     for event in events:
         if event.name not in _PROFILE_EVENTS:
             continue
-        # Chunks are written by the thread that takes the samples, the event before them by the one that is sampled.
+        # Chunks have the id of the sampler's thread; only the first event has that of the sampled thread.
         thread = threads.setdefault((event.pid, event.id), _Thread(event.pid, event.tid))
         part = decode_json(bytes(event.args), _Arguments).data
         start_us = part.start_time or part.cpu_profile.start_time

@@ -1,7 +1,7 @@
-"""CPU profiles of V8, as Chrome, Node, Deno and Bun save them (``.cpuprofile``).
+"""Converts V8 CPU profiles (``.cpuprofile``) from Chrome, Node, Deno and Bun.
 
-Older ones have the tree as nodes inside each other below ``head``, with the moments of samples in place of the times
-between them, and their start and end in seconds. Profiles without samples say how often each node was seen.
+The legacy format has nested nodes under ``head``, timestamps instead of time deltas, and start and end times in
+seconds. Profiles without samples have only a hit count per node.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ _MAX_DURATION_US = 9e15
 
 
 class _Head(msgspec.Struct, rename="camel"):
-    """A node of the older form: a function with its callees inside."""
+    """A node of the legacy format, which contains its children."""
 
     id: int
     function_name: str = ""
     url: str = ""
-    line_number: int = 0  #: from 1
+    line_number: int = 0  #: 1-based
     hit_count: int = 0
     children: list[_Head] = []
 
@@ -50,7 +50,7 @@ class _Profile(msgspec.Struct, rename="camel"):
 def convert_cpuprofile(
     data: bytes, hints: ImportHints, limits: Limits, tracks: Tracks | None = None
 ) -> list[ConvertedProfile]:
-    """Return the profile of time on the clock."""
+    """Convert a ``.cpuprofile`` to a wall-time profile."""
     profile = decode_json(unwrapped(data), _Profile)
     duration_us = profile.end_time - profile.start_time
     nodes = profile.nodes
@@ -61,8 +61,10 @@ def convert_cpuprofile(
     meaning = hints.timed("wall")
     tree = StackTree((meaning.sample_type,), limits)
     if profile.samples:
-        moments = profile.timestamps
-        deltas = profile.time_deltas or ([0, *(after - one for one, after in pairwise(moments))] if moments else [])
+        timestamps = profile.timestamps
+        deltas = profile.time_deltas or (
+            [0, *(after - one for one, after in pairwise(timestamps))] if timestamps else []
+        )
         add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
     else:
         _add_hits(tree, nodes, duration_us)
@@ -71,16 +73,16 @@ def convert_cpuprofile(
 
 
 def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> None:
-    """Add to each node its part of the time: all hits stand for the same."""
-    places = places_of(nodes, tree, ROOT)
+    """Divide the duration among the nodes in proportion to their hit counts."""
+    tree_nodes = places_of(nodes, tree, ROOT)
     hits = sum(node.hit_count for node in nodes)
     if not hits:
         return
     if not duration_us:
         raise malformed("the profile has neither samples nor the time it took")
     for node in nodes:
-        if node.id in places:
-            tree.add(places[node.id], round(duration_us * NS_PER_US * node.hit_count / hits))
+        if node.id in tree_nodes:
+            tree.add(tree_nodes[node.id], round(duration_us * NS_PER_US * node.hit_count / hits))
 
 
 def _nodes_below(head: _Head) -> list[Node]:

@@ -1,6 +1,6 @@
-"""Sampled allocations of V8 that are still alive (``.heapprofile``), as Node and Chrome save them.
+"""Converts V8 sampling heap profiles (``.heapprofile``) of live allocations, from Node and Chrome.
 
-Functions inside each other below ``head``, each with the bytes it allocated itself; described at
+The file has nested nodes under ``head``, each with the bytes that it allocated itself. See
 https://chromedevtools.github.io/devtools-protocol/tot/HeapProfiler/#type-SamplingHeapProfile.
 """
 
@@ -32,14 +32,14 @@ class _Profile(msgspec.Struct):
 
 
 def convert_heapprofile(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    """Return the profile of bytes that are in use."""
+    """Convert a ``.heapprofile`` to a profile of bytes in use."""
     head = decode_json(unwrapped(data), _Profile).head
     tree = StackTree((_SPACE,), limits)
     tree.add(ROOT, round(head.self_size))
     waiting = [(child, ROOT) for child in head.children]
     while waiting:
         node, parent = waiting.pop()
-        place = tree.child(parent, frame_of(node.call_frame, tree))
-        tree.add(place, round(node.self_size))
-        waiting += [(child, place) for child in node.children]
+        tree_node = tree.child(parent, frame_of(node.call_frame, tree))
+        tree.add(tree_node, round(node.self_size))
+        waiting += [(child, tree_node) for child in node.children]
     return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.timestamp_ns()))]

@@ -1,8 +1,8 @@
-"""The tree of calls that profiles of V8 have, and how long each of its nodes ran.
+"""Reads the call tree of a V8 profile, and attributes the time of samples to its nodes.
 
-Described at https://chromedevtools.github.io/devtools-protocol/tot/Profiler/#type-Profile. Nodes name their children,
-or their parent in recordings of Chrome. A time says how long after the sample before, the first how long after the
-start; so a sample lasts until the next, and the last, which nothing follows, has no time.
+See https://chromedevtools.github.io/devtools-protocol/tot/Profiler/#type-Profile. Nodes list their children or, in
+Chrome traces, their parent. Each time delta is relative to the previous sample, and the first to the start. A sample
+therefore lasts until the next one, and the last sample has no duration.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from ingest.time_units import NS_PER_US
 
 _ROOT_NAME = "(root)"
 _ANONYMOUS = "(anonymous)"
-#: Beyond this no time in microseconds is an int64 of nanoseconds.
+#: Larger times in microseconds overflow int64 nanoseconds.
 _MAX_US = 1e16
 
 
 class CallFrame(msgspec.Struct, rename="camel"):
-    """A function."""
+    """A function and its source location."""
 
     function_name: str = ""
     url: str = ""
-    line_number: int = -1  #: from 0
+    line_number: int = -1  #: 0-based
 
 
 class Node(msgspec.Struct, rename="camel"):
-    """A function as called by the nodes above it."""
+    """A node of V8's call tree."""
 
     id: int
     call_frame: CallFrame
@@ -50,15 +50,17 @@ def add_samples(
     track: Track | None = None,
     start_ns: int = 0,
 ) -> None:
-    """Add the time on the clock that each node ran, in nanoseconds, below ``root``; in a ``track`` from a start on."""
+    """Add the wall time of each sample, in nanoseconds, below ``root``. Times in ``track`` are offset by
+    ``start_ns``.
+    """
     if len(samples) != len(deltas_us):
         raise malformed(f"{len(samples)} samples have {len(deltas_us)} times")
     if any(abs(one) > _MAX_US for one in deltas_us):
         raise malformed("a time between samples is out of range: it makes more than 64 bits of nanoseconds")
-    places = places_of(nodes, tree, root)
-    seen = [place_of(places, ident) for ident in samples]
+    tree_nodes = places_of(nodes, tree, root)
+    seen = [place_of(tree_nodes, ident) for ident in samples]
     timestamps_ns = [round(one * NS_PER_US) for one in accumulate(deltas_us)]
-    # Clocks of several cores differ by microseconds, and V8 writes samples as they come.
+    # The clocks of different cores differ by microseconds, so samples may be out of order.
     in_order = sorted(range(len(seen)), key=timestamps_ns.__getitem__)
     for one, following in pairwise(in_order):
         tree.add(seen[one], timestamps_ns[following] - timestamps_ns[one])
@@ -67,7 +69,7 @@ def add_samples(
 
 
 def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
-    """Return the place in ``tree`` of each node that can be reached from the first, by its id."""
+    """Map the id of each V8 node that is reachable from the first to its node in ``tree``."""
     by_id = {node.id: node for node in nodes}
     children: dict[int, list[int]] = {node.id: list(node.children) for node in nodes}
     both = any(node.children for node in nodes)
@@ -76,28 +78,28 @@ def places_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, in
             if node.parent not in children:
                 raise malformed(f"the node {node.parent} is missing")
             children[node.parent].append(node.id)
-    places: dict[int, int] = {}
+    tree_nodes: dict[int, int] = {}
     waiting = [(nodes[0].id, root)] if nodes else []
     while waiting:
         ident, parent = waiting.pop()
-        if ident not in by_id or ident in places:
+        if ident not in by_id or ident in tree_nodes:
             raise malformed(f"the node {ident} is missing, or is below two others")
         frame = by_id[ident].call_frame
         if frame.function_name != _ROOT_NAME:
             parent = tree.child(parent, frame_of(frame, tree))
-        places[ident] = parent
+        tree_nodes[ident] = parent
         waiting += [(child, parent) for child in children[ident]]
-    return places
+    return tree_nodes
 
 
-def place_of(places: dict[int, int], ident: int) -> int:
-    """Return the place of a node that a sample names."""
-    place = places.get(ident)
-    if place is None:
+def place_of(tree_nodes: dict[int, int], ident: int) -> int:
+    """Return the tree node for a sample's V8 node id. Raises ConversionError if it is unknown."""
+    tree_node = tree_nodes.get(ident)
+    if tree_node is None:
         raise malformed(f"a sample names the node {ident}, which is not in the tree")
-    return place
+    return tree_node
 
 
 def frame_of(frame: CallFrame, tree: StackTree) -> int:
-    """Return the frame of a function; V8's names of what is no function, ``(idle)`` for one, are kept."""
+    """Return the frame of a function. V8's pseudo-functions, such as ``(idle)``, are preserved."""
     return tree.frame(frame.function_name or _ANONYMOUS, frame.url, frame.line_number + 1)

@@ -1,4 +1,4 @@
-"""Profiles of V8 inside an answer of its inspector: ``{"profile": ...}``, with ``{"result": ...}`` around it or not."""
+"""Unwraps V8 profiles from inspector responses: ``{"profile": ...}``, optionally inside ``{"result": ...}``."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import msgspec
 from ingest.profiles.formats.json_file import decode_json
 
 
-class _Answer(msgspec.Struct):
+class _InspectorResponse(msgspec.Struct):
     profile: msgspec.Raw = msgspec.Raw(b"")
     result: msgspec.Raw = msgspec.Raw(b"")
 
 
 def unwrapped(data: bytes) -> bytes:
-    """Return the profile in ``data``, or ``data`` where nothing is around it."""
-    answer = decode_json(data, _Answer)
-    if answer.result:
-        answer = decode_json(bytes(answer.result), _Answer)
-    return bytes(answer.profile) or data
+    """Return the wrapped profile, or ``data`` itself if it is not wrapped."""
+    response = decode_json(data, _InspectorResponse)
+    if response.result:
+        response = decode_json(bytes(response.result), _InspectorResponse)
+    return bytes(response.profile) or data
