@@ -1,13 +1,13 @@
-"""Native histograms as columns: https://prometheus.io/docs/specs/native_histograms/.
+"""Native histograms in columnar form: https://prometheus.io/docs/specs/native_histograms/.
 
-A histogram has some numbers of its own, its *head*, and buckets, each a *key* and a count. Keys ascend with the values
-that their buckets hold.
+A histogram consists of a *head* (its scalar fields) and buckets, each with a *key* and a count. Keys increase with the
+buckets' values.
 
-* With exponential buckets, bucket i ends at ``2 ** (i / 2 ** schema)``. Its key is ``KEY_BASE + i``, that of its mirror
-  image below zero the negative of this. Empty buckets are left out.
-* With custom buckets the key is the upper bound. All buckets are there, the last one ends at infinity.
+* Exponential bucket i has the upper bound ``2 ** (i / 2 ** schema)``. Its key is ``KEY_BASE + i``, negated for the
+  corresponding negative bucket. Empty buckets are omitted.
+* A custom bucket's key is its upper bound. All buckets are present, and the last bound is infinity.
 
-Counts are floats, as PromQL has them: exact up to 2 ** 53.
+Counts are floats, as in PromQL, and are exact up to 2 ** 53.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ from ingest.profiles.stacks.columns import I64, U64
 F64 = NDArray[np.float64]
 Flags = NDArray[np.bool_]
 
-#: Columns of the heads. ZERO counts the observations that are no farther from zero than THRESHOLD.
+#: Columns of the heads. ZERO is the count of the zero bucket: observations within THRESHOLD of zero.
 SCHEMA, HINT, THRESHOLD, ZERO, COUNT, SUM = range(6)
 HEAD_NUMBERS: Final = 6
-#: Hints, by their numbers in remote write: that a counter began anew, or that it is no counter.
+#: Counter reset hints, numbered as in remote write.
 NO_HINT, RESET, GAUGE = 0, 1, 3
-#: Schemas: the coarsest and the finest of exponential buckets, and that of custom ones.
+#: The coarsest and finest exponential schemas, and the schema of custom buckets.
 COARSEST, FINEST, CUSTOM = -4, 8, -53
-#: More than the index of any bucket that a float can fall into.
+#: Greater than the index of any bucket that a float can fall into.
 KEY_BASE: Final = 1 << 20
-#: A histogram without its buckets takes the memory of so many samples of floats; each bucket that of one.
+#: The memory cost of a histogram's head, in float samples. Each bucket costs one more.
 HEAD_WEIGHT: Final = 4
 _ODD: Final = np.uint64(0x9E37_79B9_7F4A_7C15)
 
 
 def _octave() -> F64:
-    """Return the bounds of the finest schema from 1 to below 2, multiplied up so that they have Prometheus' digits."""
+    """Return the finest schema's bucket bounds in [1, 2), computed so that they match Prometheus' digits."""
     bounds = [1.0, math.nextafter(math.sqrt(2), 0)]
     for schema in range(2, FINEST + 1):
         bounds = [bound * factor for bound in bounds for factor in (1.0, 2**2**-schema)]
@@ -51,9 +51,9 @@ OCTAVE: Final = _octave()
 
 
 class Buckets(NamedTuple):
-    """The buckets of histograms that are not empty, with the one around zero; those of each in order."""
+    """The non-empty buckets of several histograms, including zero buckets, in ascending order per histogram."""
 
-    rows: I64  #: the histogram of each
+    rows: I64  #: each bucket's histogram index
     lower: F64
     upper: F64
     counts: F64
@@ -61,21 +61,21 @@ class Buckets(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Histograms:
-    """Histograms, which are chosen by a slice, flags or places as the numbers of an array are."""
+    """An array of histograms. Like a NumPy array, it can be indexed with a slice, a boolean mask or an index array."""
 
     heads: F64  #: float64[n, HEAD_NUMBERS]
-    offsets: I64  #: int64[n + 1]: where the buckets of each begin, the first at 0
+    offsets: I64  #: int64[n + 1], where each histogram's buckets begin; starts with 0
     keys: F64
     counts: F64
 
     @classmethod
     def none(cls) -> Histograms:
-        """Return no histograms."""
+        """Return an empty array of histograms."""
         return cls(np.zeros((0, HEAD_NUMBERS)), np.zeros(1, np.int64), np.zeros(0), np.zeros(0))
 
     @classmethod
     def joined(cls, parts: Sequence[Histograms]) -> Histograms:
-        """Return the histograms of one or more parts, one behind the other."""
+        """Concatenate one or more arrays of histograms."""
         if len(parts) == 1:
             return parts[0]
         return cls(
@@ -87,7 +87,7 @@ class Histograms:
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Histograms:
-        """Return what :meth:`to_bytes` wrote, in arrays of its own. Raises ValueError."""
+        """Deserialize the output of :meth:`to_bytes` into new arrays. Raises ValueError."""
         count = int(np.frombuffer(data, "<u8", 1)[0])
         if 8 * count > len(data):
             raise ValueError("there are fewer histograms than it says")
@@ -100,7 +100,7 @@ class Histograms:
         return cls(heads.reshape(count, HEAD_NUMBERS), offsets, keys, counts)
 
     def to_bytes(self) -> bytes:
-        """Return their number and the buckets of each (u64), then heads, keys and counts (f64), little-endian."""
+        """Serialize, little-endian: the histogram count and bucket counts (u64), then heads, keys and counts (f64)."""
         numbers = (one.astype("<f8", copy=False).tobytes() for one in (self.heads, self.keys, self.counts))
         return b"".join((np.append(len(self), self.sizes).astype("<u8").tobytes(), *numbers))
 
@@ -116,32 +116,32 @@ class Histograms:
         starts = self.offsets[:-1][chosen]
         sizes = self.offsets[1:][chosen] - starts
         offsets = offsets_of(sizes)
-        places = np.arange(offsets[-1]) + np.repeat(starts - offsets[:-1], sizes)
-        return Histograms(self.heads[chosen], offsets, self.keys[places], self.counts[places])
+        positions = np.arange(offsets[-1]) + np.repeat(starts - offsets[:-1], sizes)
+        return Histograms(self.heads[chosen], offsets, self.keys[positions], self.counts[positions])
 
     @property
     def sizes(self) -> I64:
-        """int64[n], buckets of each."""
+        """The number of buckets of each histogram, int64[n]."""
         return np.diff(self.offsets)
 
     @property
     def rows(self) -> I64:
-        """The histogram that each bucket is of."""
+        """The histogram index of each bucket."""
         return np.repeat(np.arange(len(self)), self.sizes)
 
     @property
     def nbytes(self) -> int:
-        """Bytes of the columns."""
+        """Total size of the columns in bytes."""
         return self.heads.nbytes + self.offsets.nbytes + self.keys.nbytes + self.counts.nbytes
 
     @property
     def is_custom(self) -> Flags:
-        """Which have custom buckets."""
+        """A mask of the histograms that have custom buckets."""
         flags: Flags = self.heads[:, SCHEMA] == CUSTOM
         return flags
 
     def digests(self) -> U64:
-        """Return a number for each that follows from all its content."""
+        """Return a hash of each histogram's content."""
         buckets = np.cumsum(_mixed(_mixed(self.keys.view(np.uint64)) ^ self.counts.view(np.uint64)))
         found: U64 = np.diff(np.append(np.uint64(0), buckets)[self.offsets])
         for column in self.heads.view(np.uint64).T:
@@ -149,23 +149,23 @@ class Histograms:
         return found
 
     def with_hints(self, hints: F64 | int) -> Histograms:
-        """Return the same with other hints."""
+        """Return a copy with different counter reset hints."""
         heads = self.heads.copy()
         heads[:, HINT] = hints
         return replace(self, heads=heads)
 
-    def with_buckets(self, kept: Flags) -> Histograms:
-        """Return the same with these of the buckets."""
-        if kept.all():
+    def with_buckets(self, mask: Flags) -> Histograms:
+        """Return the histograms with only the buckets that ``mask`` selects."""
+        if mask.all():
             return self
-        return Histograms(self.heads, offsets_of(kept)[self.offsets], self.keys[kept], self.counts[kept])
+        return Histograms(self.heads, offsets_of(mask)[self.offsets], self.keys[mask], self.counts[mask])
 
     def compacted(self) -> Histograms:
-        """Return the same without exponential buckets that are empty."""
+        """Return the histograms without their empty exponential buckets."""
         return self.with_buckets((self.counts != 0) | np.repeat(self.is_custom, self.sizes))
 
     def buckets(self) -> Buckets:
-        """Return the buckets with their bounds. One that overlaps the bucket around zero begins where that ends."""
+        """Return the buckets with their bounds. A bucket that overlaps the zero bucket is clipped to it."""
         rows, thresholds = self.rows, self.heads[:, THRESHOLD]
         is_custom = self.is_custom[rows]
         schemas = np.where(self.is_custom, 0, self.heads[:, SCHEMA]).astype(np.int64)[rows]
@@ -178,19 +178,19 @@ class Histograms:
         lower = np.where(is_custom, previous, np.where(is_negative, -outer, inner))
         upper = np.where(is_custom, self.keys, np.where(is_negative, -inner, outer))
         zeros = np.flatnonzero(self.heads[:, ZERO] > 0)
-        places = (self.offsets[:-1] + np.bincount(rows[is_negative], minlength=len(self)))[zeros]
-        counts = np.insert(self.counts, places, self.heads[zeros, ZERO])
-        kept = counts != 0
+        positions = (self.offsets[:-1] + np.bincount(rows[is_negative], minlength=len(self)))[zeros]
+        counts = np.insert(self.counts, positions, self.heads[zeros, ZERO])
+        mask = counts != 0
         return Buckets(
-            np.insert(rows, places, zeros)[kept],
-            np.insert(lower, places, -thresholds[zeros])[kept],
-            np.insert(upper, places, thresholds[zeros])[kept],
-            counts[kept],
+            np.insert(rows, positions, zeros)[mask],
+            np.insert(lower, positions, -thresholds[zeros])[mask],
+            np.insert(upper, positions, thresholds[zeros])[mask],
+            counts[mask],
         )
 
 
 def bounds(indices: I64, schemas: I64) -> F64:
-    """Return where exponential buckets end. Only the one behind the largest float ends at infinity."""
+    """Return the upper bounds of exponential buckets. Only buckets beyond the largest float end at infinity."""
     finest = indices << (FINEST - schemas)
     with np.errstate(over="ignore", under="ignore"):
         found = np.ldexp(OCTAVE[finest & (len(OCTAVE) - 1)], finest >> FINEST)
@@ -198,7 +198,7 @@ def bounds(indices: I64, schemas: I64) -> F64:
 
 
 def offsets_of(sizes: I64 | Flags) -> I64:
-    """Return where runs of these sizes begin, one behind the other, and where the last one ends."""
+    """Return the start offsets of consecutive runs of the given sizes, followed by the end of the last."""
     offsets = np.zeros(len(sizes) + 1, np.int64)
     np.cumsum(sizes, out=offsets[1:])
     return offsets

@@ -1,4 +1,4 @@
-"""The message ``Histogram`` of Prometheus, which both versions of remote write and remote read have in common."""
+"""Reads and writes Prometheus' ``Histogram`` message, which remote write 1.0, 2.0 and remote read share."""
 
 from __future__ import annotations
 
@@ -31,17 +31,18 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, U8
 
 _COUNT_INT, _COUNT_FLOAT, _SUM, _SCHEMA, _THRESHOLD, _ZERO_INT, _ZERO_FLOAT = range(1, 8)
-#: Each side has its spans, then its differences of integers, then its floats.
+#: The first of each side's three consecutive fields: spans, integer deltas, float counts.
 _NEGATIVE, _POSITIVE = 8, 11
 _HINT, _TIME, _BOUNDS = 14, 15, 16
-#: Field of a ``TimeSeries`` in remote read.
+#: The field number of histograms in a remote read ``TimeSeries``.
 _IN_SERIES: Final = 4
 _LOW_32: Final = 0xFFFF_FFFF
 
 
 def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, list[tuple[Rejection, int]]]:
-    """Return the valid ones of the histograms in so many series, and why others are not. Raises
-    MalformedMessageError.
+    """Return the valid histograms, and (rejection, count) pairs for the others.
+
+    ``series`` is the number of series in the request. Raises MalformedMessageError.
     """
     if not len(found):
         return None, []
@@ -69,17 +70,17 @@ def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, 
 
 
 def _floats(fields: Fields, number: int) -> tuple[I64, F64]:
-    """Return the histogram and the value of each number of a repeated field."""
+    """Return the histogram index and the value of each element of a repeated double field."""
     found = fields.repeated(number, FIXED64)
     sizes, rests = np.divmod(found.end - found.first, 8)
     if rests.any():
         raise MalformedMessageError
-    places = np.repeat(found.first, sizes) + 8 * ranges(np.zeros_like(sizes), sizes)
-    return np.repeat(found.message, sizes), words(found.raw, places).view(np.float64)
+    positions = np.repeat(found.first, sizes) + 8 * ranges(np.zeros_like(sizes), sizes)
+    return np.repeat(found.message, sizes), words(found.raw, positions).view(np.float64)
 
 
 def _side(fields: Fields, number: int, is_float: Flags) -> tuple[BucketSide, Flags]:
-    """Return the buckets on one side, and the histograms whose spans do not fit them: these get none."""
+    """Return one side's buckets, and a mask of the histograms whose spans do not match them. Those get no buckets."""
     count = len(is_float)
     differences, offsets = fields.repeated(number + 1).lists(count)
     of_integers = np.repeat(np.arange(count), np.diff(offsets))
@@ -99,9 +100,9 @@ def _side(fields: Fields, number: int, is_float: Flags) -> tuple[BucketSide, Fla
 
 
 def written_histograms(times_ms: I64, histograms: Histograms) -> list[bytes]:
-    """Return each histogram as a field of a ``TimeSeries``.
+    """Encode each histogram as a field of a ``TimeSeries``.
 
-    Numbers are padded to one width and each bucket is a span of its own, so that all are written at once.
+    Varints are padded to a fixed width and each bucket gets its own span, so that encoding can be vectorized.
     """
     heads, keys, rows, count = histograms.heads, histograms.keys, histograms.rows, len(histograms)
     is_custom = histograms.is_custom[rows]
@@ -135,7 +136,7 @@ def _zigzag(numbers: I64) -> I64:
 
 
 def _varints(numbers: I64, width: int) -> U8:
-    """Return uint8[n, width], the numbers as varints of so many bytes."""
+    """Encode numbers as varints padded to ``width`` bytes: uint8[n, width]."""
     septets = (numbers[:, None] >> np.arange(0, 7 * width, 7)) & 0x7F
     found: U8 = (septets | ([0x80] * (width - 1) + [0])).astype(np.uint8)
     return found
@@ -155,7 +156,7 @@ def _real(number: int, values: F64) -> U8:
 
 
 def _by_row(columns: Sequence[U8], rows: I64, count: int) -> Any:
-    """Return an array of Arrow with the bytes of each of so many histograms; ``rows`` says whose each line is."""
+    """Return an Arrow array with the bytes of ``count`` histograms. ``rows`` maps each encoded row to its histogram."""
     lines = np.hstack(columns)
     offsets = offsets_of(np.bincount(rows, minlength=count)) * lines.shape[1]
     return pa.Array.from_buffers(pa.large_binary(), count, [None, pa.py_buffer(offsets), pa.py_buffer(lines.tobytes())])

@@ -1,7 +1,7 @@
-"""Prometheus' remote read: which samples are wanted, and those that there are.
+"""Decodes Prometheus remote read requests, and encodes the responses.
 
-https://prometheus.io/docs/prometheus/latest/querying/remote_read_api/. Of its two forms of an answer this is the one
-with samples, which every client takes.
+See https://prometheus.io/docs/prometheus/latest/querying/remote_read_api/. Of the two response types, only ``SAMPLES``
+is implemented, which every client supports.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ MAX_QUERIES: Final = 100
 MAX_MATCHERS: Final = 100
 
 _SNAPPY: Final = pa.Codec("snappy")
-#: By their numbers in the protocol.
+#: Indexed by the protocol's matcher type.
 _OPERATORS: Final = ("=", "!=", "=~", "!~")
 _NO_REQUEST: Final = Rejection(Reason.BAD_REQUEST, "The body is not a ReadRequest of Prometheus' remote read.")
-#: A ``Sample`` with its tag and length: value, then time. A number may have more bytes than it needs, so all times take
-#: the same: 7 bytes last for 17 000 years.
+#: An encoded ``Sample`` with its tag and length. Varints may be padded, so every timestamp takes 7 bytes, which covers
+#: 17,000 years.
 _SAMPLE: Final = np.dtype(
     [("tag", "u1"), ("size", "u1"), ("value_tag", "u1"), ("value", "<f8"), ("time_tag", "u1"), ("time", "u1", 7)]
 )
@@ -41,7 +41,7 @@ _SAMPLE: Final = np.dtype(
 
 @dataclass(frozen=True, slots=True)
 class RemoteReadQuery:
-    """One query: samples of ``start_ms <= time <= end_ms`` of the series that match all conditions."""
+    """A query for the samples with ``start_ms <= time <= end_ms`` in the series that satisfy all matchers."""
 
     start_ms: int
     end_ms: int
@@ -56,10 +56,10 @@ def read_request(message: bytes) -> Sequence[RemoteReadQuery] | Rejection:
             return too_many_items("queries", MAX_QUERIES)
         if any(len(_spans(message, start, end, 3)) > MAX_MATCHERS for start, end in queries):
             return too_many_items("matchers in a query", MAX_MATCHERS)
-        return [_wanted(message, start, end) for start, end in queries]
+        return [_query(message, start, end) for start, end in queries]
     except (MalformedMessageError, IndexError):
         return _NO_REQUEST
-    except ValueError as error:  # of a regular expression
+    except ValueError as error:  # invalid regular expression
         return Rejection(Reason.BAD_SELECTOR, str(error))
 
 
@@ -70,7 +70,7 @@ def _spans(message: bytes, start: int, end: int, number: int) -> list[tuple[int,
     return list(islice(spans, max(MAX_QUERIES, MAX_MATCHERS) + 1))
 
 
-def _wanted(message: bytes, start: int, end: int) -> RemoteReadQuery:
+def _query(message: bytes, start: int, end: int) -> RemoteReadQuery:
     times = {1: 0, 2: 0}
     matchers = []
     for field, kind, first, last in walk(message, start, end):
@@ -105,12 +105,12 @@ def written_series(
     values: NDArray[np.float64],
     histograms: tuple[Flags, Histograms] | None = None,
 ) -> Iterator[bytes]:
-    """Yield a ``TimeSeries`` for each series that has samples, ordered by labels.
+    """Yield an encoded ``TimeSeries`` for each series that has samples, sorted by labels.
 
-    ``histograms`` says which of the samples are no floats, and has these in their order.
+    ``histograms`` is a mask of the samples that are histograms, and those histograms in order.
     """
     written: list[bytes] = []
-    before = np.zeros_like(offsets)  # histograms before each series
+    before = np.zeros_like(offsets)  # number of histograms before each series
     if histograms is not None:
         is_histogram, table = histograms
         written, before = written_histograms(times_ms[is_histogram], table), offsets_of(is_histogram)[offsets]
@@ -132,7 +132,7 @@ def _text(number: int, text: str) -> bytes:
 
 
 def _field(number: int, content: bytes) -> bytes:
-    """Return a field of bytes, whose number is below 16."""
+    """Encode a length-delimited field. ``number`` must be below 16."""
     size, length = len(content), bytearray()
     while size > 0x7F:
         length.append(size & 0x7F | 0x80)

@@ -1,7 +1,7 @@
-"""Prometheus' remote write: a body in snappy, in it series with their labels and samples.
+"""Decodes Prometheus remote write requests: snappy-compressed protobuf with series, labels and samples.
 
-https://prometheus.io/docs/specs/prw/remote_write_spec/ and remote_write_spec_2_0/. The times at which counters
-began are passed over.
+See https://prometheus.io/docs/specs/prw/remote_write_spec/ and remote_write_spec_2_0/. Created timestamps of counters
+are ignored.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from ingest.profiles.stacks.byte_strings import ByteStrings
 from ingest.profiles.stacks.columns import I64, Labels
 
 _SNAPPY: Final = pa.Codec("snappy")
-#: A copy of 64 bytes takes 3: no valid data grows by more.
+#: Snappy's maximum expansion ratio: a 3-byte copy element yields 64 bytes.
 _MOST_GROWTH: Final = 22
-#: Bytes of the length that precedes the data, a varint of 32 bits.
+#: Maximum size of the length prefix, a 32-bit varint.
 _LENGTH_BYTES: Final = 5
-#: Bytes of the labels of all series together: a short request may name a long text a million times.
+#: Limit on the expanded size of all labels. A small request can reference a long string a million times.
 _MAX_LABELS_BYTES: Final = 128 << 20
-#: By their numbers in the protocol.
+#: Indexed by the protocol's metric type.
 _TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
-#: Types whose metric is several series, and the endings that tell these apart.
+#: Metric types that consist of several series, and the name suffixes of those series.
 _FAMILIES: Final = frozenset({"histogram", "gaugehistogram", "summary"})
 _MEMBER: Final = re.compile("_(bucket|sum|count)$")
 
@@ -86,7 +86,7 @@ def _read(reader: Callable[[bytes], SentSamples], message: bytes, expected: str)
 def _version_1(message: bytes) -> SentSamples:
     fields = Fields.of_message(message, MAX_SERIES)
     keys, offsets, times_ms, values, others = _series(fields.of(1))
-    histograms, refused = read_histograms(others.of(4), len(keys))
+    histograms, rejected = read_histograms(others.of(4), len(keys))
     return SentSamples(
         keys,
         _labels_of_messages,
@@ -94,20 +94,20 @@ def _version_1(message: bytes) -> SentSamples:
         times_ms,
         values,
         histograms=histograms,
-        refused=refused,
+        refused=rejected,
         metadata=[_metadata(one) for one in fields.of(3).texts()],
         exemplars=_exemplars(others.of(3), lambda labels, count: map(_labels_of_messages, labels.runs(count, message))),
     )
 
 
 def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], Fields]:
-    """Return the keys of these series, where the samples of each begin, their times and values, and other fields."""
-    offsets = np.zeros((2, len(found) + 1), np.int64)  # of keys and of samples
-    room = np.array([len(found), len(found.raw), 0])  # most series come with one sample and nothing else
+    """Return the series' keys, sample offsets, timestamps, values and remaining fields."""
+    offsets = np.zeros((2, len(found) + 1), np.int64)  # key offsets and sample offsets
+    capacity = np.array([len(found), len(found.raw), 0])  # most series have one sample and no other fields
     while True:
         counts = np.zeros(3, np.int64)
-        times_ms, values = np.empty(room[SAMPLES], np.int64), np.empty(room[SAMPLES], np.uint64)
-        keys, others = np.empty(room[KEY_BYTES], np.uint8), np.empty((TABLE_ROWS, room[OTHERS]), np.int64)
+        times_ms, values = np.empty(capacity[SAMPLES], np.int64), np.empty(capacity[SAMPLES], np.uint64)
+        keys, others = np.empty(capacity[KEY_BYTES], np.uint8), np.empty((TABLE_ROWS, capacity[OTHERS]), np.int64)
         status = read_series(
             found.raw, found.first, found.end, counts, keys, offsets[0, 1:], offsets[1, 1:], times_ms, values, others
         )
@@ -115,9 +115,9 @@ def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], 
             raise MalformedMessageError
         if max(counts[SAMPLES], counts[OTHERS]) > MAX_FIELDS:
             raise TooManyFieldsError(MAX_FIELDS)
-        if (counts <= room).all():
+        if (counts <= capacity).all():
             break
-        room = counts
+        capacity = counts
     here = slice(int(counts[SAMPLES]))
     return (
         ByteStrings(keys, offsets[0]),
@@ -129,19 +129,19 @@ def _series(found: Fields) -> tuple[ByteStrings, I64, I64, NDArray[np.float64], 
 
 
 def _version_2(message: bytes) -> SentSamples:
-    fields = Fields.of_message(message, 2 * MAX_SERIES)  # and their strings
+    fields = Fields.of_message(message, 2 * MAX_SERIES)  # series and symbols
     texts, series = fields.of(4).texts(), fields.of(5)
     inner = series.inner()
     labels, samples = inner.of(1), inner.of(2)
     names, bounds = _numbered(texts, labels, len(series))
-    histograms, refused = read_histograms(inner.of(3), len(series))
+    histograms, rejected = read_histograms(inner.of(3), len(series))
     return SentSamples(
         _joined(texts, names, bounds),
         _labels_of_texts,
         samples.offsets(len(series)),
         *_points(samples),
         histograms=histograms,
-        refused=refused,
+        refused=rejected,
         metadata=list(_described(texts, names, bounds, inner.of(5))),
         exemplars=_exemplars(
             inner.of(4),
@@ -158,18 +158,22 @@ def _points(samples: Fields) -> tuple[I64, NDArray[np.float64]]:
 
 
 def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels]]) -> list[Exemplar]:
-    """Return some of the exemplars that these are; ``labels_of`` reads the field with the labels of so many."""
+    """Decode a sample of the exemplars. ``labels_of`` takes their label fields and their count, and returns their
+    labels.
+    """
     if not len(found):
         return []
     some = found.some(MOST_EXEMPLARS)
     fields, count = some.inner(), len(some)
     times_ms, values = fields.of(3, VARINT).numbers(count), fields.of(2, FIXED64).bits(count).view(np.float64)
-    own = [tuple((_mended(name), _mended(value)) for name, value in one) for one in labels_of(fields.of(1), count)]
+    own = [
+        tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in one) for one in labels_of(fields.of(1), count)
+    ]
     return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist()))
 
 
 def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I64]:
-    """Return the numbers of the texts that are labels, and where those of each of so many messages begin."""
+    """Return the symbol indexes of all label names and values, and the offset at which each message's indexes begin."""
     names, bounds = labels.lists(messages)
     if (np.diff(bounds) % 2).any() or (names.view(np.uint64) >= len(texts)).any():
         raise MalformedMessageError
@@ -177,17 +181,17 @@ def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I
 
 
 def _joined(texts: list[bytes], names: I64, bounds: I64) -> list[bytes]:
-    """Return the texts that ``names`` are the numbers of, those of each series as one, with 0xff behind each."""
+    """Build each series' key by concatenating its symbols, each terminated by 0xff."""
     closed = [text + b"\xff" for text in texts]
     sizes = np.array([len(text) for text in closed], np.int64)
     if sizes[names].sum() > _MAX_LABELS_BYTES or b"".join(closed).count(b"\xff") != len(closed):
-        raise MalformedMessageError  # too much, or a text that is no UTF-8
+        raise MalformedMessageError  # too large, or a symbol contains 0xff, which is invalid UTF-8
     numbers = names.tolist()
     return [b"".join([closed[name] for name in numbers[begin:end]]) for begin, end in pairwise(bounds.tolist())]
 
 
 def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) -> Iterator[Metadata]:
-    """Yield type, description and unit of the metrics of a request, which each of their series repeats."""
+    """Yield the distinct metadata of a request. In remote write 2.0, every series repeats that of its metric."""
     fields, count = metadata.inner(), len(metadata)
     about = [fields.of(number, VARINT).numbers(count) for number in (1, 3, 4)]
     named = np.concatenate(about[1:])
@@ -197,23 +201,23 @@ def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) ->
     metrics = np.zeros(len(bounds) - 1, np.int64)
     metrics[np.repeat(np.arange(len(metrics)), np.diff(bounds) // 2)[is_name]] = names[1::2][is_name]
     columns = [one.tolist() for one in (metrics[metadata.message], *about)]
-    for metric, kind, told, unit in dict.fromkeys(zip(*columns, strict=True)):
-        if kind or told or unit:
-            yield _family(texts[metric], kind, texts[told], texts[unit])
+    for metric, kind, help_text, unit in dict.fromkeys(zip(*columns, strict=True)):
+        if kind or help_text or unit:
+            yield _family(texts[metric], kind, texts[help_text], texts[unit])
 
 
 @lru_cache(10_000)
-def _family(metric: bytes, kind: int, told: bytes, unit: bytes) -> Metadata:
-    """Return the metadata of one of the series of a metric."""
+def _family(metric: bytes, kind: int, help_text: bytes, unit: bytes) -> Metadata:
+    """Return the metadata of the metric family that a series belongs to."""
     name, word = _shown(metric), _word(kind)
-    return Metadata(_MEMBER.sub("", name) if word in _FAMILIES else name, word, _shown(told), _shown(unit))
+    return Metadata(_MEMBER.sub("", name) if word in _FAMILIES else name, word, _shown(help_text), _shown(unit))
 
 
 def _metadata(message: bytes) -> Metadata:
-    """Return the metadata of a metric. Prometheus sends it apart from samples, once a minute."""
+    """Decode a ``MetricMetadata``. Prometheus sends these separately from samples, once a minute."""
     found = {field: (start, message[start:end]) for field, _, start, end in walk(message, 0, len(message))}
-    name, told, unit = (_shown(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
-    return Metadata(name, _word(found.get(1, (0, b""))[0]), told, unit)
+    name, help_text, unit = (_shown(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
+    return Metadata(name, _word(found.get(1, (0, b""))[0]), help_text, unit)
 
 
 def _shown(raw: bytes) -> str:
@@ -225,7 +229,7 @@ def _word(kind: int) -> str:
 
 
 def _labels_of_messages(key: bytes) -> Labels:
-    """Return the labels in a run of fields of a ``TimeSeries``."""
+    """Decode the labels in a slice of an encoded ``TimeSeries``."""
     pairs = []
     for field, kind, start, end in walk(key, 0, len(key)):
         if (field, kind) == (1, BYTES):
@@ -243,7 +247,7 @@ def _sorted(pairs: list[tuple[bytes, bytes]]) -> Labels:
     return tuple(sorted((_text(name), _text(value)) for name, value in pairs if value))
 
 
-def _mended(text: str) -> str:
+def _valid_utf8(text: str) -> str:
     return _shown(text.encode("utf-8", "surrogateescape"))
 
 

@@ -1,4 +1,4 @@
-"""Native histograms as senders have them, whatever the protocol: they are checked and brought into one form."""
+"""Validates and normalizes incoming native histograms, for all protocols."""
 
 from __future__ import annotations
 
@@ -30,23 +30,23 @@ from ingest.metrics.sent_samples import STALE, SentHistograms
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64
 
-#: Buckets of one histogram: at the finest schema 19 orders of magnitude. SDKs stop at 160.
+#: Maximum number of buckets per histogram: 19 orders of magnitude at the finest schema. SDKs use at most 160.
 MAX_BUCKETS: Final = 16_384
-#: Schemas up to this one are taken, and their buckets merged to those of the finest that PromQL knows.
+#: The finest accepted schema. Schemas finer than PromQL supports are reduced by merging buckets.
 _FINEST_SENT: Final = 52
-#: Sums of counts beyond 2 ** 53 are rounded.
+#: Relative tolerance when comparing counts, because sums above 2 ** 53 are rounded.
 _TOLERANCE: Final = 1e-14
 
 
 class BucketSide(NamedTuple):
-    """The buckets on one side of zero, by histogram and ascending index."""
+    """The positive or the negative buckets, sorted by histogram and then by index."""
 
-    rows: I64  #: the histogram of each
+    rows: I64  #: each bucket's histogram index
     indices: I64
     counts: F64
 
     def joined(self, other: BucketSide) -> BucketSide:
-        """Return these buckets and behind them the others."""
+        """Return these buckets followed by ``other``."""
         return BucketSide(
             np.append(self.rows, other.rows),
             np.append(self.indices, other.indices),
@@ -55,34 +55,34 @@ class BucketSide(NamedTuple):
 
 
 class UncheckedHistograms(NamedTuple):
-    """Histograms that nobody has checked."""
+    """Decoded histograms that have not been validated yet."""
 
-    series: I64  #: number of the series of each in the request, ascending
+    series: I64  #: each histogram's series index in the request, ascending
     times_ms: I64
     heads: F64  #: see :mod:`ingest.metrics.histograms`
     negative: BucketSide
     positive: BucketSide
     bound_rows: I64  #: the histogram of each custom bound, ascending
     bounds: F64
-    is_counted: Flags  #: whose buckets have to add up to their count: those of integers
-    is_malformed: Flags  #: whose buckets could not be told their indices
+    is_counted: Flags  #: integer histograms, whose buckets must add up to their count
+    is_malformed: Flags  #: histograms whose bucket indexes could not be determined
 
 
 def checked(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
-    """Return the valid histograms of a request with so many series, and why how many others are not."""
-    has_ended = draft.heads[:, SUM].view(np.uint64) == STALE  # whatever else such a one has
-    is_good, refused = ~has_ended, []
+    """Return the valid histograms, and (rejection, count) pairs for the others. ``series`` is the number of series."""
+    has_ended = draft.heads[:, SUM].view(np.uint64) == STALE  # stale markers are not validated
+    is_good, rejected = ~has_ended, []
     for why, is_bad in _faults(draft):
         if count := int((is_bad & is_good).sum()):
-            refused.append((Rejection(Reason.BAD_REQUEST, f"A native histogram has {why}."), count))
+            rejected.append((Rejection(Reason.BAD_REQUEST, f"A native histogram has {why}."), count))
             is_good &= ~is_bad
-    kept = is_good | has_ended
-    offsets = np.searchsorted(draft.series[kept], np.arange(series + 1))
-    return SentHistograms(offsets, draft.times_ms[kept], _histograms(draft, is_good)[kept]), refused
+    selected = is_good | has_ended
+    offsets = np.searchsorted(draft.series[selected], np.arange(series + 1))
+    return SentHistograms(offsets, draft.times_ms[selected], _histograms(draft, is_good)[selected]), rejected
 
 
 def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
-    """Yield what can be wrong, and with which histograms it is."""
+    """Yield each possible fault, with a mask of the histograms that have it."""
     heads = draft.heads
     rows, indices, counts = draft.negative.joined(draft.positive)
 
@@ -107,25 +107,25 @@ def _faults(draft: UncheckedHistograms) -> Iterator[tuple[str, Flags]]:
     )
     yield "a bucket beyond its bounds", number(rows[is_outside]) > 0
     missing = heads[:, COUNT] - heads[:, ZERO] - np.bincount(rows, counts, len(heads))
-    missing = np.where(np.isnan(heads[:, SUM]), -missing, np.abs(missing))  # what was NaN is in no bucket
+    missing = np.where(np.isnan(heads[:, SUM]), -missing, np.abs(missing))  # NaN observations are in no bucket
     yield "a count other than that of its buckets", draft.is_counted & (missing > _TOLERANCE * heads[:, COUNT])
 
 
 def _coarser(indices: I64, schemas: F64) -> I64:
-    """Return the indices that buckets have in the finest schema that is stored, unless theirs is coarser."""
+    """Reduce bucket indexes to the finest stored schema. Indexes of coarser schemas are unchanged."""
     shifts = np.clip(schemas - FINEST, 0, _FINEST_SENT).astype(np.int64)
     return ((indices - 1) >> shifts) + 1
 
 
 def _histograms(draft: UncheckedHistograms, is_good: Flags) -> Histograms:
-    """Return all histograms; only those that are good have buckets."""
+    """Build all histograms. Only those in ``is_good`` get buckets."""
     heads = draft.heads.copy()
     is_custom = is_good & (heads[:, SCHEMA] == CUSTOM)
     parts = [_custom(draft, is_custom)]
     for sign, side in ((-1, draft.negative), (1, draft.positive)):
-        kept = np.flatnonzero((is_good & ~is_custom)[side.rows] & (side.counts != 0))[::sign]
-        indices = _coarser(side.indices[kept], heads[side.rows[kept], SCHEMA])
-        parts.append((side.rows[kept], (sign * (indices + KEY_BASE)).astype(np.float64), side.counts[kept]))
+        selected = np.flatnonzero((is_good & ~is_custom)[side.rows] & (side.counts != 0))[::sign]
+        indices = _coarser(side.indices[selected], heads[side.rows[selected], SCHEMA])
+        parts.append((side.rows[selected], (sign * (indices + KEY_BASE)).astype(np.float64), side.counts[selected]))
     rows, keys, counts = map(np.concatenate, zip(*parts, strict=True))
     order = np.argsort(rows, kind="stable")
     rows, keys = rows[order], keys[order]
@@ -133,17 +133,17 @@ def _histograms(draft: UncheckedHistograms, is_good: Flags) -> Histograms:
     is_first[1:] = (rows[1:] != rows[:-1]) | (keys[1:] != keys[:-1])
     first = np.flatnonzero(is_first)
     heads[:, SCHEMA] = np.minimum(heads[:, SCHEMA], FINEST)
-    # That there was no reset is said of the sample before, which may be lost or deleted.
+    # Drop "no reset" hints: they refer to the previous sample, which may be lost or deleted.
     heads[~np.isin(heads[:, HINT], (RESET, GAUGE)), HINT] = NO_HINT
     offsets = np.searchsorted(rows[first], np.arange(len(heads) + 1))
     return Histograms(heads, offsets, keys[first], np.add.reduceat(counts[order], first))
 
 
 def _custom(draft: UncheckedHistograms, is_custom: Flags) -> tuple[I64, F64, F64]:
-    """Return histogram, key and count of all buckets of these histograms."""
-    kept = is_custom[draft.bound_rows]
-    sizes = np.bincount(draft.bound_rows[kept], minlength=len(is_custom))
-    keys = np.insert(draft.bounds[kept], np.cumsum(sizes)[is_custom], np.inf)
+    """Return the histogram index, key and count of every bucket of the custom-bucket histograms."""
+    selected = is_custom[draft.bound_rows]
+    sizes = np.bincount(draft.bound_rows[selected], minlength=len(is_custom))
+    keys = np.insert(draft.bounds[selected], np.cumsum(sizes)[is_custom], np.inf)
     sizes += is_custom
     counts, (rows, indices, sent) = np.zeros(len(keys)), draft.positive
     here = is_custom[rows]
@@ -152,12 +152,12 @@ def _custom(draft: UncheckedHistograms, is_custom: Flags) -> tuple[I64, F64, F64
 
 
 def signed(zigzag: I64) -> I64:
-    """Return the numbers that protobuf's ``sint`` stand for."""
+    """Decode zigzag-encoded integers (protobuf's ``sint``)."""
     return (zigzag.view(np.uint64) >> np.uint64(1)).view(np.int64) ^ -(zigzag & 1)
 
 
 def running_sums(numbers: I64, offsets: I64) -> I64:
-    """Return the sum of each number and those before it in its run."""
+    """Return the cumulative sums within each run that ``offsets`` delimits."""
     sums = offsets_of(numbers)
     found: I64 = sums[1:] - np.repeat(sums[offsets[:-1]], np.diff(offsets))
     return found

@@ -1,4 +1,4 @@
-"""Samples of series as senders of metrics have them, whatever the protocol: the labels are not looked at yet."""
+"""The protocol-independent form of incoming metric samples, before their labels are decoded."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from ingest.metrics.histograms import Histograms
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, Labels
 
-#: Exemplars of a request that are looked at, from all parts of it.
+#: Maximum number of exemplars read per request, sampled evenly from it.
 MOST_EXEMPLARS: Final = 20
-#: Bits of the value, or of the sum of a histogram, with which Prometheus says that a series ended.
+#: The bits of Prometheus' stale marker, in a sample's value or a histogram's sum.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
 
 
@@ -23,22 +23,22 @@ class Metadata(NamedTuple):
     """Type, description and unit of a metric."""
 
     metric: str
-    type: str  #: a word of Prometheus, such as ``counter``
+    type: str  #: a Prometheus metric type, such as ``counter``
     help: str
     unit: str
 
 
 class Exemplar(NamedTuple):
-    """A value with what leads to its cause."""
+    """An example observation, with labels that link it to a trace."""
 
-    series: int  #: number of the series that it is of
-    labels: Labels  #: its own, such as ``trace_id``
+    series: int  #: index of its series in the request
+    labels: Labels  #: the exemplar's own labels, such as ``trace_id``
     time_ms: int
     value: float
 
 
 class SentHistograms(NamedTuple):
-    """The native histograms of a request; those of a series lie side by side."""
+    """The native histograms of a request, grouped by series."""
 
     offsets: I64  #: int64[series + 1], of all series of the request
     times_ms: I64
@@ -47,20 +47,21 @@ class SentHistograms(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SentSamples:
-    """The samples of a request; those of a series lie side by side."""
+    """The samples of a request, grouped by series."""
 
-    keys: Sequence[bytes]  #: what says the labels of each series: senders repeat it with every request
+    keys: Sequence[bytes]  #: the encoded labels of each series, which are the same in every request
     labels_of: Callable[[bytes], Labels]
-    """Reads a key: labels by name, without empty values; what is no UTF-8 has lone surrogates. Raises
+    """Decodes a key to labels sorted by name, without empty values. Invalid UTF-8 becomes lone surrogates. Raises
     MalformedMessageError.
     """
     offsets: I64  #: int64[series + 1], the first is 0
     times_ms: I64  #: int64[n]
-    values: NDArray[np.float64]  #: float64[n], with the bits as they came: one NaN says that a series ended
-    refused: Sequence[tuple[Rejection, int]] = ()  #: why some samples are not among these, and how many
+    values: NDArray[np.float64]  #: float64[n], bit-exact, because the stale marker is a specific NaN
+    refused: Sequence[tuple[Rejection, int]] = ()  #: (rejection, count) pairs for the samples that were dropped
     metadata: Sequence[Metadata] = ()
     exemplars: Sequence[Exemplar] = ()
     histograms: SentHistograms | None = None
     deltas: I64 | None = None
-    """int64[series]: 0, or the series has a delta, what was counted since its last sample; then a number that tells its
-    period from others more exactly than its time does."""
+    """int64[series]: 0 for a cumulative series. For a delta series, a non-zero id of the sample's interval, which is
+    more precise than its timestamp.
+    """

@@ -1,6 +1,6 @@
-"""Compiled loops over the files of a TSDB block of Prometheus: checksums, entries of the index, chunks.
+"""Kernels that read the files of a Prometheus TSDB block: checksums, index entries and chunks.
 
-Kernels that go through several things return ``(status, number of the one at fault)``.
+Kernels that process several items return ``(status, index of the failing item)``.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from ingest.metrics.histograms import COUNT, CUSTOM, HEAD_NUMBERS, SCHEMA, SUM, 
 from ingest.metrics.sent_samples import STALE
 
 OK, CUT_OFF, CHECKSUM, MALFORMED = range(4)
-#: What a number of a histogram is: the count of a bucket on one side of zero, or the bound of a custom one.
+#: Kinds of histogram cell: a positive bucket's count, a negative bucket's count, or a custom bucket bound.
 POSITIVE, NEGATIVE, BOUND = range(3)
 
 _CASTAGNOLI: Final = 0x82F63B78
 _CHECKSUM_BYTES: Final = 4
 _STALE: Final = int(STALE)
-#: The order of the numbers of a histogram in a chunk.
+#: The order of a histogram's fields in a chunk.
 _COUNT_AT, _ZERO_AT, _SUM_AT, _BUCKETS_AT = range(4)
-#: Of the histograms of one chunk, empty ones included; and as many custom bounds.
+#: Maximum number of buckets per histogram in a chunk, including empty ones. Also the limit on custom bounds.
 _MAX_BUCKETS: Final = 1 << 16
-#: Bits of a number in a chunk of histograms, by how many ones precede them.
+#: Bit width of a varbit integer, by the number of leading ones in its prefix.
 _VARBIT_SIZES: Final = np.array([0, 3, 6, 9, 12, 18, 25, 56, 64], np.int64)
-#: Bits of the change of the time step in an XOR2 chunk, by the ones of a sample's prefix.
+#: Bit width of the timestamp delta-of-delta in an XOR2 chunk, by the number of leading ones in the prefix.
 _XOR2_STEP_SIZES: Final = np.array([0, 0, 13, 20, 64, 0], np.int64)
-#: How an XOR2 value differs from the baseline, by the ones of its prefix.
+#: How an XOR2 value differs from the baseline, by the number of leading ones in its prefix.
 _UNCHANGED, _SAME_WINDOW, _NEW_WINDOW, _IS_STALE = range(4)
 
 
@@ -45,17 +45,17 @@ _TABLE: Final = _checksum_table()
 @checked_kernel
 def has_checksum(data: Any, start: int, end: int) -> bool:
     """Return whether the bytes from ``start`` to ``end`` are followed by their CRC-32C."""
-    crc, told = 0xFFFFFFFF, 0
+    crc, stored = 0xFFFFFFFF, 0
     for at in range(start, end):
         crc = _TABLE[(crc ^ data[at]) & 0xFF] ^ (crc >> 8)
     for at in range(end, end + _CHECKSUM_BYTES):
-        told = told << 8 | data[at]
-    return told == crc ^ 0xFFFFFFFF
+        stored = stored << 8 | data[at]
+    return stored == crc ^ 0xFFFFFFFF
 
 
 @inlined_kernel
 def _unsigned(data: Any, at: int, end: int) -> tuple[int, int]:
-    """Return a varint and the place behind it, which is beyond ``end`` if there is none."""
+    """Return a varint and the position after it. The position is beyond ``end`` if the varint is invalid."""
     value = shift = 0
     while at < end and shift < 64:
         byte = int(data[at])
@@ -69,13 +69,13 @@ def _unsigned(data: Any, at: int, end: int) -> tuple[int, int]:
 
 @inlined_kernel
 def _signed(value: int) -> int:
-    """Undo the zigzag coding."""
+    """Decode a zigzag-encoded integer."""
     return ((value >> 1) & 0x7FFF_FFFF_FFFF_FFFF) ^ -(value & 1)
 
 
 @checked_kernel
 def read_numbers(data: Any, at: int, end: int, numbers: Any) -> int:
-    """Read the varints from ``at`` to ``end``; return how many there are, -1 if the last one has no end."""
+    """Read the varints from ``at`` to ``end``. Return their count, or -1 if the last is truncated."""
     count = 0
     while at < end:
         value, at = _unsigned(data, at, end)
@@ -86,7 +86,7 @@ def read_numbers(data: Any, at: int, end: int, numbers: Any) -> int:
 
 @checked_kernel
 def find_symbols(data: Any, at: int, end: int, starts: Any, ends: Any) -> bool:
-    """Set where the texts of a symbol table lie; return whether all are there."""
+    """Fill ``starts`` and ``ends`` with the spans of a symbol table's strings. Return False if it is truncated."""
     for index in range(starts.shape[0]):
         length, at = _unsigned(data, at, end)
         if length < 0 or length > end - at:
@@ -97,11 +97,14 @@ def find_symbols(data: Any, at: int, end: int, starts: Any, ends: Any) -> bool:
 
 
 @checked_kernel
-def find_entries(data: Any, places: Any, extra: int, starts: Any, ends: Any) -> tuple[int, int]:
-    """Set where the contents of entries lie: each is a length, ``extra`` bytes more than it says, and a checksum."""
+def find_entries(data: Any, positions: Any, extra: int, starts: Any, ends: Any) -> tuple[int, int]:
+    """Fill ``starts`` and ``ends`` with the content spans of the entries at ``positions``, and verify their checksums.
+
+    An entry is a length, ``length + extra`` bytes of content, and a checksum.
+    """
     size = data.shape[0] - _CHECKSUM_BYTES - extra
-    for index in range(places.shape[0]):
-        length, at = _unsigned(data, places[index], size)
+    for index in range(positions.shape[0]):
+        length, at = _unsigned(data, positions[index], size)
         if length < 0 or length > size - at:
             return CUT_OFF, index
         starts[index], ends[index] = at, at + extra + length
@@ -114,9 +117,9 @@ def find_entries(data: Any, places: Any, extra: int, starts: Any, ends: Any) -> 
 def read_series(
     data: Any, starts: Any, ends: Any, symbols: Any, symbol_ends: Any, chunks: Any, chunk_ends: Any
 ) -> tuple[int, int]:
-    """Read entries of series: the symbols of their labels, and the references of their chunks.
+    """Read the label symbols and chunk references of series entries.
 
-    ``symbols`` and ``chunks`` have room for one number for each byte of the entries.
+    ``symbols`` and ``chunks`` must have one element per byte of the entries.
     """
     symbol = chunk = 0
     for index in range(starts.shape[0]):
@@ -133,7 +136,7 @@ def read_series(
             return MALFORMED, index
         reference = 0
         for number in range(count):
-            value, at = _unsigned(data, at, end)  # first and last time: the chunk has them too
+            value, at = _unsigned(data, at, end)  # skip min and max time, which the chunk also has
             value, at = _unsigned(data, at, end)
             value, at = _unsigned(data, at, end)
             reference += _signed(value) if number else value
@@ -147,7 +150,7 @@ def read_series(
 
 @inlined_kernel
 def _bits(data: Any, bit: int, count: int, end: int) -> int:
-    """Return up to 64 bits from a place counted in bits; those behind the byte ``end`` are 0."""
+    """Read up to 64 bits at bit offset ``bit``. Bits beyond the byte offset ``end`` read as 0."""
     value = 0
     while count:
         left = 8 - (bit & 7)
@@ -161,7 +164,7 @@ def _bits(data: Any, bit: int, count: int, end: int) -> int:
 
 @checked_kernel
 def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tuple[int, int, int]:
-    """Return the same as :func:`_flipped`, behind its control bits; a new window is read first."""
+    """Like :func:`_flipped`, but starting after the control bits. If ``is_new``, a new window is read first."""
     if is_new:
         width = _bits(data, bit + 5, 6, end) or 64
         trailing = 64 - _bits(data, bit, 5, end) - width
@@ -173,9 +176,10 @@ def _in_window(data: Any, bit: int, end: int, window: int, is_new: bool) -> tupl
 
 @inlined_kernel
 def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]:
-    """Return the bits in which a float differs from the one before, the place behind them, and their window.
+    """Read a float's XOR with the previous one. Return it, the next bit offset and the window.
 
-    A window is the width of what differs, times 256, and the bits behind it. A malformed one leads beyond ``end``.
+    A window is the number of significant bits times 256, plus the number of trailing zeros. For a malformed window, the
+    returned offset is beyond ``end``.
     """
     if not _bits(data, bit, 1, end):
         return 0, bit + 1, window
@@ -184,7 +188,7 @@ def _flipped(data: Any, bit: int, end: int, window: int) -> tuple[int, int, int]
 
 @checked_kernel
 def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
-    """Fill ``times`` and the bits of ``values`` from one chunk; return whether it has that many samples."""
+    """Fill ``times`` and the raw bits of ``values`` from an XOR chunk. Return False if it has too few samples."""
     time, at = _unsigned(data, at, end)
     time, value = _signed(time), _bits(data, 8 * at, 64, end)
     times[0], values[0] = time, value
@@ -212,7 +216,9 @@ def _read_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
 
 @checked_kernel
 def _leading_ones(data: Any, bit: int, most: int, end: int) -> tuple[int, int]:
-    """Return the ones of a prefix that ends with a zero or after ``most`` ones, and the place behind it."""
+    """Count the leading ones of a prefix, which ends at a zero or after ``most`` ones. Also return the next
+    bit offset.
+    """
     prefix, ones = _bits(data, bit, most, end), 0
     while ones < most and prefix >> (most - 1 - ones) & 1:
         ones += 1
@@ -221,7 +227,7 @@ def _leading_ones(data: Any, bit: int, most: int, end: int) -> tuple[int, int]:
 
 @checked_kernel
 def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
-    """Return an integer of variable width, and the place behind it."""
+    """Return a varbit integer and the next bit offset."""
     ones, bit = _leading_ones(data, bit, len(_VARBIT_SIZES) - 1, end)
     size = _VARBIT_SIZES[ones]
     value = _bits(data, bit, size, end)
@@ -230,9 +236,10 @@ def _varbit(data: Any, bit: int, end: int, is_signed: bool) -> tuple[int, int]:
 
 @checked_kernel
 def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) -> int:
-    """Return the place behind the start timestamp of a sample, if the chunk's ``header`` says that it has one.
+    """Skip a sample's start timestamp, if the chunk's ``header`` says that it has one, and return the next bit offset.
 
-    The top bit says that the first sample has one, as a varint; the others give the sample from which on all have one.
+    The header's top bit is set if the first sample has one, as a varint. The other bits give the index from which all
+    samples have one.
     """
     if sample == 0 and header & 0x80:
         while _bits(data, bit, 1, end):
@@ -243,7 +250,9 @@ def _skip_start_time(data: Any, bit: int, end: int, header: int, sample: int) ->
 
 @checked_kernel
 def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> bool:
-    """Like :func:`_read_chunk`, for XOR2: one prefix covers time and value; stale markers keep the baseline."""
+    """Like :func:`_read_chunk`, for XOR2: one prefix covers time and value, and stale markers do not change the
+    baseline.
+    """
     header = _bits(data, 8 * at, 8, end)
     time, at = _unsigned(data, at + 1, end)
     time, value = _signed(time), _bits(data, 8 * at, 64, end)
@@ -279,7 +288,9 @@ def _read_xor2_chunk(data: Any, at: int, end: int, times: Any, values: Any) -> b
 def read_chunks(
     data: Any, starts: Any, ends: Any, are_xor2: Any, firsts: Any, counts: Any, times: Any, values: Any
 ) -> tuple[int, int]:
-    """Read ``counts`` samples of each float chunk, which begin at ``starts``, to ``firsts`` of times and values."""
+    """Decode the float chunks at ``starts``. Each writes ``counts`` samples to ``times`` and ``values`` at
+    ``firsts``.
+    """
     for index in range(starts.shape[0]):
         first, stop = firsts[index], firsts[index] + counts[index]
         if first == stop:
@@ -300,9 +311,9 @@ def _bits_of(number: float) -> int:
 
 @checked_kernel
 def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[int, int]:
-    """Read what the histograms of a chunk have in common; return the rows that it fills, or -1, and the place behind.
+    """Read the bucket layout of a histogram chunk. Return the number of rows written (-1 on error) and the next offset.
 
-    ``layout`` gets the side and the index of each bucket, then BOUND and the bits of each custom bound.
+    ``layout`` receives the side and index of each bucket, then BOUND and the float bits of each custom bound.
     """
     exponent, bit, rows = _bits(data, 8 * at, 8, end), 8 * at + 8, 0
     if exponent == 255:
@@ -329,7 +340,7 @@ def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[
         if bounds > _MAX_BUCKETS:
             return -1, bit
         for _ in range(bounds):
-            thousandths, bit = _varbit(data, bit, end, False)  # and one more; 0 stands before a float
+            thousandths, bit = _varbit(data, bit, end, False)  # plus 1; 0 means that a float follows
             layout[rows, 0] = BOUND
             layout[rows, 1] = _bits_of((thousandths - 1) / 1000) if thousandths else _bits(data, bit, 64, end)
             rows, bit = rows + 1, bit if thousandths else bit + 64
@@ -338,7 +349,7 @@ def _read_layout(data: Any, at: int, end: int, head: Any, layout: Any) -> tuple[
 
 @checked_kernel
 def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[int, int]:
-    """Set how many buckets and custom bounds the histograms of each chunk have."""
+    """Fill ``widths`` with each chunk's number of buckets plus custom bounds."""
     head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
     for index in range(starts.shape[0]):
         widths[index] = _read_layout(data, starts[index], ends[index], head, layout)[0]
@@ -349,12 +360,12 @@ def measure_histograms(data: Any, starts: Any, ends: Any, widths: Any) -> tuple[
 
 @checked_kernel
 def _read_histogram(data: Any, bit: int, end: int, is_first: bool, is_float: bool, numbers: Any, steps: Any) -> int:
-    """Turn count, zero count, sum and buckets of a histogram into those of the next; return the place behind it.
+    """Update ``numbers`` (count, zero count, sum, buckets) to the next histogram, and return the next bit offset.
 
-    ``steps`` has the last change of each integer, and the window of each float.
+    ``steps`` has the last delta of each integer, and the XOR window of each float.
     """
     for at in range(numbers.shape[0]):
-        if at == _BUCKETS_AT and numbers[_SUM_AT] == _STALE:  # it has no buckets
+        if at == _BUCKETS_AT and numbers[_SUM_AT] == _STALE:  # a stale marker has no buckets
             break
         if not is_float and at != _SUM_AT:
             change, bit = _varbit(data, bit, end, at >= _BUCKETS_AT or not is_first)
@@ -381,10 +392,10 @@ def read_histograms(
     heads: Any,
     cells: Any,
 ) -> tuple[int, int]:
-    """Read ``counts`` histograms of each chunk, which :func:`measure_histograms` has passed.
+    """Read ``counts`` histograms from each chunk. The chunks must have passed :func:`measure_histograms`.
 
-    ``heads`` gets the bits of their floats, but for the hint. ``cells`` gets a row for each bucket and bound of each:
-    POSITIVE, NEGATIVE or BOUND, the index, the bits of a float.
+    ``heads`` receives the float bits of all head fields except the hint. ``cells`` receives one row per bucket and
+    bound: the kind (POSITIVE, NEGATIVE or BOUND), the index, and the float bits of the value.
     """
     head, layout = np.zeros(HEAD_NUMBERS, np.int64), np.empty((2 * _MAX_BUCKETS, 2), np.int64)
     numbers, steps = np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64), np.zeros(_BUCKETS_AT + _MAX_BUCKETS, np.int64)
@@ -414,7 +425,7 @@ def read_histograms(
                     value = place
                 elif is_float:
                     value = numbers[_BUCKETS_AT + at]
-                else:  # integers say how much more a bucket has than the one before it on its side
+                else:  # integer counts are deltas from the previous bucket on the same side
                     count = numbers[_BUCKETS_AT + at] + (count if at and layout[at - 1, 0] == kind else 0)
                     value = _bits_of(count)
                 cells[cell, 0], cells[cell, 1], cells[cell, 2] = kind, place, value
@@ -424,7 +435,7 @@ def read_histograms(
 
 
 def warm_up() -> None:
-    """Compile every kernel of this file, for files that are mapped to be read."""
+    """Compile every kernel of this file for read-only, memory-mapped input."""
     data, none = np.frombuffer(bytes(4), np.uint8), np.zeros(0, np.int64)
     has_checksum(data, 0, 0)
     read_numbers(data, 0, 0, none)

@@ -1,7 +1,7 @@
-"""Compiled reading of the series in a ``prometheus.WriteRequest``: their labels and samples as columns.
+"""Kernels that decode the series of a ``prometheus.WriteRequest`` into columns of labels and samples.
 
-The rules of protobuf are those of :mod:`ingest.profiles.pprof.varint_kernels`; a field that comes in another way than a
-sender may write it is passed over.
+The wire format rules are those of :mod:`ingest.profiles.pprof.varint_kernels`. Fields with an unexpected wire type are
+skipped.
 """
 
 from __future__ import annotations
@@ -36,10 +36,8 @@ _LABEL, _SAMPLE = 1 << 3 | BYTES, 2 << 3 | BYTES
 _VALUE, _TIME = 1 << 3 | FIXED64, 2 << 3 | VARINT
 
 
-def _copy_bytes_intrinsic(typing_context: Any, source: Any, start: Any, size: Any, target: Any, place: Any) -> Any:
-    """Copy so many bytes from one uint8 array to another; the caller knows that they are there and fit. A loop would
-    take twenty times as long.
-    """
+def _copy_bytes_intrinsic(typing_context: Any, source: Any, start: Any, size: Any, target: Any, index: Any) -> Any:
+    """Copy ``size`` bytes between uint8 arrays with memcpy, without bounds checks. A loop is twenty times slower."""
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         views = [context.make_array(signature.args[at])(context, builder, arguments[at]) for at in (0, 3)]
@@ -55,8 +53,8 @@ copy_bytes: Any = intrinsic(_copy_bytes_intrinsic)
 
 @leaf
 @checked_kernel
-def read_sample(raw: U8, position: int, end: int, place: Any, times_ms: I64, values: U64) -> Any:
-    """Read one sample, with 0 for missing values; return a negative status when it is damaged."""
+def read_sample(raw: U8, position: int, end: int, index: Any, times_ms: I64, values: U64) -> Any:
+    """Decode one sample into slot ``index``; missing fields are 0. Return a negative status if it is malformed."""
     time_ms, value = np.int64(0), np.uint64(0)
     while position < end:
         tag = read_tag(raw, position, end)
@@ -77,8 +75,8 @@ def read_sample(raw: U8, position: int, end: int, place: Any, times_ms: I64, val
             position = skip_field(raw, position, end, tag & 7)
         if position < 0:
             return position
-    if place < len(times_ms):
-        times_ms[place], values[place] = time_ms, value
+    if index < len(times_ms):
+        times_ms[index], values[index] = time_ms, value
     return 0
 
 
@@ -88,11 +86,11 @@ def read_series(
     raw: U8, starts: I64, ends: I64, counts: I64,
     keys: U8, key_ends: I64, sample_ends: I64, times_ms: I64, values: U64, others: I64,
 ) -> Any:  # fmt: skip
-    """Note the series from each start to its end; return a negative status when one is damaged.
+    """Decode the series at ``raw[start:end]``. Return a negative status if one is malformed.
 
-    The key of a series is its part from the first to the last label, with tags. ``others`` has the remaining fields of
-    bytes, int64[TABLE_ROWS, n] as in :mod:`ingest.profiles.formats.field_kernels`. What does not fit is only counted,
-    in ``counts``: int64[3].
+    A series' key is its bytes from the first to the last label, including tags. ``others`` receives the remaining
+    length-delimited fields, int64[TABLE_ROWS, n] as in :mod:`ingest.profiles.formats.field_kernels`. Output that does
+    not fit is only counted, in ``counts`` (int64[3]).
     """
     samples = key_bytes = other = np.int64(0)
     for series in range(len(starts)):
@@ -135,7 +133,7 @@ def read_series(
 
 
 def warm_up() -> None:
-    """Compile the kernels for the dtypes of real use."""
+    """Compile the kernels for the dtypes used in production."""
     raw, number, bits = np.frombuffer(b"", np.uint8), np.zeros(0, np.int64), np.zeros(0, np.uint64)
     keys, others = np.zeros(0, np.uint8), np.zeros((TABLE_ROWS, 0), np.int64)
     read_sample(raw, 0, 0, 0, number, bits)

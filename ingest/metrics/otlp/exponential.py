@@ -1,4 +1,4 @@
-"""Exponential histograms of OpenTelemetry as native histograms: the message ``ExponentialHistogramDataPoint``."""
+"""Converts OpenTelemetry's ``ExponentialHistogramDataPoint`` messages to native histograms."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from ingest.profiles.pprof.varint_kernels import FIXED64, VARINT
 from ingest.profiles.stacks.columns import I64
 
 _COUNT, _SUM, _SCALE, _ZERO, _POSITIVE, _NEGATIVE, _THRESHOLD = 4, 5, 6, 7, 8, 9, 14
-#: What Prometheus' receiver gives a histogram, here to those that name none.
+#: The zero threshold that Prometheus' OTLP receiver uses. It is the default for points that have none.
 _LEAST_THRESHOLD: Final = 1e-128
 _LOW_32: Final = 0xFFFF_FFFF
 
 
 def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags) -> UncheckedHistograms:
-    """Return the points that have these fields, each of a series of its own. Raises MalformedMessageError."""
+    """Convert data points to unvalidated histograms, one series per point. Raises MalformedMessageError."""
     count = len(series)
     total, observed, zero, threshold = (
         fields.of(one, FIXED64).bits(count) for one in (_SUM, _COUNT, _ZERO, _THRESHOLD)
     )
     heads = np.zeros((count, HEAD_NUMBERS))
-    # No scale, however coarse, may pass for the schema of custom buckets.
+    # Clamp the scale, so that a very coarse one is not mistaken for the custom bucket schema.
     heads[:, SCHEMA] = np.maximum(signed(fields.of(_SCALE, VARINT).numbers(count)), COARSEST - 1)
     heads[:, THRESHOLD] = np.where(threshold, threshold.view(np.float64), _LEAST_THRESHOLD)
     heads[:, ZERO], heads[:, COUNT], heads[:, SUM] = zero, observed, np.where(is_stale, STALE, total).view(np.float64)
@@ -38,11 +38,11 @@ def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags
 
 
 def _side(found: Fields, points: int) -> tuple[BucketSide, Flags]:
-    """Return the buckets on one side, and the points that have it more than once."""
+    """Return the positive or negative buckets, and a mask of the points in which that field is repeated."""
     fields = found.inner()
     counts, offsets = fields.repeated(2).lists(len(found))
     sizes = np.diff(offsets)
-    # OpenTelemetry numbers a bucket by its lower bound, Prometheus by the upper one.
+    # OpenTelemetry indexes a bucket by its lower bound, Prometheus by its upper bound.
     firsts = signed(fields.of(1, VARINT).numbers(len(found)) & _LOW_32) + 1
     side = BucketSide(np.repeat(found.message, sizes), ranges(firsts, sizes), counts.view(np.uint64).astype(np.float64))
     return side, np.bincount(found.message, minlength=points) > 1

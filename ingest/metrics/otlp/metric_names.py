@@ -1,4 +1,4 @@
-"""Names of OpenTelemetry's metrics and attributes in Prometheus, as its own OTLP receiver makes them by default.
+"""Translates OpenTelemetry metric and attribute names, as Prometheus' OTLP receiver does by default.
 
 https://opentelemetry.io/docs/specs/otel/compatibility/prometheus_and_openmetrics/
 """
@@ -9,7 +9,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-#: Units of UCUM by the words that Prometheus ends names with.
+#: Maps UCUM units to Prometheus name suffixes.
 _UNITS: Final = {
     "d": "days", "h": "hours", "min": "minutes", "s": "seconds", "ms": "milliseconds", "us": "microseconds",
     "ns": "nanoseconds", "By": "bytes", "KiBy": "kibibytes", "MiBy": "mebibytes", "GiBy": "gibibytes",
@@ -24,8 +24,9 @@ _NO_LABEL: Final = re.compile("[^a-zA-Z0-9_]")
 
 @lru_cache(10_000)
 def metric_name(name: str, unit: str, kind: str) -> str:
-    """Return the name of a metric: its words, its unit unless that is among them, and what Prometheus adds for a
-    ``counter``, or for a ``gauge`` without dimension.
+    """Return the Prometheus name of a metric.
+
+    The unit is appended unless the name contains it. Counters get ``_total``, and dimensionless gauges get ``_ratio``.
     """
     words = [word for word in _NO_WORD.split(name) if word]
     main, _, per = (part.strip() for part in unit.partition("/"))
@@ -39,7 +40,7 @@ def metric_name(name: str, unit: str, kind: str) -> str:
 
 
 def label_name(key: str) -> str:
-    """Return the name of the label for an attribute."""
+    """Return the Prometheus label name for an attribute key."""
     name = _NO_LABEL.sub("_", key)
     if name[:1].isdigit():
         return f"key_{name}"
@@ -47,5 +48,5 @@ def label_name(key: str) -> str:
 
 
 def _word(unit: str, words: dict[str, str]) -> str:
-    """Return the word for a unit; annotations in braces are none."""
+    """Return the name suffix for a unit, or "" for an annotation in braces."""
     return "" if "{" in unit or "}" in unit else _NO_WORD.sub("_", words.get(unit, unit)).strip("_")

@@ -1,8 +1,8 @@
-"""Metrics of OpenTelemetry as samples of series, as Prometheus' own OTLP receiver makes them.
+"""Converts OpenTelemetry metrics to series and samples, as Prometheus' OTLP receiver does.
 
-Fields have the numbers of ``opentelemetry/proto/metrics/v1/metrics.proto``. A key of a series is, with 0xff between
-them: its kind of metric, its name, ``job``, ``instance``, one more label such as ``le=0.5``, and the
-attributes as they came.
+Field numbers are those of ``opentelemetry/proto/metrics/v1/metrics.proto``. A series key consists of these parts,
+separated by 0xff: the metric kind, the name, ``job``, ``instance``, one extra label such as ``le=0.5``, and the raw
+attributes.
 """
 
 from __future__ import annotations
@@ -36,18 +36,19 @@ from ingest.time_units import NS_PER_MS
 
 F64 = NDArray[np.float64]
 
-_GAUGE, _SUM, _HISTOGRAM, _EXPONENTIAL, _SUMMARY = 5, 7, 9, 10, 11  # of a Metric
-_ATTRIBUTES: Final = {_GAUGE: 7, _SUM: 7, _HISTOGRAM: 9, _EXPONENTIAL: 1, _SUMMARY: 7}  # of their points
+_GAUGE, _SUM, _HISTOGRAM, _EXPONENTIAL, _SUMMARY = 5, 7, 9, 10, 11  # field numbers in Metric
+_ATTRIBUTES: Final = {_GAUGE: 7, _SUM: 7, _HISTOGRAM: 9, _EXPONENTIAL: 1, _SUMMARY: 7}  # field numbers in data points
 _FLAGS: Final = {_GAUGE: 8, _SUM: 8, _HISTOGRAM: 10, _EXPONENTIAL: 10, _SUMMARY: 8}
 _TYPES: Final = {_GAUGE: "gauge", _HISTOGRAM: "histogram", _EXPONENTIAL: "histogram", _SUMMARY: "summary"}
 _ATTRIBUTES_OF_RESOURCE: Final = 1
-#: In the key of ``target_info``, in the place of a kind of metric.
+#: The pseudo metric kind in the key of ``target_info``.
 _RESOURCE: Final = 0
 _DELTA, _CUMULATIVE = 1, 2
-#: Attributes of a resource that become ``job`` and ``instance``; its others are labels of ``target_info``.
+#: Resource attributes that become ``job`` and ``instance``. The others become labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
 _MOST_NESTED: Final = 16
-#: Memory for all keys together, some 200 bytes each: a short request may have a million buckets with long attributes.
+#: Memory limit for all keys of a request, typically 200 bytes each. A small request can expand to a million bucket
+#: series with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
 _NOT_SUMMED: Final = Rejection(
@@ -69,24 +70,24 @@ def read_metrics(message: bytes) -> SentSamples | Rejection:
 
 class _Metric(NamedTuple):
     name: str
-    owner: bytes  #: what all its series have in their keys
-    told: Metadata
+    owner: bytes  #: the ``job`` and ``instance`` part of its series keys
+    metadata: Metadata
 
     @property
     def owner_bytes(self) -> int:
-        """Length of name and owner together."""
+        """Combined length of ``name`` and ``owner``."""
         return len(self.name) + len(self.owner)
 
 
 @dataclass(frozen=True, slots=True)
 class _Points:
-    """Points of metrics of one kind."""
+    """The data points of all metrics of one kind."""
 
     kind: int
-    metrics: Sequence[_Metric]  #: of each point
+    metrics: Sequence[_Metric]  #: each point's metric
     fields: Fields
     attributes: Sequence[bytes]
-    key_bytes: I64  #: about what the key of a series of each takes in memory
+    key_bytes: I64  #: estimated memory per series key of each point
     times_ms: I64
     is_stale: NDArray[np.bool_]
     deltas: I64  #: see :class:`SentSamples`
@@ -96,7 +97,7 @@ class _Points:
 
 
 class _Conversion:
-    """The series of one request."""
+    """Converts one request, accumulating its series."""
 
     def __init__(self, message: bytes) -> None:
         self._message = message
@@ -105,7 +106,7 @@ class _Conversion:
         self._times_ms: list[I64] = [np.zeros(0, np.int64)]
         self._values: list[F64] = [np.zeros(0)]
         self._deltas: list[I64] = [np.zeros(0, np.int64)]
-        self._refused: list[tuple[Rejection, int]] = []
+        self._rejected: list[tuple[Rejection, int]] = []
         self._metadata: list[Metadata] = []
         self._exemplars: list[Exemplar] = []
 
@@ -118,8 +119,8 @@ class _Conversion:
         of_resource = scopes.message[metrics.message]
         described = inner.of(1)
         targets = dict(zip(described.message.tolist(), map(_Target, described.texts()), strict=True))
-        nobody = _Target(b"")
-        owners = [targets.get(row, nobody) for row in of_resource.tolist()]
+        no_target = _Target(b"")
+        owners = [targets.get(row, no_target) for row in of_resource.tolist()]
         newest_ms = np.zeros(len(resources), np.int64)
         fields = metrics.inner()
         texts = [_by_message(fields.of(number), len(metrics)) for number in (1, 2, 3)]
@@ -148,7 +149,7 @@ class _Conversion:
             np.minimum(np.arange(len(self._keys) + 1), len(times_ms)),
             times_ms,
             np.concatenate(self._values),
-            self._refused,
+            self._rejected,
             self._metadata,
             self._exemplars,
             histograms,
@@ -158,7 +159,7 @@ class _Conversion:
     def _points(
         self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
     ) -> tuple[_Points, I64]:
-        """Return the points of one kind that can be stored, and the row in ``data`` of each."""
+        """Return the supported points of one kind, and each one's row in ``data``."""
         inner = data.inner(2 * MAX_SERIES)
         is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
         metrics = [
@@ -170,17 +171,17 @@ class _Conversion:
         is_delta = np.zeros(len(data), np.bool_)
         if kind not in (_GAUGE, _SUMMARY):
             temporality = inner.of(2, VARINT).numbers(len(data))
-            # The sum of a level's deltas is wrong for ever once its beginning, or one of them, is missing.
+            # Deltas of non-monotonic sums are rejected: one missing delta would make the total permanently wrong.
             is_delta = (temporality == _DELTA) & (is_counter | (kind != _SUM))
             is_taken = (is_delta | (temporality == _CUMULATIVE))[points.message]
-            self._refused.append((_NOT_SUMMED, int((~is_taken).sum())))
+            self._rejected.append((_NOT_SUMMED, int((~is_taken).sum())))
             points = points.at(np.flatnonzero(is_taken))
         fields, count = points.inner(), len(points)
         is_stale = (fields.of(_FLAGS[kind], VARINT).numbers(count) & 1).astype(np.bool_)
         begins_ns, ends_ns = (fields.of(number, FIXED64).bits(count) for number in (2, 3))
         periods = ((ends_ns << 1) ^ (begins_ns << 32) | 1).view(np.int64)
         used = dict.fromkeys(points.message.tolist())
-        self._metadata += [metrics[row].told for row in used]
+        self._metadata += [metrics[row].metadata for row in used]
         of_points = [metrics[row] for row in points.message.tolist()]
         attributes = fields.of(_ATTRIBUTES[kind]).runs(count, self._message)
         sizes = [len(run) + metric.owner_bytes for run, metric in zip(attributes, of_points, strict=True)]
@@ -197,7 +198,7 @@ class _Conversion:
         return found, points.message
 
     def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
-        """Add a series with a float for each of these points; ``more`` is a further label of each."""
+        """Add one series with one float sample per row. ``more`` has an extra label for each."""
         self._add_series(points, rows, ending, more)
         self._times_ms.append(points.times_ms[rows])
         self._values.append(np.where(points.is_stale[rows], STALE.view(np.float64), values))
@@ -212,24 +213,24 @@ class _Conversion:
         self._keys_bytes += int(points.key_bytes[rows].sum())
         if self._keys_bytes > _MAX_KEYS_BYTES:
             raise MalformedMessageError
-        places = rows.tolist()
+        row_list = rows.tolist()
         field, end = b"%d\xff" % points.kind, ending.encode() + b"\xff"
-        found = [points.metrics[row] for row in places]
-        labels = more or [b""] * len(places)
+        found = [points.metrics[row] for row in row_list]
+        labels = more or [b""] * len(row_list)
         self._keys += [
             b"".join((field, metric.name.encode(), end, metric.owner, label, b"\xff", points.attributes[row]))
-            for metric, label, row in zip(found, labels, places, strict=True)
+            for metric, label, row in zip(found, labels, row_list, strict=True)
         ]
         self._deltas.append(points.deltas[rows])
 
     def _add_exponential(self, points: _Points) -> SentHistograms:
-        """Add the last series of the request, and return their native histograms."""
+        """Add the series of exponential histograms, which must come last, and return their native histograms."""
         first, every = len(self._keys), np.arange(len(points))
         self._add_exemplars(points.fields.of(11), lambda row, value: first + row)
         self._add_series(points, every)
         draft = read_exponential(points.fields, first + every, points.times_ms, points.is_stale)
-        histograms, refused = checked(draft, len(self._keys))
-        self._refused += refused
+        histograms, rejected = checked(draft, len(self._keys))
+        self._rejected += rejected
         return histograms
 
     def _add_numbers(self, points: _Points) -> None:
@@ -272,17 +273,17 @@ class _Conversion:
         self._add(points, quantiles.message, values, more=_with_numbers(b"quantile=", parts))
 
     def _add_sums(self, points: _Points) -> F64:
-        """Add the series that histograms and summaries have in common; return the number of values of each point."""
+        """Add the ``_count`` and ``_sum`` series of histograms or summaries, and return each point's count."""
         every = np.arange(len(points))
         counts = points.fields.of(4, FIXED64).bits(len(points)).astype(np.float64)
         self._add(points, every, counts, "_count")
         sums = points.fields.of(5, FIXED64)
-        with_sum = every if points.kind == _SUMMARY else np.unique(sums.message)  # a histogram may have none
+        with_sum = every if points.kind == _SUMMARY else np.unique(sums.message)  # optional for histograms
         self._add(points, with_sum, sums.bits(len(points)).view(np.float64)[with_sum], "_sum")
         return counts
 
     def _add_exemplars(self, found: Fields, series_of: Callable[[int, float], int]) -> None:
-        """Add some of the exemplars that have a trace; ``series_of`` has the series for a point and a value."""
+        """Add a sample of the exemplars that have a trace id. ``series_of`` maps a point and a value to a series."""
         some = found.some(MOST_EXEMPLARS)
         for row, data in zip(some.message.tolist(), some.texts(), strict=True):
             fields = walk(data, 0, len(data))
@@ -297,7 +298,7 @@ class _Conversion:
 
     def _add_targets(self, targets: dict[int, _Target], newest_ms: I64) -> None:
         """Add the remaining attributes of the resources, as ``target_info``."""
-        rows = [row for row, target in targets.items() if newest_ms[row] and target.is_told]
+        rows = [row for row, target in targets.items() if newest_ms[row] and target.has_target_info]
         start = b"%d\xfftarget_info\xff" % _RESOURCE
         self._keys += [b"".join((start, targets[row].owner, b"\xff", targets[row].attributes)) for row in rows]
         self._times_ms.append(newest_ms[rows])
@@ -306,7 +307,7 @@ class _Conversion:
 
 
 class _Target:
-    """The resource that metrics are of."""
+    """An OTLP resource, with its ``job`` and ``instance``."""
 
     def __init__(self, attributes: bytes) -> None:
         self.attributes = attributes
@@ -314,17 +315,17 @@ class _Target:
         namespace, service, instance = (_text(found.pop(name, "")) for name in _NAMING)
         job = f"{namespace}/{service}" if namespace and service else service
         self.owner = b"".join(text.encode("utf-8", "replace") + b"\xff" for text in (job, instance))
-        self.is_told = bool(found and (job or instance))
+        self.has_target_info = bool(found and (job or instance))
 
 
-def _metric(kind: int, is_counter: bool, owner: _Target, name: str, told: str, unit: str) -> _Metric:
+def _metric(kind: int, is_counter: bool, owner: _Target, name: str, description: str, unit: str) -> _Metric:
     word = _TYPES.get(kind, "counter" if is_counter else "")
     full = metric_name(name, unit, word)
-    return _Metric(full, owner.owner, Metadata(full, word or "gauge", told, unit))
+    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit))
 
 
 def _by_message(fields: Fields, messages: int) -> list[str]:
-    """Return the text of each message; one that is no UTF-8 is mended."""
+    """Return one string field per message, replacing invalid UTF-8."""
     found = [""] * messages
     for row, text in zip(fields.message.tolist(), fields.texts(), strict=True):
         found[row] = text.decode("utf-8", "replace")
@@ -332,28 +333,28 @@ def _by_message(fields: Fields, messages: int) -> list[str]:
 
 
 def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
-    """Return the start and length of each message's packed numbers of 8 bytes."""
+    """Return the start and element count of each message's packed fixed64 list."""
     starts, sizes = np.zeros((2, messages), np.int64)
     starts[fields.message], sizes[fields.message] = fields.first, (fields.end - fields.first) // 8
     return starts, sizes
 
 
 def _with_numbers(start: bytes, numbers: F64) -> list[bytes]:
-    """Return ``start`` with each number behind it. Most come many times."""
-    distinct, places = np.unique(numbers, return_inverse=True)
+    """Return ``start`` followed by each number. Repeated numbers are formatted only once."""
+    distinct, inverse = np.unique(numbers, return_inverse=True)
     texts = [start + _number(one).encode() for one in distinct.tolist()]
-    return [texts[place] for place in places.tolist()]
+    return [texts[index] for index in inverse.tolist()]
 
 
 def _number(value: float) -> str:
-    """Return a number as labels have it, without exponent."""
+    """Format a number as a label value, without an exponent."""
     if value in (float("inf"), float("-inf")):
         return "+Inf" if value > 0 else "-Inf"
     return np.format_float_positional(value, trim="-")
 
 
 def _labels_of(key: bytes) -> Labels:
-    """Return the labels that a key stands for. Attributes that have one name in Prometheus share a label."""
+    """Decode a series key to labels. Values of attributes that map to the same label name are joined with ``;``."""
     kind, name, job, instance, more, attributes = key.split(b"\xff", 5)
     field = _ATTRIBUTES.get(int(kind), _ATTRIBUTES_OF_RESOURCE)
     labels: dict[str, str] = {}
@@ -368,16 +369,14 @@ def _labels_of(key: bytes) -> Labels:
 
 
 def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:
-    """Yield the attributes in the field ``wanted`` of a message, or in a run of its fields. Raises
-    MalformedMessageError.
-    """
+    """Yield the attributes in field number ``wanted`` of a whole or partial message. Raises MalformedMessageError."""
     for field, kind, start, end in walk(data, 0, len(data)):
         if (field, kind) == (wanted, BYTES):
             yield _pair(data, start, end, 0)
 
 
 def _pair(data: bytes, start: int, end: int, depth: int) -> tuple[str, Any]:
-    """Return a ``KeyValue``."""
+    """Decode a ``KeyValue``."""
     key, value = "", None
     for field, _, first, last in walk(data, start, end):
         if field == 1:
@@ -388,7 +387,7 @@ def _pair(data: bytes, start: int, end: int, depth: int) -> tuple[str, Any]:
 
 
 def _value(data: bytes, start: int, end: int, depth: int) -> Any:
-    """Return an ``AnyValue``. Raises MalformedMessageError."""
+    """Decode an ``AnyValue``. Raises MalformedMessageError."""
     if depth > _MOST_NESTED:
         raise MalformedMessageError
     value: Any = None
@@ -414,7 +413,7 @@ def _value(data: bytes, start: int, end: int, depth: int) -> Any:
 
 
 def _text(value: Any) -> str:
-    """Return a value as that of a label: lists and maps as JSON."""
+    """Format an attribute value as a label value. Lists and maps become JSON."""
     if isinstance(value, str):
         return value
     if isinstance(value, float):
