@@ -1,4 +1,4 @@
-"""Captions of drawings and files: profile type, selection and time."""
+"""The caption of an export: profile type, query and time range."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from ingest.profiles.labels.profile_type import ProfileType
 
 @dataclass(frozen=True, slots=True)
 class Caption:
-    """Origin of a profile."""
+    """The query that an exported profile came from."""
 
-    query: str  #: the selector as its author wrote it
+    query: str  #: the selector as the user wrote it
     profile_type: ProfileType
     start_ms: int  #: Unix milliseconds, inclusive
     end_ms: int
 
     @property
     def title(self) -> str:
-        """One line for a person."""
+        """A one-line title for display."""
         return f"{self.profile_type.name} {self.profile_type.sample_type} {self.query}"

@@ -1,8 +1,8 @@
-"""Collapsed stacks, the text that ``flamegraph.pl`` and its kin read: ``root;...;leaf value``, a line a stack.
+"""Exports collapsed stacks for ``flamegraph.pl`` and similar tools: one ``root;...;leaf value`` line per stack.
 
-The format has no escape, so a few names change: ``;`` becomes ``:``, a control character (a line end among them)
-becomes a space, space at the ends of a name goes, and a name without anything left is ``[unknown]``, as is the stack of
-value that belongs to no function. Stacks that are equal then are one. Every other name is carried as it is.
+The format has no escaping, so some names are changed: ``;`` becomes ``:``, control characters (including newlines)
+become spaces, and surrounding whitespace is stripped. An empty name becomes ``[unknown]``, and so does an empty stack.
+Stacks that become equal are merged. All other names are written unchanged.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
 
-#: Stands for a function without a name.
+#: The placeholder for a function without a name.
 UNKNOWN = "[unknown]"
 
 
 def collapsed_text(profile: StackProfile) -> bytes | Rejection:
-    """Return the stacks as UTF-8, sorted by the bytes of the stack; b"" for a profile without values.
+    """Return the stacks as UTF-8, sorted bytewise, or b"" for an empty profile.
 
-    ``query_limit`` when the text would have more than :data:`MAX_BYTES`.
+    Returns a ``query_limit`` rejection if the text would exceed :data:`MAX_BYTES`.
     """
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self
@@ -48,6 +48,6 @@ def collapsed_text(profile: StackProfile) -> bytes | Rejection:
 
 
 def frame_name(name: str) -> str:
-    """Return a function name as a frame of a collapsed stack."""
+    """Sanitize a function name for use in a collapsed stack."""
     clean = "".join(" " if unicodedata.category(char) in ("Cc", "Zl", "Zp") else char for char in name)
     return clean.replace(";", ":").strip() or UNKNOWN

@@ -1,8 +1,8 @@
-"""Call graph for Graphviz: a box for each function, an arrow for each call, in the manner of pprof.
+"""Exports a pprof-style call graph for Graphviz, with a box per function and an arrow per call.
 
-A function's ``self`` is what its own code took; its ``total`` and the weight of an arrow count a stack once, however
-often the function or the call is on it. Functions left out for want of room are skipped over: a dotted arrow leads
-from the caller that is shown to the callee that is.
+A function's ``self`` is the value of its own code. Its ``total`` and an arrow's weight count each stack once, even with
+recursion. When functions are omitted because of the limit, a dotted arrow connects the nearest visible caller and
+callee.
 """
 
 from __future__ import annotations
@@ -19,29 +19,30 @@ from ingest.profiles.stacks.projection import by_name, function_names
 from ingest.profiles.stacks.projection_kernels import node_totals
 from ingest.text.units import quantity, share
 
-#: Functions drawn when the caller names no number; more than that nobody can follow. Pyroscope draws as many.
+#: The same default as Pyroscope's. Larger graphs are unreadable.
 DEFAULT_MAX_FUNCTIONS = 100
 
-#: Arrows below this part of the whole are left out, as pprof does.
+#: As in pprof, arrows below this fraction of the total are omitted.
 _LEAST_ARROW = 0.001
 _MAX_NAME_CHARS = 200
 
 
 @dataclass(frozen=True, slots=True)
 class CallGraph:
-    """Functions with their calls; indices are those of ``names``."""
+    """Functions and the calls between them. Functions are identified by their index in ``names``."""
 
     names: list[str]
     self_values: list[int]
     totals: list[int]
-    calls: list[tuple[int, int, int, bool]]  #: caller, callee, weight, whether functions between are left out
+    calls: list[tuple[int, int, int, bool]]  #: caller, callee, weight, whether the call skips omitted functions
     total: int  #: of the whole profile
 
 
 def call_graph(profile: StackProfile, max_functions: int) -> CallGraph:
-    """Return the ``max_functions`` functions with the largest totals and the calls between them (under 1: the default).
+    """Return the ``max_functions`` functions with the largest totals, and the calls between them.
 
-    Functions come by descending total, then self, then name; calls by descending weight.
+    A limit below 1 selects the default. Functions are sorted by descending total, then self, then name; calls are
+    sorted by descending weight.
     """
     profile = by_name(profile)
     symbols = profile.symbols
@@ -55,10 +56,10 @@ def call_graph(profile: StackProfile, max_functions: int) -> CallGraph:
         (number for number in range(count) if totals[number]),
         key=lambda number: (-totals[number], -self_values[number], names[number]),
     )[: max_functions if max_functions > 0 else DEFAULT_MAX_FUNCTIONS]
-    place = np.full(count + 1, -1, np.int64)
-    place[ranked] = np.arange(len(ranked))
-    callers, callees, is_skipping = _calls(parents.astype(np.int64), place[symbols.node_location])
-    # Calls are numbered, and the kernel that sums by function sums by call; number 0 is none.
+    rank_of_function = np.full(count + 1, -1, np.int64)
+    rank_of_function[ranked] = np.arange(len(ranked))
+    callers, callees, is_skipping = _calls(parents.astype(np.int64), rank_of_function[symbols.node_location])
+    # Give each call an id (0 for none), so that the kernel that sums by function can sum by call.
     keys = np.where(callees >= 0, 1 + callers * np.int64(len(ranked)) + callees, 0)
     numbers, call_of_node = np.unique(keys, return_inverse=True)
     _, weights = name_totals(
@@ -82,9 +83,9 @@ def call_graph(profile: StackProfile, max_functions: int) -> CallGraph:
 
 
 def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: str = "") -> str:
-    """Return the call graph of ``profile`` as text for Graphviz; "" for a profile without values.
+    """Return the call graph of ``profile`` in the DOT language, or "" for an empty profile.
 
-    ``unit`` is that of the values, e.g. ``nanoseconds``; ``title`` is shown in a corner.
+    ``unit`` is the unit of the values, e.g. ``nanoseconds``. ``title`` is shown in the legend.
     """
     graph = call_graph(profile, max_functions)
     if not graph.total:
@@ -106,16 +107,16 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
     return "\n".join(lines) + "\n"
 
 
-def _calls(parents: I64, places: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
-    """Return int64[N] caller and callee (-1 when there is no call) and bool[N], whether nodes between are left out.
+def _calls(parents: I64, ranks: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
+    """Return each node's caller and callee (int64[N], -1 for no call), and whether the call skips nodes (bool[N]).
 
-    ``places`` is int64[N], the place of each node's function among those shown, or -1. A node that is shown is called
-    by the nearest node above it that is.
+    ``ranks`` is int64[N], the index of each node's function among the visible ones, or -1. A visible node's caller is
+    its nearest visible ancestor.
     """
-    shown = places >= 0
+    shown = ranks >= 0
     shown[0] = True
     nearest = np.where(shown, np.arange(len(parents)), parents)
-    while True:  # the way to the nearest one doubles with each step
+    while True:  # pointer jumping: the distance covered doubles with each step
         further = nearest[nearest]
         if np.array_equal(further, nearest):
             break
@@ -123,7 +124,7 @@ def _calls(parents: I64, places: I64) -> tuple[I64, I64, NDArray[np.bool_]]:
     above = nearest[parents]
     is_call = shown & (above != 0)
     is_call[0] = False
-    return np.where(is_call, places[above], -1), np.where(is_call, places, -1), above != parents
+    return np.where(is_call, ranks[above], -1), np.where(is_call, ranks, -1), above != parents
 
 
 def _box(graph: CallGraph, number: int, unit: str) -> str:
@@ -150,12 +151,12 @@ def _arrow(graph: CallGraph, call: tuple[int, int, int, bool], unit: str) -> str
 
 
 def _colour(part: float) -> str:
-    """Return a fill from pale grey to red."""
+    """Return a fill colour between pale grey (0) and red (1)."""
     fade = round(0xF0 - 0x68 * part)
     return f"#f0{fade:02x}{fade:02x}"
 
 
 def _quoted(lines: list[str]) -> str:
-    """Return lines as a quoted string of the DOT language, in which nothing has a meaning of its own."""
+    """Join lines into a quoted DOT string, escaping all special characters."""
     clean = ("".join(char if char.isprintable() else "\ufffd" for char in line) for line in lines)
     return '"' + "\\n".join(line.replace("\\", "\\\\").replace('"', '\\"') for line in clean) + '"'

@@ -1,8 +1,8 @@
-"""A flame graph as one HTML file to send to somebody: zoom, search and tooltips, nothing loaded from anywhere.
+"""Exports a flame graph as a self-contained HTML file with zoom, search and tooltips.
 
-The page is ``flame_page.html`` beside this file. Its data are JSON inside a script element that is never run, with
-every ``<`` written as an escape, so that no name can end the element; the script shows names only as text. A policy in
-the page forbids every request.
+The template is ``flame_page.html`` next to this file. The data is JSON in a non-executable script element, with every
+``<`` escaped so that no name can close the element. The script inserts names only as text, and a Content Security
+Policy blocks all requests.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.frames import colour
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 
-_PLACE = "@DATA@"
+_PLACEHOLDER = "@DATA@"
 
 
 def flame_page(graph: FlameGraph, caption: Caption) -> str:
-    """Return the page."""
+    """Return the HTML page for a flame graph."""
     document = {
         "title": caption.title,
         "unit": caption.profile_type.sample_unit,
@@ -31,7 +31,7 @@ def flame_page(graph: FlameGraph, caption: Caption) -> str:
         "levels": [level.tolist() for level in graph.levels],
     }
     data = msgspec.json.encode(document).decode().replace("<", "\\u003c").replace("\u2028", "\\u2028")
-    before, after = _template().split(_PLACE)
+    before, after = _template().split(_PLACEHOLDER)
     return before + data + after
 
 

@@ -1,6 +1,6 @@
-"""A flame graph as an SVG drawing: readable by itself, with a tooltip a frame, without any script.
+"""Exports a flame graph as a standalone SVG, with a tooltip per frame and no scripts.
 
-The root is on top and a frame's own value is its left part, as on the pages and in Grafana.
+As in the web UI and in Grafana, the root is at the top and a frame's self value is on its left.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ _MARGIN = 10
 _HEADER = 52
 _ROW = 18
 _CHARACTER = 6.7  #: width of a character of the font, in pixels
-#: Frames narrower than this many pixels are left out: nobody sees them.
+#: Frames narrower than this many pixels would be invisible, and are omitted.
 _LEAST_WIDTH = 0.3
 
-#: What XML 1.0 does not allow in a document at all.
+#: Characters that XML 1.0 does not allow, even escaped.
 _FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 def flame_svg(graph: FlameGraph, caption: Caption) -> str:
-    """Return the drawing; it holds text from profiles only as text."""
+    """Return the SVG document. All text from the profile is escaped."""
     unit = caption.profile_type.sample_unit
     height = _HEADER + _ROW * len(graph.levels) + _MARGIN
     inner = _WIDTH - 2 * _MARGIN
@@ -60,22 +60,22 @@ def _box(frame: FrameBox, scale: float, whole: int, unit: str) -> str:
 
 
 def _cut(text: str, width: float, character: float) -> str:
-    """Return as much of ``text`` as fits into ``width`` pixels; nothing when that is less than three characters."""
-    room = int(width / character)
-    if len(text) <= room:
+    """Truncate ``text`` to ``width`` pixels, or to "" if fewer than three characters would remain."""
+    max_chars = int(width / character)
+    if len(text) <= max_chars:
         return text
-    return f"{text[: room - 1]}…" if room >= 3 else ""
+    return f"{text[: max_chars - 1]}…" if max_chars >= 3 else ""
 
 
 def _text(text: str) -> str:
-    """Return ``text`` as the content of an element."""
+    """Escape ``text`` for use as XML element content."""
     clean = _FORBIDDEN.sub("\ufffd", text)
     return clean.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
 
-def _time(moment_ms: int) -> str:
-    """Return a moment for a person; a number for one that no calendar has."""
+def _time(time_ms: int) -> str:
+    """Format a timestamp as a UTC date, or as a number if it is out of range."""
     try:
-        return datetime.fromtimestamp(moment_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+        return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
     except (OverflowError, ValueError, OSError):
-        return f"{moment_ms} ms"
+        return f"{time_ms} ms"

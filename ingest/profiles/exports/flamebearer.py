@@ -1,8 +1,8 @@
-"""Flame graphs as Pyroscope's HTTP API gives them: the "flamebearer" document, version 1.
+"""Exports flame graphs as version 1 of the "flamebearer" document of Pyroscope's HTTP API.
 
-Its keys are those of pkg/og/structs/flamebearer. ``levels`` holds four numbers per node as
-:class:`~ingest.profiles.flamegraph.flamegraph.FlameGraph` has them, or seven as
-:class:`~ingest.profiles.flamegraph.diff.FlameGraphDiff` has them when ``metadata.format`` is ``double``.
+The keys are those of pkg/og/structs/flamebearer. ``levels`` has four numbers per node, as in
+:class:`~ingest.profiles.flamegraph.flamegraph.FlameGraph`. If ``metadata.format`` is ``double`` it has seven, as in
+:class:`~ingest.profiles.flamegraph.diff.FlameGraphDiff`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 
 VERSION = 1
 
-#: Sample types that count objects, whatever their unit says.
+#: Sample types that are reported as "objects", regardless of their unit.
 _OBJECTS = ("inuse_objects", "alloc_objects", "goroutine", "samples")
 _CPU_RATE = 1_000_000_000
 _OTHER_RATE = 100
@@ -27,12 +27,12 @@ def flamebearer(
     timeline: dict[str, Any] | None = None,
     groups: dict[str, dict[str, Any]] | None = None,
 ) -> dict[str, Any]:
-    """Return the document of one flame graph, with the timelines given."""
+    """Return the document for one flame graph, with optional timelines."""
     return _document(graph, graph.total, profile_type, "single", timeline, groups)
 
 
 def flamebearer_diff(graph: FlameGraphDiff, profile_type: ProfileType) -> dict[str, Any]:
-    """Return the document of two flame graphs side by side."""
+    """Return the document for a diff of two flame graphs."""
     ticks = {"leftTicks": graph.left_total, "rightTicks": graph.right_total}
     return {**_document(graph, graph.total, profile_type, "double", None, None), **ticks}
 

@@ -1,4 +1,4 @@
-"""The formats that a merged profile can be taken away in. What each can carry is told in docs/exports.md."""
+"""The registry of export formats. docs/exports.md describes what each format preserves."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ingest.profiles.stacks.columns import StackProfile
 
 
 class ExportFormat(StrEnum):
-    """A format by its name in an address."""
+    """An export format. The value is its name in URLs."""
 
     PPROF = "pprof"
     COLLAPSED = "collapsed"
@@ -36,12 +36,12 @@ class ExportFormat(StrEnum):
 
 
 class ExportInput(StrEnum):
-    """Form of the profile that a format is made from, which decides the meaning of ``max_nodes``."""
+    """The form of profile that a format is built from, which determines the meaning of ``max_nodes``."""
 
-    WHOLE = "whole"  #: all stacks by name; ``max_nodes`` bounds them
-    DRAWN = "drawn"  #: the stacks that a flame graph shows; ``max_nodes`` or the tenant's default bounds them
-    FUNCTIONS = "functions"  #: all stacks by name; ``max_nodes`` bounds the functions drawn
-    LOCATIONS = "locations"  #: files, lines and addresses as well: not made here but from the merged pprof
+    WHOLE = "whole"  #: all stacks by function name, limited by ``max_nodes``
+    DRAWN = "drawn"  #: the stacks of a flame graph, limited by ``max_nodes`` or the tenant's default
+    FUNCTIONS = "functions"  #: all stacks by function name; ``max_nodes`` limits the functions drawn
+    LOCATIONS = "locations"  #: includes files, lines and addresses; built elsewhere, from the merged pprof
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ EXPORTERS: dict[ExportFormat, Exporter] = {
 
 
 def file_name(caption: Caption, extension: str) -> str:
-    """Return a name for the file that no system and no header has trouble with."""
+    """Return a file name that is safe on all file systems and in HTTP headers."""
     parts = f"{caption.profile_type.name}-{caption.profile_type.sample_type}-{caption.start_ms}-{caption.end_ms}"
     plain = "".join(char if char.isascii() and (char.isalnum() or char in "-_") else "_" for char in parts)
     return f"{plain[:120]}.{extension}"

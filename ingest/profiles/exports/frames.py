@@ -1,4 +1,4 @@
-"""The frames of a flame graph as rectangles, in parts of the whole's width, and their colours."""
+"""The geometry and colours of a flame graph's frames."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class FrameBox:
     own: int  #: self value
 
 
-#: Hues that can be told apart, as on the pages.
+#: Easily distinguishable hues, the same as in the web UI.
 _HUES = (24, 34, 47, 70, 95, 140, 163, 180, 194, 211, 230, 246, 265, 290, 305, 330)
 _FILE = re.compile(r"((?:[^ ]*/)?)([^/ ]+?\.(?:py|rb|php|jsx?|tsx?))\b")
 
@@ -39,14 +39,14 @@ def frames(graph: FlameGraph) -> Iterator[FrameBox]:
 
 
 def colour(name: str) -> str:
-    """Return the fill of a frame as ``#rrggbb``: the same for all functions of one file, package or namespace."""
+    """Return a frame's fill colour as ``#rrggbb``. Functions of one file, package or namespace share a colour."""
     hue = _HUES[zlib.crc32(package_of(name).encode("utf-8", "replace")) % len(_HUES)]
     red, green, blue = colorsys.hls_to_rgb(hue / 360, 0.72, 0.62)
     return f"#{round(255 * red):02x}{round(255 * green):02x}{round(255 * blue):02x}"
 
 
 def package_of(name: str) -> str:
-    """Return the package of a function, by the habits of the languages: a folder, a file, a module or a namespace."""
+    """Guess a function's package from its name: a directory, file, module or namespace, depending on the language."""
     file = _FILE.match(name)
     if file is not None:
         return file.group(1) or file.group(2)

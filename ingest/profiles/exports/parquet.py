@@ -1,18 +1,17 @@
-"""Stacks as Parquet, for DuckDB, pandas and whatever else reads it.
+"""Exports stacks as Parquet, for tools such as DuckDB and pandas.
 
-One row a stack:
+There is one row per stack:
 
 =========  ===============  ===================================================================
 column     type             meaning
 =========  ===============  ===================================================================
-stack      list of string   function names from the root to the leaf; empty: no function known
-leaf       string           the last of them, "" without any
+stack      list of string   function names from root to leaf; empty if no function is known
+leaf       string           the last name, or "" for an empty stack
 value      int64            self value of the stack in the unit of the sample type, never 0
 =========  ===============  ===================================================================
 
-The file's key-value metadata say what is in it: ``phlare.export`` (version of this layout, "1"),
-``phlare.profile_type``, ``phlare.unit``, ``phlare.query``, ``phlare.start_ms``, ``phlare.end_ms`` (Unix milliseconds,
-both inclusive).
+The file's key-value metadata has ``phlare.export`` (the layout version, "1"), ``phlare.profile_type``, ``phlare.unit``,
+``phlare.query``, ``phlare.start_ms`` and ``phlare.end_ms`` (Unix milliseconds, both inclusive).
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ VERSION = "1"
 
 
 def stacks_parquet(profile: StackProfile, caption: Caption) -> bytes | Rejection:
-    """Return the file, compressed with zstd; ``query_limit`` when it would be too large."""
+    """Return a zstd-compressed Parquet file, or a ``query_limit`` rejection if it would be too large."""
     stacks = spell(profile)
     if isinstance(stacks, Rejection):
         return stacks
@@ -57,7 +56,7 @@ def stacks_parquet(profile: StackProfile, caption: Caption) -> bytes | Rejection
         "phlare.end_ms": str(caption.end_ms),
     }
     out = io.BytesIO()
-    # Without the Arrow schema every reader sees plain strings, also those that know no dictionaries.
+    # Omit the Arrow schema, so that readers see plain strings even if they do not support dictionary types.
     with pq.ParquetWriter(out, table.schema, compression="zstd", store_schema=False) as writer:
         writer.write_table(table)
         writer.add_key_value_metadata({key: value.encode("utf-8", "replace") for key, value in described.items()})

@@ -1,4 +1,4 @@
-"""A profile as speedscope's file format, for https://www.speedscope.app: one sampled profile with weights."""
+"""Exports a profile for https://www.speedscope.app, as one sampled profile with weights."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from ingest.profiles.stacks.columns import StackProfile
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 EXPORTER = "phlareweb"
 
-#: Units the format knows; anything else counts things and is ``none``.
+#: The units that the format supports. All others are written as ``none``.
 _UNITS = ("nanoseconds", "microseconds", "milliseconds", "seconds", "bytes")
 
 
 def speedscope_json(profile: StackProfile, caption: Caption) -> bytes | Rejection:
-    """Return the document; weights are in the unit of the sample type. ``query_limit`` when it would be too large."""
+    """Return the JSON document, or a ``query_limit`` rejection if it would be too large.
+
+    Weights are in the unit of the sample type.
+    """
     stacks = spell(profile)
     if isinstance(stacks, Rejection):
         return stacks

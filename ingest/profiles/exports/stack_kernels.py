@@ -1,4 +1,4 @@
-"""Kernels that spell out the stacks of a tree, one after the other."""
+"""Kernels that expand a tree into a flat list of stacks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import I64, U32
 
 @kernel
 def spelled_size(parents: U32, names: U32, values: I64, sizes: I64) -> Any:
-    """Return the sum of the ``sizes`` of all names on all stacks with a value: what they take when spelled out."""
+    """Return the size of the expanded stacks: the sum of ``sizes`` over all frames of all stacks with a value."""
     paths = np.zeros(len(parents), np.int64)
     total = np.int64(0)
     for node in range(1, len(parents)):
@@ -24,7 +24,7 @@ def spelled_size(parents: U32, names: U32, values: I64, sizes: I64) -> Any:
 
 @kernel
 def spell_stacks(parents: U32, names: U32, values: I64, frame_count: int) -> tuple[U32, I64, U32]:
-    """Return the nodes with a value, and for each the names from the root on as offsets and ``frame_count`` names."""
+    """Return the nodes with a value, and their stacks (root first) as offsets into ``frame_count`` name indexes."""
     depths = np.zeros(len(parents), np.int64)
     count = np.int64(values[0] != 0)
     for node in range(1, len(parents)):

@@ -1,7 +1,7 @@
-"""The stacks of a profile by function name, spelled out for formats that know no tree.
+"""Expands a profile's tree into flat stacks of function names, for formats that have no tree.
 
-A tree shares what stacks have in common and these formats do not, so a profile of a few megabytes could become
-gigabytes: what is spelled out is measured first and refused above a bound.
+These formats do not share common prefixes, so a profile of a few megabytes could expand to gigabytes. The size is
+therefore computed first, and exports above a limit are rejected.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U32, StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
 
-#: Most frames of an export, over all of its stacks.
+#: Maximum number of frames across all stacks of an export.
 MAX_FRAMES = 1 << 24
-#: Most bytes of an export that spells out names.
+#: Maximum size of an export that repeats the names in every stack.
 MAX_BYTES = 1 << 28
 
 
 @dataclass(frozen=True, slots=True)
 class ExpandedStacks:
-    """N stacks with a value each; value that belongs to no function is the stack without frames."""
+    """N stacks with one value each. Value without a function has an empty stack."""
 
     names: list[str]
     offsets: I64  #: int64[N+1], where each stack begins in ``frames``
@@ -32,7 +32,7 @@ class ExpandedStacks:
 
 
 def spell(profile: StackProfile) -> ExpandedStacks | Rejection:
-    """Return the stacks of ``profile``, or ``query_limit`` when there are more than :data:`MAX_FRAMES` frames."""
+    """Expand the stacks of ``profile``, or return a ``query_limit`` rejection above :data:`MAX_FRAMES` frames."""
     profile = by_name(profile)
     symbols, values = profile.symbols, profile.node_self
     ones = np.ones(len(symbols.function_name), np.int64)
@@ -44,7 +44,7 @@ def spell(profile: StackProfile) -> ExpandedStacks | Rejection:
 
 
 def too_large(size: str, most: str) -> Rejection:
-    """Return the refusal of an export of ``size``."""
+    """Return the rejection for an export whose ``size`` exceeds the limit ``most``."""
     return Rejection(
         Reason.QUERY_LIMIT,
         f"The export would have {size}, and the limit is {most}. Narrow the query, or set max_nodes.",

@@ -1,15 +1,15 @@
-"""Timelines as Pyroscope's older pages draw them: one number a step, zeros where there is nothing."""
+"""Builds timelines in the format of Pyroscope's legacy UI: one number per step, with zeros for gaps."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any
 
-#: Points that a range is divided into before its step is rounded, and the smallest step.
+#: The target number of points before the step is rounded, and the minimum step.
 _POINTS = 1500
 _LEAST_STEP_SECONDS = 15
 
-#: (longest distance of points in seconds, step in seconds); Grafana's ladder, as far as Pyroscope climbs it
+#: (maximum distance between points, step), in seconds. These are the intervals of Grafana that Pyroscope uses
 #: (pkg/querier/timeline/calculator.go).
 _LADDER = (
     (17.5, 15),
@@ -42,21 +42,21 @@ def step_seconds(start_ms: int, end_ms: int) -> int:
     return next((step for longest, step in _LADDER if distance <= longest), _LARGEST_STEP_SECONDS)
 
 
-def snapped(moment_ms: int, step: int) -> int:
-    """Return the last multiple of ``step`` seconds that is not after ``moment_ms``, in milliseconds."""
-    return moment_ms // (1000 * step) * 1000 * step
+def snapped(time_ms: int, step: int) -> int:
+    """Round ``time_ms`` down to a multiple of ``step`` seconds."""
+    return time_ms // (1000 * step) * 1000 * step
 
 
 def timeline(
     timestamps_ms: Sequence[int], values: Sequence[float], start_ms: int, end_ms: int, step: int
 ) -> dict[str, Any]:
-    """Return the document of one line; both ends are snapped down to ``step`` seconds and the end is not part of it.
+    """Return the document for one timeline. Both ends are rounded down to ``step`` seconds, and the end is exclusive.
 
-    Points outside of the range are left out; several within a step add up.
+    Points outside the range are dropped, and points within one step are summed.
     """
     start_ms, end_ms = snapped(start_ms, step), snapped(end_ms, step)
     samples = [0] * max(0, (end_ms - start_ms) // (1000 * step))
-    for moment_ms, value in zip(timestamps_ms, values, strict=True):
-        if start_ms <= moment_ms < end_ms:
-            samples[(moment_ms - start_ms) // (1000 * step)] += int(value)
+    for time_ms, value in zip(timestamps_ms, values, strict=True):
+        if start_ms <= time_ms < end_ms:
+            samples[(time_ms - start_ms) // (1000 * step)] += int(value)
     return {"startTime": start_ms // 1000, "samples": samples, "durationDelta": step, "watermarks": None}

@@ -1,4 +1,4 @@
-"""The table of functions, and of two profiles side by side, as values and as CSV for a spreadsheet."""
+"""The table of top functions, as CSV for one profile and as rows for a diff of two."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.stacks.columns import StackProfile
 
-#: First characters by which a spreadsheet takes a text for a formula.
+#: Leading characters that make a spreadsheet treat a cell as a formula.
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n", "\uff1d", "\uff0b", "\uff0d", "\uff20")
 
 _COLUMNS = ("function", "self", "total", "self_percent", "total_percent", "unit")
@@ -27,20 +27,21 @@ class FunctionDiff:
 
 
 class _Rows(io.StringIO):
-    """Takes rows that end in CR LF, and ends them in LF."""
+    """A buffer that converts each row's CRLF ending to LF."""
 
     def write(self, row: str) -> int:
         return super().write(row.removesuffix("\r\n") + "\n")
 
 
 def top_csv(profile: StackProfile, unit: str) -> str:
-    """Return a row for each function with a value, the largest self value first.
+    """Return a CSV row for each function with a value, sorted by descending self value.
 
-    A name that a spreadsheet would run as a formula begins with ``'``; it is no part of the name.
+    Names that a spreadsheet would run as a formula are prefixed with ``'``.
     """
     whole = int(profile.node_self.sum())
     out = _Rows()
-    # Fields with a character of the line's end are put in quotes: a lone CR ends a line for spreadsheets too.
+    # With a CRLF terminator, the writer also quotes fields that contain a lone CR, which spreadsheets treat as a
+    # newline.
     writer = csv.writer(out, lineterminator="\r\n")
     writer.writerow(_COLUMNS)
     for name, own, total in top_functions(profile):
@@ -49,17 +50,17 @@ def top_csv(profile: StackProfile, unit: str) -> str:
 
 
 def top_diff(left: StackProfile, right: StackProfile) -> list[FunctionDiff]:
-    """Return a row for each function of either profile, the largest change of its share first.
+    """Return a row for each function of either profile, sorted by the change in its share, largest first.
 
-    That is the share of its total in all of the profile, so that a longer range or more traffic is no change, and what
-    calls more than before stands beside what it calls. Then comes the share of the self value, then the name.
+    The share is the function's total divided by the profile's. A longer range or more traffic therefore does not count
+    as a change, and callers sort next to their callees. Ties are broken by the share of the self value, then by name.
     """
     rows: dict[str, list[int]] = {}
-    for place, profile in ((0, left), (2, right)):
+    for column, profile in ((0, left), (2, right)):
         for name, own, total in top_functions(profile):
             row = rows.setdefault(name, [0, 0, 0, 0])
-            row[place] += own
-            row[place + 1] += total
+            row[column] += own
+            row[column + 1] += total
     found = [FunctionDiff(name, *row) for name, row in rows.items()]
     wholes = int(left.node_self.sum()) or 1, int(right.node_self.sum()) or 1
 
@@ -73,7 +74,7 @@ def top_diff(left: StackProfile, right: StackProfile) -> list[FunctionDiff]:
 
 
 def harmless(text: str) -> str:
-    """Return ``text`` so that no spreadsheet takes it for a formula."""
+    """Escape ``text`` so that spreadsheets do not treat it as a formula."""
     return f"'{text}" if text.startswith(_FORMULA) else text
 
 
