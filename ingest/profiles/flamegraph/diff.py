@@ -1,4 +1,4 @@
-"""The difference of two profiles as one flame graph: both trees on the same nodes, each with the numbers of both."""
+"""Builds the diff flame graph of two profiles: one tree whose nodes have the values of both."""
 
 from __future__ import annotations
 
@@ -14,27 +14,26 @@ from ingest.profiles.stacks.symbols import SymbolStore
 
 @dataclass(frozen=True, slots=True)
 class FlameGraphDiff:
-    """Two laid-out trees: ``levels[k]`` holds seven numbers for each node of depth k, from left to right.
+    """The layout of a diff. ``levels[k]`` has seven numbers for each node of depth k, from left to right.
 
-    These are distance, total and self value on the left side, the same on the right side, and the index in ``names``. A
-    side that does not have the node has zeros for total and self, and its distance leads to where the node would begin;
-    a distance is that from the node before in the list on the same side. Within a side the layout is that of
+    These are offset, total and self value for the left side, the same for the right side, and the index in ``names``.
+    Offsets are relative to the end of the previous node on the same side. If a side lacks the node, its total and self
+    value are 0, and its offset points to where the node would begin. Each side is laid out like a
     :class:`ingest.profiles.flamegraph.flamegraph.FlameGraph`.
     """
 
-    names: list[str]  #: ``names[0]`` is "total", the name of the one node of level 0
+    names: list[str]  #: ``names[0]`` is "total", the name of the root
     levels: list[I64]  #: int64[7 n] each
-    total: int  #: of both sides together
+    total: int  #: sum of both sides
     max_self: int  #: the largest self value of either side
     left_total: int
     right_total: int
 
 
 def build_diff(left: StackProfile, right: StackProfile, max_nodes: int) -> FlameGraphDiff:
-    """Lay out two profiles beside each other, cutting nodes that are small on both sides (``max_nodes`` < 1: no cut).
+    """Lay out the diff of two profiles, truncating nodes that are small on both sides (none if ``max_nodes`` < 1).
 
-    A node is kept when either side reaches the ``max_nodes``-th largest of the larger totals. What is cut off is summed
-    under ``other`` as in a flame graph.
+    Nodes are ranked by the larger of their two totals. As in a flame graph, truncated nodes are summed under ``other``.
     """
     left, right = by_name(left), by_name(right)
     store = SymbolStore(like=left.symbols)

@@ -1,7 +1,7 @@
-"""Answers drawn from a stack tree by function name: flame graphs, folded stacks and top functions.
+"""Builds flame graphs and tables of top functions from a stack tree.
 
-All take any profile and project it to function names first when it is not by name yet. The sum of values is never
-altered: what is cut off reappears under the name ``other``.
+The functions accept any profile, and first merge its nodes by function name if necessary. The total is always
+preserved: truncated values are attributed to a node named ``other``.
 """
 
 from __future__ import annotations
@@ -22,48 +22,48 @@ from ingest.profiles.stacks.projection_kernels import node_totals
 
 @dataclass(frozen=True, slots=True)
 class FlameGraph:
-    """A laid-out tree: ``levels[k]`` holds four numbers for each node of depth k, from left to right.
+    """The layout of a flame graph. ``levels[k]`` has four numbers for each node of depth k, from left to right.
 
-    These are the distance from the end of the node to the left (or from 0), total, self value, and index in ``names``.
-    A node's self value is its left part, its children follow by name in byte order, what was cut off last. That is
-    called ``other``; a function of this name has an index of its own in ``names``.
+    These are the offset from the end of the previous node (or from 0), the total, the self value, and the index in
+    ``names``. Within a node, the self value comes first, then the children by name in byte order, then the ``other``
+    node for truncated children. A real function named ``other`` has a separate index in ``names``.
     """
 
-    names: list[str]  #: ``names[0]`` is "total", the name of the one node of level 0
+    names: list[str]  #: ``names[0]`` is "total", the name of the root
     levels: list[I64]  #: int64[4 n] each
     total: int
     max_self: int
-    hidden_nodes: int = 0  #: nodes with a value that were cut off
-    hidden: int = 0  #: sum of their values, which is what the nodes that stand for them hold
+    hidden_nodes: int = 0  #: number of non-empty nodes that were truncated
+    hidden: int = 0  #: sum of their values, which the ``other`` nodes contain
 
 
 def build_flamegraph(profile: StackProfile, max_nodes: int, *, keep_other: bool = False) -> FlameGraph:
-    """Lay out ``profile``, cutting nodes that are smaller than the ``max_nodes``-th largest (under 1: no cut).
+    """Lay out ``profile``, truncating nodes smaller than the ``max_nodes``-th largest (none if ``max_nodes`` < 1).
 
-    Children cut off are summed into one child ``other`` of their parent. Ties with the smallest node kept are kept, so
-    there may be a few more nodes than asked for. With ``keep_other`` the profile was cut before: its nodes of that name
-    stand for what was cut off as well.
+    Truncated children are summed into one child named ``other``. Ties are not truncated, so the result may have a few
+    more than ``max_nodes`` nodes. Set ``keep_other`` if the profile was truncated before, so that its existing
+    ``other`` nodes count as truncated too.
     """
     profile = by_name(profile)
     tree = cut_profile(profile, max_nodes, keep_other=keep_other)
     names, levels = lay_out_tree(tree)
     stand_ins = np.flatnonzero(tree.node_names[1:] == tree.other) + 1
-    kept = len(tree.parents) - len(stand_ins)
+    visible = len(tree.parents) - len(stand_ins)
     filled = np.count_nonzero(node_totals(profile.symbols.node_parent, profile.node_self))
     return FlameGraph(
         names,
         levels,
         total=int(tree.totals[0, 0]),
         max_self=int(tree.values.max()),
-        hidden_nodes=max(0, int(filled) - kept),
+        hidden_nodes=max(0, int(filled) - visible),
         hidden=int(tree.values[0, stand_ins].sum()),
     )
 
 
 def top_functions(profile: StackProfile) -> list[tuple[str, int, int]]:
-    """Return (name, self, total) of each function with a value, the largest self value first, then the largest total.
+    """Return (name, self, total) for each function with a value, sorted by descending self and total, then by name.
 
-    A stack adds to the total of a function once, however often the function is on it. Equals come by name.
+    A recursive stack counts only once towards a function's total.
     """
     profile = by_name(profile)
     symbols = profile.symbols

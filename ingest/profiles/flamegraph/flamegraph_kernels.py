@@ -1,7 +1,7 @@
-"""Kernels that cut, order and lay out trees by function name; parents come first in all of them.
+"""Kernels that truncate, order and lay out trees of function names. Parents always precede their children.
 
-Children are given as ``child_offsets`` (int64[N+1]) into ``children`` (uint32[N-1]), as :func:`children_by_rank` makes
-them. Walks use stacks of their own: a tree may be as deep as it has nodes.
+Children are passed as ``child_offsets`` (int64[N+1]) into ``children`` (uint32[N-1]), as returned by
+:func:`children_by_rank`. Traversals use explicit stacks, because a tree may be as deep as it has nodes.
 """
 
 from __future__ import annotations
@@ -18,41 +18,40 @@ from ingest.profiles.stacks.columns import I64, U8, U32
 def cut_nodes(
     parents: U32, names: U32, weights: I64, least_weight: int, other: int, keep_other: bool
 ) -> tuple[U32, U32, U32]:
-    """Return uint32[N], the node each node goes to, and parent and name of the nodes that remain.
+    """Truncate a tree. Return the map from old to new nodes (uint32[N]), and the new nodes' parents and names.
 
-    Dropped are nodes with a weight under ``least_weight``, each with what is below. They go to one new child ``other``
-    of their parent, after all that are kept. With ``keep_other`` a node of that name is kept whatever its weight, and
-    takes them up. A weight must not be less than that of any node below; nodes of weight 0 have nothing to lose and go
-    to their parent.
+    Subtrees whose weight is below ``least_weight`` are merged into a new ``other`` child of their parent. These new
+    nodes come after all retained ones. With ``keep_other``, an existing ``other`` node is always retained and is used
+    instead. A node's weight must be at least that of its descendants. Nodes of weight 0 map to their parent.
     """
-    kept_as = np.full(len(parents), -1, np.int64)
+    new_index = np.full(len(parents), -1, np.int64)
     rest_of = np.zeros(len(parents), np.int64)
-    kept_as[0] = 0
-    kept = 1
+    new_index[0] = 0
+    retained = 1
     rests = 0
     for node in range(1, len(parents)):
         parent = parents[node]
-        if kept_as[parent] < 0 or weights[node] == 0:
+        if new_index[parent] < 0 or weights[node] == 0:
             continue
         if weights[node] >= least_weight or (keep_other and names[node] == other):
-            kept_as[node] = kept
-            kept += 1
+            new_index[node] = retained
+            retained += 1
         elif rest_of[parent] == 0:
             rest_of[parent] = -1
             rests += 1
     if keep_other:
         for node in range(1, len(parents)):
-            if kept_as[node] >= 0 and names[node] == other and rest_of[parents[node]] != 0:
-                rest_of[parents[node]] = kept_as[node]
+            if new_index[node] >= 0 and names[node] == other and rest_of[parents[node]] != 0:
+                rest_of[parents[node]] = new_index[node]
     node_map = np.zeros(len(parents), np.uint32)
-    new_parents = np.zeros(kept + rests, np.uint32)
-    new_names = np.zeros(kept + rests, np.uint32)
-    place = kept
+    new_parents = np.zeros(retained + rests, np.uint32)
+    new_names = np.zeros(retained + rests, np.uint32)
+    place = retained
     for node in range(len(parents)):
         parent = parents[node]
-        new = kept_as[node]
+        new = new_index[node]
         if new < 0:
-            below_rest = kept_as[parent] >= 0 and weights[node] != 0
+            below_rest = new_index[parent] >= 0 and weights[node] != 0
             node_map[node] = rest_of[parent] if below_rest else node_map[parent]
             continue
         node_map[node] = new
@@ -68,7 +67,7 @@ def cut_nodes(
 
 @kernel
 def moved_values(values: I64, node_map: U32, node_count: int) -> I64:
-    """Return int64[K, ``node_count``]: ``values`` (int64[K, N]) summed over the nodes that go to each node."""
+    """Sum ``values`` (int64[K, N]) into the nodes given by ``node_map``. Returns int64[K, ``node_count``]."""
     sums = np.zeros((len(values), node_count), np.int64)
     for side in range(len(values)):
         for node in range(len(node_map)):
@@ -88,9 +87,9 @@ def side_totals(parents: U32, values: I64) -> I64:
 
 @kernel
 def children_by_rank(parents: U32, ranks: I64, rank_count: int) -> tuple[I64, U32]:
-    """Return ``child_offsets`` and ``children``, siblings by ascending rank of theirs (0 <= rank < ``rank_count``).
+    """Return ``child_offsets`` and ``children``, with siblings in ascending rank (0 <= rank < ``rank_count``).
 
-    Two counting sorts, first by rank and then by parent, both stable.
+    Uses two stable counting sorts, first by rank and then by parent.
     """
     rank_ends = np.zeros(rank_count + 1, np.int64)
     for node in range(1, len(parents)):
@@ -118,7 +117,7 @@ def children_by_rank(parents: U32, ranks: I64, rank_count: int) -> tuple[I64, U3
 
 @kernel
 def last_child_first(child_offsets: I64, children: U32) -> U32:
-    """Return all nodes depth first, each node before its children and of siblings the last first."""
+    """Return all nodes in depth-first pre-order, visiting siblings from last to first."""
     order = np.empty(len(child_offsets) - 1, np.uint32)
     stack = np.empty(len(child_offsets) - 1, np.uint32)
     stack[0] = 0
@@ -137,9 +136,9 @@ def last_child_first(child_offsets: I64, children: U32) -> U32:
 
 @kernel
 def number_names(order: U32, names: U32, name_numbers: I64, first: int) -> U32:
-    """Number names as the nodes in ``order`` need them, from ``first`` on, into ``name_numbers`` (-1: not yet).
+    """Number names by their first use in ``order``, starting at ``first``. ``name_numbers`` is -1 until assigned.
 
-    Returns the newly numbered names in the order of their numbers.
+    Returns the newly numbered names in that order.
     """
     found = np.empty(len(name_numbers), np.uint32)
     count = 0
@@ -155,11 +154,11 @@ def number_names(order: U32, names: U32, name_numbers: I64, first: int) -> U32:
 def lay_out(
     child_offsets: I64, children: U32, names: U32, name_numbers: I64, values: I64, totals: I64
 ) -> tuple[I64, I64]:
-    """Return a flame graph's numbers, level after level, and where each level begins, int64[levels + 1].
+    """Return a flame graph's concatenated levels, and the start of each level, int64[levels + 1].
 
-    ``values`` and ``totals`` are int64[K, N], one row a side. A node has three numbers a side - distance from the end
-    of the node to the left, total and value - and the number of its name after them. A node's own value is its left
-    part: its children start to the right of it.
+    ``values`` and ``totals`` are int64[K, N], with one row per side. Each node has three numbers per side (offset from
+    the end of the previous node, total, self value), followed by its name's number. A node's children start to the
+    right of its self value.
     """
     node_count = len(names)
     sides = len(values)
@@ -201,7 +200,7 @@ def lay_out(
 
 @kernel
 def folded_lines(parents: U32, names: U32, values: I64, name_offsets: I64, name_bytes: U8) -> tuple[U32, I64, U8]:
-    """Return the nodes with a value, and for each the names from the root on joined by ``;`` as offsets and bytes."""
+    """Return the nodes with a value, and their stacks (root first, joined by ``;``) as offsets and bytes."""
     lengths = np.zeros(len(parents), np.int64)
     count = 0
     for node in range(1, len(parents)):
@@ -238,7 +237,7 @@ def folded_lines(parents: U32, names: U32, values: I64, name_offsets: I64, name_
 def name_totals(
     child_offsets: I64, children: U32, names: U32, values: I64, totals: I64, name_count: int
 ) -> tuple[I64, I64]:
-    """Return value and total of each name, int64[``name_count``]; a stack adds to the total of a name once."""
+    """Return each name's self value and total, int64[``name_count``]. Recursion counts only once towards a total."""
     name_values = np.zeros(name_count, np.int64)
     sums = np.zeros(name_count, np.int64)
     open_frames = np.zeros(name_count, np.int64)

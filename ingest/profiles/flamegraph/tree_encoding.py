@@ -1,6 +1,6 @@
-"""The binary tree in which Pyroscope's programs pass stacks by function name to each other.
+"""Encodes Pyroscope's binary tree format, in which its components exchange stacks of function names.
 
-A tree is its nodes one after the other, each as
+A tree is a sequence of nodes, each encoded as:
 
 ====================  ======================================================
 bytes                 meaning
@@ -11,8 +11,8 @@ unsigned LEB128       self value, below 2**63
 unsigned LEB128       number of children
 ====================  ======================================================
 
-The first node is the root, whose name is empty; a node's children follow it, each with all that is below it. Zero bytes
-are the tree without values. There is no version: the layout is a fact of the field.
+Nodes are in pre-order, starting with the root, whose name is empty. An empty tree is encoded as no bytes. The format
+has no version field.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from ingest.profiles.stacks.columns import StackProfile
 
 
 def encode_tree(profile: StackProfile, max_nodes: int) -> bytes:
-    """Encode ``profile`` by function name; of a node's children the last in name order comes first.
+    """Encode ``profile`` by function name, with each node's children in descending name order.
 
-    Cut like a flame graph, except that nodes that were called ``other`` before stay, take up what is cut off beside
-    them, and have their place by name. No value at all gives no bytes.
+    Truncation works as for a flame graph, except that existing ``other`` nodes are retained, absorb their truncated
+    siblings, and are sorted by name like any other node. An empty profile yields b"".
     """
     tree = cut_profile(profile, max_nodes, keep_other=True)
     if tree.totals[0, 0] == 0:

@@ -22,9 +22,9 @@ def _write_uvarint(out: U8, at: Any, value: Any) -> Any:
 
 @kernel
 def write_tree(order: U32, child_offsets: I64, names: U32, values: I64, name_offsets: I64, name_bytes: U8) -> U8:
-    """Return the nodes in ``order``, each as length of its name, name, value and number of children.
+    """Encode the nodes in ``order``, each as name length, name, value and child count.
 
-    The root has no name. Numbers are unsigned LEB128 and not negative.
+    The root has no name. Numbers are unsigned LEB128 and must not be negative.
     """
     most = 30 * len(order)
     for node in order:
