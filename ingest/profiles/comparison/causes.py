@@ -1,8 +1,9 @@
-"""The functions that changed by themselves, told from those that only changed along with them.
+"""Separates the functions that caused a change from those that only changed as a side effect.
 
-Shares add up to one: when a function grows, all others shrink, and its callers grow as well. So values are first put in
-proportion to the code that did not change. What then has grown is a cause when it is new below an old caller, when what
-it calls does not explain its growth, or when all of it grew alike, because it is called more often.
+Shares add up to one, so when a function grows, its callers grow too and all other functions shrink. Values are
+therefore first normalized to the unchanged code. A function that has still grown is a cause if it is new under an
+existing caller, if its callees do not explain its growth, or if all its parts grew evenly because it is called more
+often.
 """
 
 from __future__ import annotations
@@ -21,37 +22,39 @@ from ingest.profiles.stacks.symbols import SymbolStore
 
 F64 = NDArray[np.float64]
 
-#: What follows the name of a Python function in that of its lambdas and comprehensions: people know the function.
+#: Marks the lambdas and comprehensions of a Python function. Callers are reported by the enclosing function's name.
 _UNNAMED: Final = ".<locals>.<"
-#: Nodes that are looked at: enough for stacks of any depth down to a thousandth of a profile.
+#: Maximum number of nodes analysed. Enough for stacks of any depth down to a thousandth of a profile.
 _MAX_NODES: Final = 8192
-#: Values of a side are compared in parts of its total.
+#: Each side's values are scaled to this total.
 _PARTS: Final = 10**9
-#: Most that one function has a say in what did not change, as a share: it may itself be what changed.
-_MOST_SAY: Final = 0.02
-#: Share below which a function counts as not there: a few samples may be of a warm-up, or of a release being replaced.
+#: Cap on one function's weight, as a share, when estimating the unchanged code. That function may be the one that
+#: changed.
+_MAX_WEIGHT: Final = 0.02
+#: A function below this share counts as absent. A few samples may come from a warm-up or from the previous release.
 ABSENT: Final = 0.001
-#: Part of the largest change below which another is no cause of its own: what is asked for is never quite the same.
+#: Changes below this fraction of the largest are not reported as causes, because the workload always varies slightly.
 _MINOR: Final = 0.2
-#: Part of a growth that makes whoever has it its cause.
+#: A function must account for this fraction of a growth to be its cause.
 _MOSTLY: Final = 0.5
-#: A function is called more often when its parts differ from an even growth by less than this part of the growth.
+#: A function counts as called more often if its parts deviate from even growth by less than this fraction of the
+#: growth.
 _EVENLY: Final = 0.25
-#: A function has a context when at least this part of its value comes from one caller.
+#: A function has a context if at least this fraction of its value comes from one caller.
 _MOST_CALLS: Final = 0.8
-#: One whose value is nearly all in one part only passes a growth on.
+#: A function with this fraction of its value in one callee only passes on that callee's growth.
 _ONE_PART: Final = 0.9
 
 
 @dataclass(frozen=True, slots=True)
 class Calls:
-    """Two profiles on one tree of functions: N nodes, F functions. Values are shares of their side."""
+    """Two profiles merged into one call tree of N nodes and F functions. Values are shares of each side's total."""
 
     names: list[str]
     parents: I64  #: int64[N], parents first; 0 is the root
-    functions: I64  #: int64[N], index into ``names``; F at the root and where small frames were cut off
+    functions: I64  #: int64[N], index into ``names``; F for the root and for truncated nodes
     totals: F64  #: float64[2, N], before and after
-    is_outermost: NDArray[np.bool_]  #: whether it has a function, and no frame above has the same
+    is_outermost: NDArray[np.bool_]  #: the node has a function, and no ancestor has the same one
 
     def of_functions(self, values: F64) -> F64:
         """Return the sum over the outermost frames of each function, float64[F]."""
@@ -59,7 +62,7 @@ class Calls:
         return _sums(self.functions[outermost], values[outermost], len(self.names))
 
     def callers(self, function: int, side: int) -> list[str]:
-        """Return the callers of a function on one side, the largest part first."""
+        """Return the callers of a function on one side, sorted by descending contribution."""
         nodes = np.flatnonzero(self.is_outermost & (self.functions == function) & (self.totals[side] > 0))
         above = self.functions[self.parents[nodes]]
         sums = _sums(above, self.totals[side, nodes], len(self.names))
@@ -68,7 +71,7 @@ class Calls:
 
 
 def calls_of(left: StackProfile, right: StackProfile) -> Calls:
-    """Put two profiles, neither of them empty, on one tree."""
+    """Merge two non-empty profiles into one tree."""
     left, right = by_name(left), by_name(right)
     store = SymbolStore(like=left.symbols)
     nodes = store.merge(left.symbols), store.merge(right.symbols)
@@ -79,20 +82,20 @@ def calls_of(left: StackProfile, right: StackProfile) -> Calls:
     tree = cut_tree(symbols, values, _MAX_NODES, keep_other=False)
     names = [name.decode("utf-8", "replace") for name in tree.names]
     parents, functions = tree.parents.astype(np.int64), tree.node_names.astype(np.int64)
-    functions[functions == tree.other] = len(names)  # what was cut off is of many functions
+    functions[functions == tree.other] = len(names)  # a truncated node represents many functions
     functions[0] = len(names)
     is_outermost = _outermost(parents, functions) & (functions < len(names))
     return Calls(names, parents, functions, tree.totals / _PARTS, is_outermost)
 
 
 def contexts(calls: Calls) -> dict[str, str]:
-    """Return for each function the nearest caller that also does other things, if most calls come from there."""
+    """Map each function to its context: the nearest dominant caller that also does other work, if there is one."""
     count = len(calls.names)
     nodes = np.flatnonzero(calls.is_outermost)
     cost = calls.totals.sum(axis=0)
     key = calls.functions[nodes] * (count + 1) + calls.functions[calls.parents[nodes]]
-    edges, place = np.unique(key, return_inverse=True)
-    weight = np.bincount(place, cost[nodes])
+    edges, inverse = np.unique(key, return_inverse=True)
+    weight = np.bincount(inverse, cost[nodes])
     function, caller = np.divmod(edges, count + 1)
     whole = calls.of_functions(cost)
     mostly = weight >= _MOST_CALLS * whole[function]
@@ -109,9 +112,7 @@ def contexts(calls: Calls) -> dict[str, str]:
 
 
 def causes(calls: Calls, certain: Collection[str], smallest_change: float) -> tuple[set[str], set[str]]:
-    """Return the functions that changed by themselves, out of those that certainly changed: those that grew, and that
-    shrank.
-    """
+    """Return the causes among the significantly changed functions in ``certain``, as (grown, shrunk)."""
     scale = _unchanged_scale(calls)
     before, after = calls.totals
     change = np.abs(calls.of_functions(after - before * scale))
@@ -131,34 +132,34 @@ def _outermost(parents: I64, functions: I64) -> NDArray[np.bool_]:
 
 
 def _sums(functions: I64, values: F64, count: int) -> F64:
-    """Return the sum of the values of each function, float64[count]; the root is none."""
+    """Sum the values by function into float64[count], excluding the root."""
     return np.bincount(functions, values, count + 1)[:-1].astype(np.float64)
 
 
 def _own(calls: Calls, totals: F64) -> F64:
-    """Return the value of each node without those below it."""
+    """Return the self value of each node."""
     below = np.bincount(calls.parents[1:], totals[1:], len(totals))
     own: F64 = np.maximum(totals - below, 0.0)
     return own
 
 
 def _unchanged_scale(calls: Calls) -> float:
-    """Return by how much the share of unchanged code differs: the ratio that most functions agree on."""
+    """Return the factor by which the share of unchanged code differs: the weighted median of the functions' ratios."""
     before, after = (_sums(calls.functions, _own(calls, totals), len(calls.names)) for totals in calls.totals)
     both = (before > 0) & (after > 0)
     if not both.any():
         return 1.0
-    ratio, say = after[both] / before[both], np.minimum(before[both], _MOST_SAY)
+    ratio, weight = after[both] / before[both], np.minimum(before[both], _MAX_WEIGHT)
     order = np.argsort(ratio)
-    so_far = np.cumsum(say[order])
+    so_far = np.cumsum(weight[order])
     return float(ratio[order][np.searchsorted(so_far, so_far[-1] / 2)])
 
 
 def _new(calls: Calls, side: int) -> NDArray[np.bool_]:
-    """Return the functions that were absent on a side, bool[F].
+    """Return a mask of the functions that were absent on ``side``, bool[F].
 
-    One that was hardly there is no new one when nearly all that it has on the other side is in one that was not there
-    at all: a cheap function that few samples met calls something expensive now.
+    A barely present function does not count if nearly all its value on the other side is in a completely absent callee.
+    It is then a cheap, rarely sampled function that now calls something expensive.
     """
     was, now = (calls.of_functions(calls.totals[at]) for at in (side, 1 - side))
     is_new = was < ABSENT
@@ -183,7 +184,7 @@ def _grown(
     ]  # fmt: skip
     chosen: set[str] = set()
     is_cause = np.zeros(len(growth), np.bool_)  # outermost frames of causes
-    explained = is_cause.copy()  # these and all below them
+    explained = is_cause.copy()  # those frames and their descendants
     for at in found:
         mine = calls.functions == at
         below = _below(calls.parents, mine)
@@ -196,7 +197,7 @@ def _grown(
 
 
 def _grew_itself(calls: Calls, function: int, before: F64, after: F64) -> bool:
-    """Return whether a function grew by its own code, or by everything it does to the same extent."""
+    """Return whether a function's growth is mostly in its own code, or is spread evenly over all its parts."""
     mine = calls.functions == function
     inside = np.flatnonzero(mine[calls.parents] & ~mine)
     called = calls.functions[inside]
@@ -213,10 +214,10 @@ def _grew_itself(calls: Calls, function: int, before: F64, after: F64) -> bool:
 
 
 def _below(parents: I64, chosen: NDArray[np.bool_]) -> NDArray[np.bool_]:
-    """Return the chosen nodes and all below them."""
+    """Return a mask of the chosen nodes and their descendants."""
     found = chosen.copy()
     above = parents.copy()
-    while above.any():  # each round looks twice as far up
+    while above.any():  # pointer jumping: each iteration looks twice as far up
         found |= found[above]
         above = above[above]
     return found

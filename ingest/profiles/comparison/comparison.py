@@ -1,4 +1,4 @@
-"""Finds functions that got slower between two selections, and why: changes that chance does not explain, and causes."""
+"""Compares two selections of profiles: finds the functions that changed significantly, and which of them are causes."""
 
 from __future__ import annotations
 
@@ -14,37 +14,35 @@ from ingest.profiles.comparison.observations import FunctionSums, by_instance, b
 from ingest.profiles.comparison.permutation_test import Shares, SideObservations, chances, least_chance
 from ingest.profiles.stacks.columns import StackProfile
 
-#: How often chance alone may make a difference certain; one half is for shares of everything, one for those of callers.
+#: The significance level. It is split evenly between the test of overall shares and the test of shares within a caller.
 FALSE_ALARMS: Final = 0.05
-#: What a service is asked for changes slowly: stretches beside each other are alike, and differ from later ones more
-#: often than dealing them at random shows. So a share of everything has to differ by so many times its spread.
+#: An overall share must differ by at least this many standard errors. Workloads drift slowly, so adjacent intervals are
+#: correlated, and differ from later ones more often than a permutation test assumes.
 LOAD_CLARITY: Final = 6.0
-#: Stretches that a side is cut into. Neighbouring profiles resemble each other; long stretches do so less. Shares of
-#: callers hardly follow the load.
+#: The number of intervals that each side is divided into. Adjacent profiles are correlated, and long intervals less so.
+#: Shares within a caller barely depend on the workload, so they can use more intervals.
 STRETCHES: Final = 6
 STRETCHES_OF_CALLERS: Final = 12
-#: Steps with profiles that a side must have.
+#: The minimum number of non-empty steps per side.
 LEAST_STEPS: Final = 5
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3
-#: Two functions take each other's place when their shares differ by less than this part.
+#: A new function counts as replacing a removed one if their shares differ by less than this fraction.
 _SAME_COST: Final = 0.2
 _SEED: Final = 1
 
 
 class ComparisonVerdict(StrEnum):
-    """Result for the second side."""
+    """How the second side compares to the first."""
 
     SLOWER = "slower"
     FASTER = "faster"
-    CHANGED = "changed"  #: both, or neither: what costs as much in another place
+    CHANGED = "changed"  #: both slower and faster, or the same cost has moved elsewhere
     EQUAL = "equal"
     UNSURE = "unsure"
 
 
 class ChangeKind(StrEnum):
-    """Kind of change of a function."""
-
     NEW = "new"
     GREW = "grew"
     SHRANK = "shrank"
@@ -58,7 +56,7 @@ class Side:
     merged: StackProfile
     sums: Sequence[FunctionSums]
     profiles: int
-    unit: float = 1.0  #: what a value of 1 stands for
+    unit: float = 1.0  #: scale factor for the values
 
     @property
     def whole(self) -> int:
@@ -67,29 +65,29 @@ class Side:
 
     @property
     def size(self) -> SideSize:
-        """Size of this side."""
+        """The number of profiles and their scaled total."""
         return SideSize(self.profiles, self.whole if self.unit == 1 else round(self.whole * self.unit))
 
 
 @dataclass(frozen=True, slots=True)
 class SideSize:
-    """Size of a side."""
+    """The number of profiles of one side, and their total value."""
 
     profiles: int
-    total: int  #: sum of all profiles; of what is in use the average over the range
+    total: int  #: sum of all profiles; for gauges, the average over the range
 
 
 @dataclass(frozen=True, slots=True)
 class FunctionChange:
-    """One function that changed. Shares are of its total in all of a side."""
+    """One function that changed. A share is the function's total divided by that of its side."""
 
     function: str
     change: ChangeKind
     left_share: float
     right_share: float
-    callers: tuple[str, ...]  #: where it costs most, the largest part first
-    is_certain: bool  #: chance does not explain it
-    is_cause: bool  #: nor does another function
+    callers: tuple[str, ...]  #: its main callers, by descending contribution
+    is_certain: bool  #: the change is statistically significant
+    is_cause: bool  #: the change is significant, and no other function explains it
 
     @property
     def points(self) -> float:
@@ -99,18 +97,18 @@ class FunctionChange:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The answer: the causes come first, then the largest changes."""
+    """The result of a comparison. Findings list the causes first, then the largest changes."""
 
     left: SideSize
     right: SideSize
     verdict: ComparisonVerdict
     findings: tuple[FunctionChange, ...] = ()
     why_unsure: str = ""
-    moved: tuple[tuple[str, str], ...] = ()  #: functions that took the place of others, which come first
+    moved: tuple[tuple[str, str], ...] = ()  #: (old, new) pairs in which one function replaced another
 
 
 def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
-    """Compare two sides; ``smallest_change`` is the share from which a change is of interest."""
+    """Compare two sides, ignoring changes in share below ``smallest_change``."""
     sizes = left.size, right.size
     for size, name in zip(sizes, ("first", "second"), strict=True):
         if not size.total:
@@ -127,7 +125,7 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
         return Comparison(*sizes, ComparisonVerdict.UNSURE, findings[:MAX_FINDINGS], why_unsure)
     sure = {one.function: one.points for one in findings if one.is_certain}
     grew, shrank = causes(calls, sure, smallest_change)
-    # In proportion to unchanged code a function may have grown although its share did not.
+    # A function may have grown relative to the unchanged code although its share did not.
     grew, shrank = {one for one in grew if sure[one] > 0}, {one for one in shrank if sure[one] < 0}
     moved = _moved([one for one in findings if one.function in grew | shrank])
     itself = (grew | shrank) - {name for pair in moved for name in pair}
@@ -138,7 +136,7 @@ def compare(left: Side, right: Side, smallest_change: float) -> Comparison:
 
 
 def _why_unsure(sides: Sequence[Side], steps: Sequence[SideObservations]) -> str:
-    """Return why these observations tell nothing, or nothing."""
+    """Return why the observations cannot be tested for significance, or "" if they can."""
     for side, one in zip(sides, steps, strict=True):
         if not np.isclose(one.wholes.sum(), side.whole):
             return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
@@ -157,7 +155,7 @@ def _certain(
     calls: Calls,
     smallest_change: float,
 ) -> dict[str, int]:
-    """Return the functions whose difference is neither one of the moment nor one of the instances, with its sign."""
+    """Return the sign of each change that is significant across time and, given enough instances, across instances."""
     named = [
         (columns[name], columns[above]) for name, above in contexts(calls).items() if {name, above} <= columns.keys()
     ]
@@ -182,7 +180,7 @@ def _certain(
 
 
 def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) -> tuple[FunctionChange, ...]:
-    """Return the functions with a change of interest, the largest first."""
+    """Return the functions whose share changed by at least ``smallest_change``, largest first."""
     before, after = (calls.of_functions(totals) for totals in calls.totals)
     change = after - before
     found = []
@@ -194,14 +192,14 @@ def _findings(calls: Calls, certain: Mapping[str, int], smallest_change: float) 
             ChangeKind.GONE if now < ABSENT else ChangeKind.SHRANK
         )  # fmt: skip
         callers = tuple(calls.callers(at, int(kind is not ChangeKind.GONE))[:_MAX_CALLERS])
-        # What shrank within its caller, and grew with the load, did neither for certain.
+        # Not significant if the signs disagree, e.g. if it shrank within its caller but grew with the load.
         is_certain = certain.get(name) == np.sign(change[at])
         found.append(FunctionChange(name, kind, was, now, callers, bool(is_certain), False))
     return tuple(found)
 
 
 def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
-    """Return pairs of a function that is gone and a new one that costs as much in its place."""
+    """Return (old, new) pairs of a removed and a new function with the same main caller and a similar cost."""
     pairs = []
     gone = [one for one in changed if one.change is ChangeKind.GONE]
     for new in (one for one in changed if one.change is ChangeKind.NEW):

@@ -1,4 +1,4 @@
-"""Values of functions in each stretch of time and in each instance, as matrices."""
+"""Builds matrices of function values per time interval and per instance, for the permutation test."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from ingest.profiles.stacks.columns import I64
 
 @dataclass(frozen=True, slots=True)
 class FunctionSums:
-    """Sums by cell and function, of some of the profiles of a side: columns of equal length.
+    """Sums by cell and function for a subset of one side's profiles, as columns of equal length.
 
-    Every value is in two cells: that of its step of time, from 0, and that of its instance, below 0.
+    Every value is counted in two cells: its time step (0 and above) and its instance (negative).
     """
 
     names: list[str]
     cell: I64
-    function: I64  #: index into ``names``; their number stands for the profiles as a whole
-    total: I64  #: with what the function calls; recursion counts once
+    function: I64  #: index into ``names``; ``len(names)`` denotes the profile total
+    total: I64  #: including callees; recursion counts once
 
 
 def by_step(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> SideObservations:
-    """Return an observation for each step that has profiles, by time; ``columns`` are numbers of functions."""
+    """Return one observation per non-empty step, in time order. ``columns`` maps function names to column indexes."""
     return _observed(sums, columns, of_instances=False)
 
 
@@ -35,7 +35,7 @@ def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> Sid
 
 
 def in_stretches(steps: SideObservations, most: int) -> SideObservations:
-    """Join neighbouring steps to at most ``most`` stretches, of as many steps each as can be."""
+    """Merge adjacent steps into at most ``most`` intervals of nearly equal length."""
     if len(steps) <= most:
         return steps
     starts = np.linspace(0, len(steps), most, endpoint=False).astype(np.int64)
@@ -45,7 +45,7 @@ def in_stretches(steps: SideObservations, most: int) -> SideObservations:
 def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> SideObservations:
     chosen = [(one, (one.cell < 0) == of_instances) for one in sums]
     cells = np.unique(np.concatenate([np.zeros(0, np.int64), *(one.cell[mine] for one, mine in chosen)]))
-    # The last column is that of the profiles as a whole.
+    # The last column is the profile total.
     values = np.zeros((len(cells), len(columns) + 1))
     for one, mine in chosen:
         column = np.array([*(columns[name] for name in one.names), len(columns)], np.int64)

@@ -1,12 +1,11 @@
-"""Finds functions that differ between two sets of observations by more than chance explains.
+"""A permutation test for functions that differ significantly between two sets of observations.
 
-An observation is what a stretch of time, or an instance, had. If nothing had changed, it could as well belong to the
-other side: so the observations are dealt to the sides again and again, and a difference is certain when hardly any deal
-has one as clear, of whatever function. Taking the clearest of all functions corrects for their number.
+An observation is the data of one time interval or one instance. Observations are reassigned at random to the two sides
+many times. A difference is significant if few permutations produce one as large for any function. Using the maximum
+over all functions corrects for multiple comparisons.
 
-Shares are ratios of sums, so that a quiet observation says little. Some are shares of everything, which follow what
-a service is asked for. Others are shares of a caller, which do not: that one request comes more often than another
-changes nothing in how the time of either is spent.
+Shares are ratios of sums, so an observation with little data has little weight. Overall shares depend on the workload.
+Shares within a caller do not: a change in the request mix does not change how each request spends its time.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ from ingest.profiles.stacks.columns import I64
 
 F64 = NDArray[np.float64]
 
-#: Up to so many deals all are tried, of more a random choice.
-_MOST_DEALS: Final = 2000
-#: What a difference is measured by has at least this part of the smallest change: few observations may agree by luck.
+#: Up to this many permutations are enumerated exhaustively. Beyond that, this many are drawn at random.
+_MAX_PERMUTATIONS: Final = 2000
+#: Added to the standard error, as a fraction of the smallest change, because a few observations may agree by luck.
 _LEAST_SPREAD: Final = 0.2
-#: In place of a whole of 0, in parts of an average observation.
+#: Replaces a denominator of 0. The unit is one average observation.
 _NOTHING: Final = 1e-9
 
 
@@ -35,35 +34,34 @@ _NOTHING: Final = 1e-9
 class SideObservations:
     """Observations of one side: n observations of F functions."""
 
-    totals: F64  #: float64[n, F], value of each function with what it calls
-    wholes: F64  #: float64[n], value of everything
+    totals: F64  #: float64[n, F], each function's total, including callees
+    wholes: F64  #: float64[n], the total of each observation
 
     def __len__(self) -> int:
         return len(self.wholes)
 
 
 def least_chance(left: int, right: int) -> float:
-    """Return the smallest result that :func:`chances` can have for so many observations a side."""
+    """Return the smallest p-value that :func:`chances` can return for ``left`` and ``right`` observations."""
     return (2 if left == right else 1) / comb(left + right, left)
 
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """The m functions to compare, each as a share of everything or of the other callees of its caller."""
+    """The m functions to compare, each relative to the overall total or to the rest of its caller's total."""
 
-    functions: I64  #: int64[m], numbers of columns
-    callers: I64  #: int64[m], -1 is everything
-    least_clarity: float  #: a difference is of interest from so many times its spread
+    functions: I64  #: int64[m], column indexes
+    callers: I64  #: int64[m], column indexes; -1 for the overall total
+    least_clarity: float  #: minimum difference, in standard errors
 
 
 def chances(
     left: SideObservations, right: SideObservations, shares: Shares, smallest_change: float, rng: np.random.Generator
 ) -> tuple[F64, F64]:
-    """Return the probability that chance alone makes any share differ as clearly as each, and the size of each
-    difference, float64[m].
+    """Return each share's p-value, adjusted for multiple comparisons, and its difference. Both are float64[m].
 
-    Differences that come to less than ``smallest_change``, a share of everything, are of no interest: they have 1 and
-    do not weigh on others.
+    Differences that amount to less than ``smallest_change`` of the overall total get a p-value of 1, and do not affect
+    the others.
     """
     totals = np.concatenate((left.totals, right.totals))
     everything = np.concatenate((left.wholes, right.wholes))
@@ -72,7 +70,7 @@ def chances(
     totals = totals[:, shares.functions] / scale
     wholes = np.where(shares.callers < 0, wholes, np.maximum(wholes - totals, 0.0))
     least = smallest_change * everything.sum() / scale / np.maximum(wholes.sum(axis=0), _NOTHING)
-    difference, spread = _differences(totals, wholes, _deals(len(left), len(right), rng))
+    difference, spread = _differences(totals, wholes, _permutations(len(left), len(right), rng))
     clarity = np.abs(difference) / (spread + _LEAST_SPREAD * least)
     clarity[(np.abs(difference) < least) | (clarity < shares.least_clarity)] = 0.0
     clearest = clarity.max(axis=1, initial=0.0)
@@ -80,27 +78,27 @@ def chances(
     return np.where(clarity[0] > 0, as_clear, 1.0), difference[0]
 
 
-def _deals(left: int, right: int, rng: np.random.Generator) -> F64:
-    """Return float64[deals, observations] with 1 for those dealt to the right side; the first deal is the real one."""
+def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
+    """Return float64[permutations, observations], with 1 for the right side. The first row is the actual assignment."""
     count = left + right
-    if comb(count, right) <= _MOST_DEALS:
+    if comb(count, right) <= _MAX_PERMUTATIONS:
         chosen = np.array(list(combinations(range(count - 1, -1, -1), right)))
     else:
-        drawn = rng.random((_MOST_DEALS, count)).argsort(axis=1)[:, :right]
+        drawn = rng.random((_MAX_PERMUTATIONS, count)).argsort(axis=1)[:, :right]
         chosen = np.concatenate((np.arange(left, count)[None, :], drawn))
-    deals = np.zeros((len(chosen), count))
-    np.put_along_axis(deals, chosen, 1.0, axis=1)
-    return deals
+    assignments = np.zeros((len(chosen), count))
+    np.put_along_axis(assignments, chosen, 1.0, axis=1)
+    return assignments
 
 
-def _differences(totals: F64, wholes: F64, deals: F64) -> tuple[F64, F64]:
-    """Return the difference of each share between the sides, and its spread, float64[deals, m]."""
-    left, right = (_share_and_variance(totals, wholes, side) for side in (1 - deals, deals))
+def _differences(totals: F64, wholes: F64, assignments: F64) -> tuple[F64, F64]:
+    """Return the difference of each share between the sides, and its standard error, float64[permutations, m]."""
+    left, right = (_share_and_variance(totals, wholes, side) for side in (1 - assignments, assignments))
     return right[0] - left[0], np.sqrt(left[1] + right[1])
 
 
 def _share_and_variance(totals: F64, wholes: F64, side: F64) -> tuple[F64, F64]:
-    """Return the share of each function in the observations of a side, and how far it is from that of more of them."""
+    """Return each function's share in the observations of one side, and the variance of that estimate."""
     count = side.sum(axis=1)[:, None]
     whole = np.maximum(side @ wholes, _NOTHING)
     share = (side @ totals) / whole

@@ -1,4 +1,4 @@
-"""A comparison in one sentence."""
+"""Summarizes a comparison in one sentence."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from ingest.profiles.comparison.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.profiles.labels.profile_type import ProfileType
 
-#: What sample types count, in words that follow "44 % of".
+#: Display names of sample types, as used after "44 % of".
 _RESOURCES: Final = {
     "cpu": "CPU",
     "samples": "CPU",
@@ -20,7 +20,7 @@ _RESOURCES: Final = {
 
 
 def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change: float) -> str:
-    """Return a sentence about the largest change that is a cause, or that there is none."""
+    """Return a sentence that describes the largest cause, or says that nothing changed."""
     resource = _RESOURCES.get(profile_type.sample_type, profile_type.sample_type)
     if comparison.verdict is ComparisonVerdict.UNSURE:
         return "There is too little to compare."
@@ -30,15 +30,15 @@ def sentence(comparison: Comparison, profile_type: ProfileType, smallest_change:
     if not causes and comparison.moved:
         old, new = comparison.moved[0]
         return f"{new} took the place of {old} and costs as much."
-    told = _told((causes or list(comparison.findings))[0], resource)
+    description = _describe((causes or list(comparison.findings))[0], resource)
     more = len(causes) - 1
     if more < 1:
-        return f"{told}."
-    return f"{told}; {more} more {'function' if more == 1 else 'functions'} changed."
+        return f"{description}."
+    return f"{description}; {more} more {'function' if more == 1 else 'functions'} changed."
 
 
 def functions_named(comparison: Comparison) -> list[str]:
-    """Return the functions that :func:`sentence` names, in its order."""
+    """Return the functions that :func:`sentence` mentions, in the same order."""
     if comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.EQUAL):
         return []
     causes = [one for one in comparison.findings if one.is_cause]
@@ -49,7 +49,7 @@ def functions_named(comparison: Comparison) -> list[str]:
     return [first.function, *first.callers[:1]]
 
 
-def _told(one: FunctionChange, resource: str) -> str:
+def _describe(one: FunctionChange, resource: str) -> str:
     before, after = _percent(one.left_share), _percent(one.right_share)
     called = f", called from {one.callers[0]}" if one.callers else ""
     match one.change:
@@ -62,6 +62,6 @@ def _told(one: FunctionChange, resource: str) -> str:
 
 
 def _percent(share: float) -> str:
-    """Return a share in per cent, with a decimal where it matters."""
+    """Format a share as a percentage, with one decimal below 10 % unless it is a whole number."""
     percent = 100 * share
     return f"{percent:.0f} %" if percent >= 10 or percent == round(percent) else f"{percent:.1f} %"
