@@ -125,26 +125,26 @@ def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
     return clock() - time.monotonic_ns()
 
 
-def hold(stored: StoredRuleGroup, after_ms: int) -> bool:
+def hold(kept: StoredRuleGroup, after_ms: int) -> bool:
     """Renew the lease on a group that was claimed `after_ms` ago.
 
     Returns False if another worker has claimed the group since. Raises RetryLaterError.
     """
     with database(RetryLaterError):
-        mine = RuleGroup.objects.filter(id=stored.id, token=stored.token)
-        return bool(mine.update(due_ms=stored.now_ms + after_ms + _LEASE_MS))
+        mine = RuleGroup.objects.filter(id=kept.id, token=kept.token)
+        return bool(mine.update(due_ms=kept.now_ms + after_ms + _LEASE_MS))
 
 
-def keep(stored: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
     """Store a group's state. Return False if another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return _changes(_SAVE_STATE, state, due_ms, stored.id, stored.token)
+        return _changes(_SAVE_STATE, state, due_ms, kept.id, kept.token)
 
 
-def is_latest(stored: StoredRuleGroup) -> bool:
+def is_latest(kept: StoredRuleGroup) -> bool:
     """Return whether this is still the latest claim on the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=stored.id, token=stored.token).exists()
+        return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
 
 
 def firing() -> Sequence[StoredRuleGroup]:
@@ -156,32 +156,32 @@ def firing() -> Sequence[StoredRuleGroup]:
         ]
 
 
-def is_unchanged(stored: StoredRuleGroup) -> bool:
+def is_unchanged(kept: StoredRuleGroup) -> bool:
     """Return whether the group's stored state is unchanged since it was read. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=stored.id, state=stored.state).exists()
+        return RuleGroup.objects.filter(id=kept.id, state=kept.state).exists()
 
 
-def save_notifications(stored: StoredRuleGroup, state: bytes) -> None:
+def save_notifications(kept: StoredRuleGroup, state: bytes) -> None:
     """Store which notifications were delivered, unless another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=stored.id, token=stored.token).update(state=state)
+        RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state)
 
 
-def reschedule(stored: StoredRuleGroup, due_ms: int) -> None:
+def reschedule(kept: StoredRuleGroup, due_ms: int) -> None:
     """Move the group's next evaluation forward to `due_ms`.
 
     Does nothing if it is already due earlier, or if another worker has claimed the group since. Raises RetryLaterError
     if the database is unavailable.
     """
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=stored.id, token=stored.token, due_ms__gt=due_ms).update(due_ms=due_ms)
+        RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)
 
 
-def forget(stored: StoredRuleGroup) -> None:
+def forget(kept: StoredRuleGroup) -> None:
     """Remove the row of a deleted group, unless the group has been recreated. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=stored.id, token=stored.token, definition="").delete()
+        RuleGroup.objects.filter(id=kept.id, token=kept.token, definition="").delete()
 
 
 def decoded(row: RuleGroup) -> Group:
