@@ -1,1 +1,1 @@
-"""The ``phlare`` command. It is an HTTP client and imports nothing of the server."""
+"""The ``phlare`` command. It is an HTTP client and imports no server code."""

@@ -1,4 +1,4 @@
-"""``phlare compare``: whether a release got slower, for people, pull requests and CI."""
+"""``phlare compare``: detects performance regressions between releases, for terminals, pull requests and CI."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from ingest.cli.query import QueryOptions, range_options
 from ingest.text.units import no_time, parse_percentage, parse_time_ns
 
 _LIMIT = re.compile(r"([+-]?)([0-9.,]+) ?(?:pp|%)?")
-#: What the server takes, in percentage points.
+#: The smallest threshold that the server accepts, in percentage points.
 _LEAST_POINTS = 0.1
 
 
 @dataclass(frozen=True, slots=True)
 class ComparedRelease:
-    """One of the two releases."""
+    """The selector and time range of one side of the comparison."""
 
     selector: str
     start: str
@@ -33,7 +33,7 @@ class ComparedRelease:
 
 
 class _ComparisonError(click.ClickException):
-    """Exit code 1 says that something got slower, so whatever else goes wrong has another."""
+    """An error with exit code 2, because exit code 1 is reserved for a detected regression."""
 
     exit_code = 2
 
@@ -78,30 +78,31 @@ def compare(
     start: str,
     until: str,
 ) -> None:
-    """Show which functions changed between two releases by more than chance, and why.
+    """Show which functions changed significantly between two releases, and why.
 
     phlare compare --base 'version="1.4.0"' --head 'version="1.5.0"' --service checkout
 
     Instead of labels you can give a time. The range begins there and is as long as the one from --from to --until.
-    Exit codes: 0 no such change, 1 a certain change beyond --fail-if, 2 wrong use or no answer.
+
+    Exit codes: 0 passed, 1 a significant change beyond --fail-if, 2 usage error or failed request.
     """
     fails = _limit(limit)
     left, right = (_side(text, service, start, until) for text in (base, head))
     server = context.server()
-    asked = dict(QueryOptions(right.selector, profile_type, right.start, right.until).parameters(server))
+    selection = dict(QueryOptions(right.selector, profile_type, right.start, right.until).parameters(server))
     parameters = [
         (f"{side}_{name}", value)
         for side, one in (("left", left), ("right", right))
         for name, value in (("query", one.selector), ("from", one.start), ("until", one.until))
     ]
-    if "profile_type" in asked:
-        parameters.append(("profile_type", asked["profile_type"]))
-    answer = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _LEAST_POINTS)))])
+    if "profile_type" in selection:
+        parameters.append(("profile_type", selection["profile_type"]))
+    result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _LEAST_POINTS)))])
     if context.as_json or format_name == "json":
-        print_json({**answer, "failed": bool(fails.exceeded(answer))})
+        print_json({**result, "failed": bool(fails.exceeded(result))})
     else:
-        click.echo(FORMATS[format_name](answer, fails))
-    if fails.exceeded(answer):
+        click.echo(FORMATS[format_name](result, fails))
+    if fails.exceeded(result):
         click.get_current_context().exit(1)
 
 
@@ -114,7 +115,7 @@ def _limit(text: str) -> Limit:
 
 
 def _side(text: str, service: str, start: str, until: str) -> ComparedRelease:
-    """Return the selector and the range of a side that is written as labels, as a selector or as a time."""
+    """Parse ``--base`` or ``--head``, which may be labels, a selector or a time."""
     if "=" not in text and "{" not in text:
         return _from_time(text, service, start, until)
     front, brace, rest = text.partition("{")
@@ -129,15 +130,15 @@ def _joined(labels: str, service: str) -> str:
 
 def _from_time(text: str, service: str, start: str, until: str) -> ComparedRelease:
     now_ns = time.time_ns()
-    begins_ns, start_ns, until_ns = (_moment(one, now_ns) for one in (text, start, until))
+    begins_ns, start_ns, until_ns = (_parse_time(one, now_ns) for one in (text, start, until))
     ends_ns = begins_ns + max(until_ns - start_ns, 0)
     return ComparedRelease(f"{{{_joined('', service)}}}", str(begins_ns // 1_000_000), str(ends_ns // 1_000_000))
 
 
-def _moment(text: str, now_ns: int) -> int:
+def _parse_time(text: str, now_ns: int) -> int:
     timestamp_ns = parse_time_ns(text, now_ns)
-    return _refuse(text) if timestamp_ns is None else timestamp_ns
+    return _reject(text) if timestamp_ns is None else timestamp_ns
 
 
-def _refuse(text: str) -> NoReturn:
+def _reject(text: str) -> NoReturn:
     raise click.UsageError(f'{no_time(text)} For a release write its labels, such as version="1.5.0".')

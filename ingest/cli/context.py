@@ -1,4 +1,4 @@
-"""Common parts of all commands: the server, options and output."""
+"""The options that all commands share, and the server client that is built from them."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ WHICH_SERVER = f"Address of the server. Default: the one that runs on this machi
 
 
 class TokenType(click.ParamType):
-    """A token, without what editors and shells leave around it."""
+    """An API token option. Stray characters from editors and shells are stripped."""
 
     name = "text"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the token; what cannot be one is refused without showing it."""
+        """Return the cleaned token. The error for an invalid token does not include its value."""
         return _sendable(self, clean_token(value), "token", param, ctx)
 
 
 class TenantType(click.ParamType):
-    """The id of a tenant, or several, which the server judges."""
+    """An option with one or more tenant ids. The server validates them."""
 
     name = "text"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the text for the header."""
+        """Return the value of the tenant header."""
         return _sendable(self, value.strip(), "tenant id", param, ctx)
 
 
@@ -46,22 +46,22 @@ def _sendable(
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """The options that stand before a command or after it."""
+    """The values of the options that all commands share."""
 
-    url: str = ""  #: empty: that of the server that runs here
+    url: str = ""  #: empty means the local server
     token: str = ""
     tenant: str = ""
     as_json: bool = False
 
     def server(self, **more: Any) -> Server:
-        """Return the server to talk to, once it has started."""
+        """Return a client for the server, after waiting for a local server to finish starting."""
         server = Server(self.url or found_url(), self.token, self.tenant, **more)
         wait_while_it_starts(server.url)
         return server
 
 
 def found_url() -> str:
-    """Return the address of the server that is meant where none is given, and say it if it is not the usual one."""
+    """Return the URL to use when none is given, and print it if it differs from the default."""
     try:
         url = server_url()
     except AmbiguousServerError as error:
@@ -72,7 +72,7 @@ def found_url() -> str:
 
 
 def server_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that every command has; the command gets them as its ``context``."""
+    """Add the shared options to a command, which receives their values as ``context``."""
 
     @wraps(command)
     def run(url: str, token: str, tenant: str, as_json: bool, **more: Any) -> Any:

@@ -1,4 +1,4 @@
-"""``phlare costs``: the CPU cores that libraries and functions take in all services."""
+"""``phlare costs``: CPU usage of libraries and functions across all services."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ingest.cli.output import print_json, printable, table
 from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.text.units import counted, shown_ns
 
-#: The columns of each list that say what a row is.
+#: The name columns of each table.
 _NAMES: Final = {
     "libraries": ("library",),
     "functions": ("library", "function"),
@@ -46,23 +46,23 @@ def costs(
     limit: str,
 ) -> None:
     """List what libraries cost in all services; with LIBRARY, such as python:json, its services and callers."""
-    asked = {
+    parameters = {
         "library": library, "function": function, "by": "function" if functions else "", "service": service,
         "order": "total" if total else "", "from": start, "until": until, "limit": limit,
     }  # fmt: skip
-    answer = context.server().get("/api/v1/costs", [(name, value) for name, value in asked.items() if value])
+    result = context.server().get("/api/v1/costs", [(name, value) for name, value in parameters.items() if value])
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    tables = [_table(name, answer[name]) for name in _NAMES if answer.get(name)]
+    tables = [_table(name, result[name]) for name in _NAMES if result.get(name)]
     nothing = f"{printable(function or library)} took no CPU time." if library else "No profiles of CPU time."
     click.echo("\n\n".join(tables) or nothing)
-    times = " to ".join(shown_ns(answer[name] * 1_000_000) for name in ("from_ms", "until_ms"))
-    services = counted(answer["service_count"], "service")
-    click.echo(f"Averages from {times} UTC; {answer['cores']:.3f} cores in {services}.", err=True)
-    if answer["sources"].get("approximate"):
+    times = " to ".join(shown_ns(result[name] * 1_000_000) for name in ("from_ms", "until_ms"))
+    services = counted(result["service_count"], "service")
+    click.echo(f"Averages from {times} UTC; {result['cores']:.3f} cores in {services}.", err=True)
+    if result["sources"].get("approximate"):
         click.echo(APPROXIMATE_NOTICE, err=True)
-    for one in answer["sources"]["missing"]:
+    for one in result["sources"]["missing"]:
         click.echo(f"Left out: {printable(one['name'])} {printable(one['reason'])}.", err=True)
 
 

@@ -1,4 +1,4 @@
-"""``phlare debuginfo``: names for the functions of native binaries."""
+"""``phlare debuginfo``: uploads and lists debug information for symbolizing native code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ingest.debuginfo.types import STATE_HEADER, DebugState
 from ingest.profiles.elf import read_elf_head
 
 _SERVICE: Final = "/debuginfo.v1alpha1.DebuginfoService"
-#: How long a worker may take until the command goes without its verdict.
+#: How long the command waits for a worker to process an upload.
 WAIT_SECONDS: Final = 60.0
 _PAUSE_SECONDS: Final = 0.5
 _COLUMNS: Final = ("build_id", "name", "state", "problem")
@@ -33,7 +33,7 @@ def debuginfo() -> None:
 def upload(context: Context, files: tuple[Path, ...]) -> None:
     """Upload FILES: binaries with debug information (-g), or the .debug files that were split off them.
 
-    What is wrong with one file does not affect the others.
+    An error in one file does not affect the others.
     """
     server = context.server()
     results, exit_code = [], 0
@@ -42,7 +42,7 @@ def upload(context: Context, files: tuple[Path, ...]) -> None:
         results.append(one)
         exit_code = max(exit_code, code)
         if not context.as_json:
-            click.echo(printable(f"{one['file']}: {_sentence(one)}"), err=bool(one["problem"]))
+            click.echo(printable(f"{one['file']}: {_message(one)}"), err=bool(one["problem"]))
     if context.as_json:
         print_json({"files": results})
     if exit_code:
@@ -53,23 +53,23 @@ def upload(context: Context, files: tuple[Path, ...]) -> None:
 @server_options
 def list_binaries(context: Context) -> None:
     """List binaries with their build IDs. Flame graphs show addresses for `wanted` and `missing` ones."""
-    answer = context.server().get("/api/v1/binaries")
+    response = context.server().get("/api/v1/binaries")
     if context.as_json:
-        print_json(answer)
+        print_json(response)
     else:
-        rows = [[printable(str(one[column])) for column in _COLUMNS] for one in answer["binaries"]]
+        rows = [[printable(str(one[column])) for column in _COLUMNS] for one in response["binaries"]]
         click.echo(table(list(_COLUMNS), rows))
 
 
 def _upload(server: Server, path: Path) -> tuple[dict[str, str], int]:
-    """Upload one file. Return what became of it, and the exit code for that."""
+    """Upload one file, and return its result and exit code."""
     build_id, state, exit_code = "", "", 1
     try:
         with path.open("rb") as file:
             head = read_elf_head(file)
             build_id = head.build_id if head else ""
             if build_id:
-                state, problem = _bring(server, path.name, build_id, file)
+                state, problem = _upload_and_wait(server, path.name, build_id, file)
             else:
                 problem = (
                     f"the file {'has no build ID; link it with -Wl,--build-id' if head else 'is not an ELF binary'}"
@@ -81,8 +81,11 @@ def _upload(server: Server, path: Path) -> tuple[dict[str, str], int]:
     return {"file": str(path), "build_id": build_id, "state": state, "problem": problem}, exit_code if problem else 0
 
 
-def _bring(server: Server, name: str, build_id: str, file: IO[bytes]) -> tuple[str, str]:
-    """Upload a file and wait for a worker. Return its state, and why it cannot be used. Raises click.ClickException."""
+def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) -> tuple[str, str]:
+    """Upload a file and wait for a worker to process it.
+
+    Returns the file's state and, if it is unusable, the reason. Raises ``click.ClickException`` if a request fails.
+    """
 
     def post() -> ServerResponse:
         file.seek(0)
@@ -93,11 +96,11 @@ def _bring(server: Server, name: str, build_id: str, file: IO[bytes]) -> tuple[s
             headers={"Content-Length": str(os.fstat(file.fileno()).st_size)},
         )
 
-    # Whatever the answer is: who names a file knows better than the server whether it helps.
+    # Upload even if the server does not request the file, because the user chose it explicitly.
     _offer(server, build_id, name)
-    answer = repeated(post)
-    if answer.status != 200:
-        raise answer.refusal
+    response = repeated(post)
+    if response.status != 200:
+        raise response.refusal
     server.call(f"{_SERVICE}/UploadFinished", {"gnuBuildId": build_id})
     until = time.monotonic() + WAIT_SECONDS
     while (found := _offer(server, build_id, name))[0] == DebugState.UPLOADED and time.monotonic() < until:
@@ -106,13 +109,13 @@ def _bring(server: Server, name: str, build_id: str, file: IO[bytes]) -> tuple[s
 
 
 def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:
-    """Offer a file. Return what became of the last one, and why it cannot be used."""
-    answer = server.call(f"{_SERVICE}/ShouldInitiateUpload", {"file": {"gnuBuildId": build_id, "name": name}})
-    state = answer.headers.get(STATE_HEADER.lower(), "")
-    return state, str(answer.document().get("reason", "")) if state == DebugState.UNUSABLE else ""
+    """Call ``ShouldInitiateUpload``. Return the state of the last upload and, if that is unusable, the reason."""
+    response = server.call(f"{_SERVICE}/ShouldInitiateUpload", {"file": {"gnuBuildId": build_id, "name": name}})
+    state = response.headers.get(STATE_HEADER.lower(), "")
+    return state, str(response.document().get("reason", "")) if state == DebugState.UNUSABLE else ""
 
 
-def _sentence(one: dict[str, Any]) -> str:
+def _message(one: dict[str, Any]) -> str:
     if one["problem"]:
         return str(one["problem"])
     return "its functions have names now" if one["state"] == "ready" else "uploaded; a worker will read it"

@@ -1,4 +1,4 @@
-"""``phlare doctor``: a synthetic profile goes through every hop; the first that fails is named, with what to do."""
+"""``phlare doctor``: sends a test profile through every component, and reports the first failure with advice."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from phlareweb import local_servers
 
 SERVICE = "phlare-doctor"
 PROFILE_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: How long a stored profile may take to be seen by a query.
+#: How long to wait for a stored profile to appear in query results.
 VISIBLE_SECONDS = 10.0
-#: How long a block may take to be in the bucket after a flush.
+#: How long to wait for a block to reach the bucket after a flush.
 UPLOAD_SECONDS = 60.0
-#: Offset of clocks that is worth a word, and the one beyond which profiles are refused by default.
+#: The clock offsets that cause a warning and a failure. By default, the server rejects profiles beyond the latter.
 CLOCK_WARN_SECONDS = 30.0
 CLOCK_FAIL_SECONDS = 600.0
 
@@ -43,16 +43,16 @@ _ADVICE_BY_REASON = {
 }
 
 
-#: Services that one finding names; the inbox has all of them.
+#: Maximum number of services listed per finding. The inbox shows all of them.
 _SHOWN_SERVICES = 5
 
 
 class CheckStatus(StrEnum):
-    """Result of a hop."""
+    """The status of one check."""
 
     OK = "ok"
     WARNING = "warning"
-    NOTE = "note"  #: no fault, but may explain what is missing
+    NOTE = "note"  #: not an error, but may explain missing data
     FAILED = "failed"
     SKIPPED = "skipped"
 
@@ -97,7 +97,7 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
 
 
 def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
-    """Yield a finding for each hop, in the order a profile takes them; the first that failed is the last."""
+    """Run the checks in the order in which a profile passes through the components. Stop at the first failure."""
     profile = _TestProfile(time.time_ns())
     steps: list[tuple[str, Callable[[], CheckResult]]] = [
         ("server", lambda: _server(server)),
@@ -119,13 +119,13 @@ def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
         yield CheckResult(finding.hop, finding.verdict, finding.message, finding.advice, milliseconds)
         if finding.verdict is CheckStatus.FAILED:
             return
-    answer = server.request("GET", "/api/v1/inbox/findings")
-    yield from judge_data(answer.document().get("findings", []) if answer.status == 200 else [])
+    response = server.request("GET", "/api/v1/inbox/findings")
+    yield from judge_data(response.document().get("findings", []) if response.status == 200 else [])
     yield from unseen_forks()
 
 
 class _TestProfile:
-    """One profile, told from all others by its time and value."""
+    """A test profile, identified by its unique timestamp and value."""
 
     def __init__(self, now_ns: int) -> None:
         self.time_ms = now_ns // 1_000_000
@@ -150,20 +150,20 @@ def _pprof(time_ns: int, value: int) -> bytes:
 
 
 def _server(server: Server) -> CheckResult:
-    answer = server.request("GET", "/api/v1/status/buildinfo")
-    version = answer.document().get("data", {}).get("version") if answer.status == 200 else None
+    response = server.request("GET", "/api/v1/status/buildinfo")
+    version = response.document().get("data", {}).get("version") if response.status == 200 else None
     if not isinstance(version, str):
         return CheckResult(
             "server",
             CheckStatus.FAILED,
-            f"{server.url} responds with status {answer.status} but is not a phlareweb server.",
+            f"{server.url} responds with status {response.status} but is not a phlareweb server.",
             "Check the address.",
         )
-    return judge_clock(f"phlareweb {version} at {server.url}", _offset_seconds(answer))
+    return judge_clock(f"phlareweb {version} at {server.url}", _offset_seconds(response))
 
 
 def judge_clock(who: str, offset_seconds: float | None) -> CheckResult:
-    """Return the finding for an offset of the server's clock to this machine's."""
+    """Check the offset between the server's clock and the local clock."""
     if offset_seconds is None or abs(offset_seconds) < CLOCK_WARN_SECONDS:
         return CheckResult("server", CheckStatus.OK, who)
     message = f"{who}; its clock and the one here differ by {abs(offset_seconds):.0f} s"
@@ -179,72 +179,72 @@ def judge_clock(who: str, offset_seconds: float | None) -> CheckResult:
     )
 
 
-def _offset_seconds(answer: ServerResponse) -> float | None:
+def _offset_seconds(response: ServerResponse) -> float | None:
     try:
-        return parsedate_to_datetime(answer.headers["date"]).timestamp() - time.time()
+        return parsedate_to_datetime(response.headers["date"]).timestamp() - time.time()
     except (KeyError, TypeError, ValueError):
         return None
 
 
 def _ready(server: Server) -> CheckResult:
-    answer = server.request("GET", "/ready")
-    told = answer.body[:2000].decode("utf-8", "replace").strip().splitlines()
-    if answer.status != 200:
-        return CheckResult("ready", CheckStatus.FAILED, told[0] if told else "", " ".join(told[1:]))
-    if len(told) > 1:  # "ready", and what is wrong all the same
-        return CheckResult("ready", CheckStatus.WARNING, told[1], " ".join(told[2:]))
+    response = server.request("GET", "/ready")
+    lines = response.body[:2000].decode("utf-8", "replace").strip().splitlines()
+    if response.status != 200:
+        return CheckResult("ready", CheckStatus.FAILED, lines[0] if lines else "", " ".join(lines[1:]))
+    if len(lines) > 1:  # "ready", followed by warnings
+        return CheckResult("ready", CheckStatus.WARNING, lines[1], " ".join(lines[2:]))
     return CheckResult("ready", CheckStatus.OK, "takes pushes")
 
 
 def _advice(server: Server, error: RejectedError | ServerUnreachableError, hop: str) -> str:
-    """Return the advice for a hop that failed: what the reason means, and what the server finds wrong."""
+    """Return advice for a failed check, from the error's reason and the server's readiness message."""
     if not isinstance(error, RejectedError):
         return ""
-    # Queries have this reason whatever is away, the database too; their message names it.
+    # Queries use this reason for any unavailable component, including the database. Their message names it.
     is_of_query = error.reason == "ingester_unavailable" and not hop.endswith("push")
     meaning = "" if is_of_query else _ADVICE_BY_REASON.get(error.reason, "")
     return " ".join(filter(None, (meaning, _ready(server).advice)))
 
 
 def _access(server: Server) -> CheckResult:
-    # Whether ingesters respond is seen when they are given a profile.
+    # Accept a partial result: the push check tests the ingesters.
     types = server.get("/api/v1/profile-types", [("partial", "true")]).get("profile_types", [])
     return CheckResult("access", CheckStatus.OK, f"may query; {len(types)} profile types in the last hour")
 
 
 def _ring(server: Server) -> CheckResult:
-    answer = server.request("GET", "/api/v1/ring")
-    if answer.status in (401, 403):
+    response = server.request("GET", "/api/v1/ring")
+    if response.status in (401, 403):
         return CheckResult("ring", CheckStatus.SKIPPED, "only operators can see the ring")
-    if answer.status != 200:
-        raise answer.refusal
-    members = answer.document().get("instances", [])
-    away = [one["id"] for one in members if not _accepts_writes(one)]
+    if response.status != 200:
+        raise response.refusal
+    members = response.document().get("instances", [])
+    unavailable = [one["id"] for one in members if not _accepts_writes(one)]
     if not members:
         return CheckResult(
             "ring", CheckStatus.FAILED, "no ingester has joined", "Start ingesters; see docs/deployment.md."
         )
-    message = f"{len(members) - len(away)} of {len(members)} ingesters accept writes"
-    if away:
+    message = f"{len(members) - len(unavailable)} of {len(members)} ingesters accept writes"
+    if unavailable:
         return CheckResult(
-            "ring", CheckStatus.WARNING, f"{message}; not {', '.join(away[:5])}", "See /ring for the reasons."
+            "ring", CheckStatus.WARNING, f"{message}; not {', '.join(unavailable[:5])}", "See /ring for the reasons."
         )
     return CheckResult("ring", CheckStatus.OK, message)
 
 
 def _accepts_writes(member: Mapping[str, Any]) -> bool:
-    """Return whether an ingester gets pushes and reports that it stores them."""
-    said = member.get("status", {})
-    refuses = member.get("read_only") or said.get("read_only") or said.get("queue_problem")
-    return bool(member.get("writable")) and not refuses
+    """Return whether an ingester is writable in the ring and reports no problem with writes."""
+    status = member.get("status", {})
+    rejects = member.get("read_only") or status.get("read_only") or status.get("queue_problem")
+    return bool(member.get("writable")) and not rejects
 
 
 def _push(server: Server, profile: _TestProfile) -> CheckResult:
     parameters = [("service_name", SERVICE), ("__name__", "process_cpu")]
-    answer = server.request("POST", "/api/v1/profiles", parameters, profile.pprof)
-    if answer.status != 200:
-        raise answer.refusal
-    stored = answer.document().get("stored", [])
+    response = server.request("POST", "/api/v1/profiles", parameters, profile.pprof)
+    if response.status != 200:
+        raise response.refusal
+    stored = response.document().get("stored", [])
     if not stored:
         return CheckResult(
             "push", CheckStatus.FAILED, "accepted, but nothing was stored", "A relabelling rule may have dropped it."
@@ -253,18 +253,18 @@ def _push(server: Server, profile: _TestProfile) -> CheckResult:
 
 
 def _push_as_agents(server: Server, profile: _TestProfile) -> CheckResult:
-    """The same profile through the endpoint of agents: it has to be taken, and must not count again."""
+    """Push the same profile through the agents' endpoint. It must be accepted and deduplicated."""
     labels = [
         types_pb2.LabelPair(name="__name__", value="process_cpu"),
         types_pb2.LabelPair(name="service_name", value=SERVICE),
     ]
     series = push_pb2.RawProfileSeries(labels=labels, samples=[push_pb2.RawSample(raw_profile=profile.pprof)])
     body = push_pb2.PushRequest(series=[series]).SerializeToString()
-    answer = server.request(
+    response = server.request(
         "POST", "/push.v1.PusherService/Push", body=body, headers={"Content-Type": "application/proto"}
     )
-    if answer.status != 200:
-        raise answer.refusal
+    if response.status != 200:
+        raise response.refusal
     return CheckResult("agent push", CheckStatus.OK, "accepted")
 
 
@@ -282,16 +282,18 @@ def _read(server: Server, profile: _TestProfile, hop: str) -> CheckResult:
 
 
 def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult:
-    """Return the finding for the flame graph at the time of the profile; its total has to be ``value``."""
+    """Check that the total of the test profile's flame graph equals ``value``."""
     total, sources = graph.get("total"), graph.get("sources")
     missing = sources.get("missing", []) if isinstance(sources, dict) else []
-    away = ", ".join(str(one.get("name")) for one in missing[:5])
+    unavailable = ", ".join(str(one.get("name")) for one in missing[:5])
     if total != value:
         count = "is missing" if not total else f"counts as {total} and not as {value}"
-        advice = f"No response from: {away}." if away else "See the log of the web server."
+        advice = f"No response from: {unavailable}." if unavailable else "See the log of the web server."
         return CheckResult(hop, CheckStatus.FAILED, f"the profile {count}", advice)
-    if away:
-        return CheckResult(hop, CheckStatus.WARNING, f"counts once, although {away} did not respond", "See /ring.")
+    if unavailable:
+        return CheckResult(
+            hop, CheckStatus.WARNING, f"counts once, although {unavailable} did not respond", "See /ring."
+        )
     return CheckResult(hop, CheckStatus.OK, "counted once although it was sent twice")
 
 
@@ -305,9 +307,9 @@ def _bucket(server: Server, profile: _TestProfile, admin_token: str) -> CheckRes
     for member in members:
         if member.get("writable"):
             path = f"/api/v1/ring/instances/{member['id']}/flush"
-            answer = server.request("POST", path, [("wait", "true")], headers=headers)
-            if answer.status not in (200, 202):
-                raise answer.refusal
+            response = server.request("POST", path, [("wait", "true")], headers=headers)
+            if response.status not in (200, 202):
+                raise response.refusal
     finding = _read(server, profile, "bucket")
     if finding.verdict is CheckStatus.FAILED:
         return finding
@@ -319,7 +321,7 @@ def _is_healthy(found: list[CheckResult]) -> bool:
 
 
 def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
-    """Yield what the data of accepted pushes may lack."""
+    """Yield a warning or a note for each inbox finding about accepted pushes."""
     for one in findings:
         names = list(dict.fromkeys(service["service_name"] for service in one["services"]))
         rest = len(names) - _SHOWN_SERVICES
@@ -329,7 +331,7 @@ def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
 
 
 def unseen_forks() -> Iterator[CheckResult]:
-    """Yield the programs of this machine whose agent does not see the processes that they forked."""
+    """Yield a warning for each local program whose agent does not profile its forked children."""
     for found in forks.without_sampler(forks.profiled_processes()):
         yield CheckResult(
             "this machine",

@@ -1,6 +1,6 @@
-"""Processes of this machine that were forked after their agent had started, and that it does not see.
+"""Finds local processes that are not profiled because they were forked after their agent had started.
 
-A fork has the memory of its parent and none of its threads: the library of the agent is there, its sampler is not.
+A forked child inherits its parent's memory but not its threads, so it has the agent's library but no sampler.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from pathlib import Path
 from ingest.cli.attach import processes
 from phlareweb.agent.delivery.program_name import program_name
 
-#: Files of agents that do not start again in a fork, and the beginning of the name of a thread that they always have.
+#: For each agent that does not restart after a fork: its library path, and the name prefix of a thread it always runs.
 _AGENTS = ((re.compile(r"/pyroscope(?:_io)?/[^/\n]*\.so"), "reqwest-interna"),)
-#: Forks that did less were not worth a sampler yet: some agents start theirs with the first request.
+#: Children with less CPU time are ignored, because some agents only start sampling on the first request.
 _LEAST_NS = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class ProfiledProcess:
-    """A process that has the library of an agent."""
+    """A process that has loaded an agent's library."""
 
     pid: int
     parent: int
@@ -31,7 +31,7 @@ class ProfiledProcess:
 
 @dataclass(frozen=True, slots=True)
 class UnprofiledForks:
-    """Forks of one process that nobody profiles."""
+    """The forked children of one process that are not being profiled."""
 
     program: str
     parent: int
@@ -40,7 +40,7 @@ class UnprofiledForks:
 
 
 def profiled_processes() -> Iterator[ProfiledProcess]:
-    """Yield the processes with an agent, of those that we may look into."""
+    """Yield the processes that have loaded an agent, skipping those that we cannot inspect."""
     for pid in processes.all_pids():
         folder = Path("/proc", str(pid))
         try:
@@ -50,14 +50,14 @@ def profiled_processes() -> Iterator[ProfiledProcess]:
             if thread is None or spent is None:
                 continue
             names = [(folder / "task" / str(task) / "comm").read_text(errors="replace") for task in spent.threads]
-        except OSError:  # somebody else's, or gone
+        except OSError:  # owned by another user, or exited
             continue
         has_sampler = any(name.startswith(thread) for name in names)
         yield ProfiledProcess(pid, processes.parent_of(pid), has_sampler, spent.total_ns)
 
 
 def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
-    """Return the busy forks without a sampler whose parent has one, by parent."""
+    """Return the busy children that lack a sampler although their parent has one, grouped by parent."""
     by_pid = {one.pid: one for one in found}
     forks: dict[int, list[ProfiledProcess]] = {}
     for one in by_pid.values():

@@ -1,4 +1,4 @@
-"""``phlare history`` and ``phlare where``: how a function developed, and which services have it."""
+"""``phlare history`` shows a function's cost over time; ``phlare where`` lists the services that run it."""
 
 from __future__ import annotations
 
@@ -33,29 +33,29 @@ def history(
     context: Context, function: str, service: str, profile_type: str, start: str, until: str, by: str, step: str
 ) -> None:
     """Print the share of FUNCTION day by day, also after its profiles were deleted."""
-    asked = {
+    parameters = {
         "function": function, "query": _selector(service), "profile_type": profile_type, "from": start, "until": until,
         "group_by": by, "step": step,
     }  # fmt: skip
-    answer = context.server().get("/api/v1/history", [(name, value) for name, value in asked.items() if value])
+    result = context.server().get("/api/v1/history", [(name, value) for name, value in parameters.items() if value])
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    unit, by_hour = answer["unit"], answer["step_ms"] % (24 * MS_PER_HOUR) != 0
+    unit, by_hour = result["unit"], result["step_ms"] % (24 * MS_PER_HOUR) != 0
     rows = [
-        [_moment(point["timestamp_ms"], by_hour), *([line["labels"].get(by, "-")] if by else []),
+        [_format_time(point["timestamp_ms"], by_hour), *([line["labels"].get(by, "-")] if by else []),
          share(point["total_value"], point["whole"]), amount(point["total_value"], unit),
          share(point["self_value"], point["whole"]), amount(point["self_value"], unit), str(point["profiles"])]
-        for line in answer["series"] for point in line["points"]
+        for line in result["series"] for point in line["points"]
     ]  # fmt: skip
     head = ["UTC", *([by] if by else []), "total", "", "self", "", "profiles"]
     if rows:
         click.echo(table(head, rows, right=range(len(head) - 5, len(head))))
     else:
         click.echo(f"{printable(function)} was not found in the roll-ups of this range.")
-    click.echo(f"Sums by {format_duration(answer['step_ms'] / 1000)}, {_span(answer)} UTC.", err=True)
-    _tell_missing(answer)
-    for span in answer.get("repeated", []):  # earlier servers do not tell
+    click.echo(f"Sums by {format_duration(result['step_ms'] / 1000)}, {_span(result)} UTC.", err=True)
+    _warn_missing(result)
+    for span in result.get("repeated", []):  # older servers omit this field
         click.echo(
             f"Totals for {_span(span)} may be too high: late replicas may have been counted twice. Percentages "
             "are still valid.",
@@ -72,16 +72,16 @@ def history(
 @server_options
 def where(context: Context, function: str, prefix: bool, service: str, start: str, until: str) -> None:
     """List the services and releases that run FUNCTION, and since when, also after their profiles were deleted."""
-    asked = [("function", function), ("query", _selector(service)), ("from", start), ("until", until)]
-    answer = context.server().get("/api/v1/occurrences", [*asked, *([("prefix", "true")] if prefix else [])])
+    parameters = [("function", function), ("query", _selector(service)), ("from", start), ("until", until)]
+    result = context.server().get("/api/v1/occurrences", [*parameters, *([("prefix", "true")] if prefix else [])])
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    found = answer["occurrences"]
+    found = result["occurrences"]
     names = list(dict.fromkeys(name for one in found for name in one["labels"]))
     rows = [
         [*([one["function"]] if prefix else []), *(one["labels"].get(name, "-") for name in names),
-         _moment(one["from_ms"], by_hour=True), _moment(one["until_ms"], by_hour=True), str(one["profiles"])]
+         _format_time(one["from_ms"], by_hour=True), _format_time(one["until_ms"], by_hour=True), str(one["profiles"])]
         for one in found
     ]  # fmt: skip
     head = [*(["function"] if prefix else []), *map(printable, names), "first (UTC)", "last (UTC)", "profiles"]
@@ -90,22 +90,22 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
         if rows
         else f"{printable(function)} was not found in the roll-ups of this range."
     )
-    click.echo(f"Searched {_span(answer)} UTC.", err=True)
-    _tell_missing(answer)
+    click.echo(f"Searched {_span(result)} UTC.", err=True)
+    _warn_missing(result)
 
 
 def _selector(service: str) -> str:
     return f"{{service_name={json.dumps(service, ensure_ascii=False)}}}" if service else "{}"
 
 
-def _tell_missing(answer: dict[str, Any]) -> None:
-    for span in answer["missing"]:
+def _warn_missing(result: dict[str, Any]) -> None:
+    for span in result["missing"]:
         click.echo(f"Incomplete: {_span(span)}; not compacted yet, or older than all that is stored.", err=True)
 
 
 def _span(span: dict[str, Any]) -> str:
-    return f"{_moment(span['from_ms'], by_hour=True)} to {_moment(span['until_ms'], by_hour=True)}"
+    return f"{_format_time(span['from_ms'], by_hour=True)} to {_format_time(span['until_ms'], by_hour=True)}"
 
 
-def _moment(moment_ms: int, by_hour: bool) -> str:
-    return datetime.fromtimestamp(moment_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M" if by_hour else "%Y-%m-%d")
+def _format_time(time_ms: int, by_hour: bool) -> str:
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M" if by_hour else "%Y-%m-%d")

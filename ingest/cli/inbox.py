@@ -1,4 +1,4 @@
-"""``phlare tail``: what becomes of pushes, as it happens; ``phlare limits``: what a tenant may use, and uses."""
+"""``phlare tail`` follows the status of pushes; ``phlare limits`` shows a tenant's limits and usage."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import click
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import amount, print_json, printable, table
 
-#: Pause between two looks; a row appears within a second of its push.
+#: The polling interval. A row appears within a second of its push.
 PERIOD_SECONDS = 1.0
 
 _COLOURS = {"accepted": "green", "empty": "yellow", "clipped": "yellow", "rejected": "red", "failed": "red"}
@@ -33,12 +33,12 @@ def tail(context: Context, trouble: bool, service_name: str, once: bool) -> None
     cursor = 0
     try:
         while True:
-            answer = server.get("/api/v1/inbox", [*wanted, ("after", str(cursor)), ("limit", "1000")])
-            if not answer["enabled"]:
+            result = server.get("/api/v1/inbox", [*wanted, ("after", str(cursor)), ("limit", "1000")])
+            if not result["enabled"]:
                 raise click.ClickException("The inbox of this server is disabled (PHLARE_INBOX_ROWS is 0).")
-            for row in reversed(answer["rows"]):
+            for row in reversed(result["rows"]):
                 print_json_line(row) if context.as_json else click.echo(row_line(row))
-            cursor = max(cursor, answer["cursor"])
+            cursor = max(cursor, result["cursor"])
             if once:
                 return
             time.sleep(PERIOD_SECONDS)
@@ -50,32 +50,32 @@ def tail(context: Context, trouble: bool, service_name: str, once: bool) -> None
 @server_options
 def limits(context: Context) -> None:
     """Show the tenant's limits and their current usage."""
-    answer = context.server().get("/api/v1/limits")
+    result = context.server().get("/api/v1/limits")
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
     rows = [
         [one["name"], one["shown"].partition("\n")[0], used(one), "default" if one["own"] is None else "tenant"]
-        for one in answer["limits"]
+        for one in result["limits"]
     ]
-    click.echo(f"tenant {printable(answer['tenant'])}")
+    click.echo(f"tenant {printable(result['tenant'])}")
     click.echo(table(["limit", "in force", "used", "from"], rows, right=(1, 2)))
 
 
 def used(row: dict[str, Any]) -> str:
-    """Return the usage of a limit, if it is counted."""
+    """Format the current usage of a limit, or return ``-`` if it is not tracked."""
     return "-" if row["used"] is None else amount(row["used"], row["unit"])
 
 
 def row_line(row: dict[str, Any]) -> str:
-    """Return a row of the inbox as a line: when, verdict, source, what, and why in words."""
+    """Format an inbox row as one line: time, status, profile, client and details."""
     at = datetime.fromtimestamp(row["last_ms"] / 1000, UTC).astimezone().strftime("%H:%M:%S")
     verdict = click.style(f"{printable(row['verdict']):<8}", fg=_COLOURS.get(row["verdict"]))
     source = " ".join(part for part in (row["client"], row["version"]) if part) or row["door"]
     what = ":".join(part for part in (row["service_name"], row["profile"]) if part) or "-"
     count = f" x{row['count']}" if row["count"] > 1 else ""
-    said = "; ".join(row["words"]) or (f"{row['samples']} samples, {amount(row['raw_bytes'], 'bytes')}")
-    return f"{at} {verdict} {printable(what)} from {printable(source)}{count}: {printable(said)}"
+    details = "; ".join(row["words"]) or (f"{row['samples']} samples, {amount(row['raw_bytes'], 'bytes')}")
+    return f"{at} {verdict} {printable(what)} from {printable(source)}{count}: {printable(details)}"
 
 
 def print_json_line(row: dict[str, Any]) -> None:

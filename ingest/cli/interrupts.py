@@ -1,4 +1,4 @@
-"""Commands that go on until Ctrl-C, and have something to finish then."""
+"""Signal handling for commands that run until Ctrl-C and then need to clean up."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from types import FrameType
 
 @contextmanager
 def stopped_by_ctrl_c(stop: threading.Event) -> Iterator[None]:
-    """Let the first Ctrl-C or SIGTERM set ``stop``; the second does what it always does."""
+    """Set ``stop`` on the first SIGINT or SIGTERM. A repeated signal goes to the previous handler."""
 
     def on_signal(number: int, _frame: FrameType | None) -> None:
         stop.set()

@@ -1,4 +1,4 @@
-"""The command ``phlare``: the database from a terminal and from scripts."""
+"""The ``phlare`` command group and its subcommands."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def cli() -> None:
 
 
 class RunCommand(click.Command):
-    """Lists ``phlare run``, which parses its own arguments."""
+    """Lists ``phlare run`` in the help. That command parses its own arguments."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Run the program; does not return."""

@@ -1,4 +1,4 @@
-"""Commands ask before they make a tenant, which a slip of the fingers does as well."""
+"""Confirmation before a command creates a tenant, since an unknown tenant id may be a typo."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ingest.access.new_tenants import NewTenant
 
 
 def rejection_of(found: NewTenant | None) -> str:
-    """Ask whether a new tenant is meant; return why nothing may be done, or nothing where it may.
+    """Prompt for confirmation of a new tenant. Return an error message, or an empty string to proceed.
 
-    Scripts that make tenants go on, unless there is one with a similar name.
+    Without a terminal, the command proceeds unless a tenant with a similar name exists.
     """
     if found is None:
         return ""

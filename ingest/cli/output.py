@@ -1,4 +1,4 @@
-"""Output of commands: tables for people, JSON for programs."""
+"""Formats command output as tables or JSON."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-#: Characters that JSON lets stand and terminals obey, or show in another order than they are written.
+#: Control and bidirectional characters that JSON leaves unescaped but terminals interpret.
 _ACTING = re.compile(r"[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 _SCALES = {
     "nanoseconds": ((1e9, "s"), (1e6, "ms"), (1e3, "µs"), (1, "ns")),
@@ -19,7 +19,7 @@ _SCALES = {
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int] = ()) -> str:
-    """Return an aligned table; columns named in ``right`` are numbers. Control characters are shown, not obeyed."""
+    """Return an aligned table with control characters escaped. The columns in ``right`` are right-aligned."""
     lines = [list(head), *[[printable(cell) for cell in row] for row in rows]]
     widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
     shown = []
@@ -33,18 +33,18 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[in
 
 
 def printable(text: str, keep: str = "") -> str:
-    """Return text that came from outside without what a terminal would take for an order, but for those in ``keep``."""
+    """Escape the non-printable characters of untrusted text, except those in ``keep``."""
     return "".join(one if one.isprintable() or one in keep else _escaped(ord(one)) for one in text)
 
 
 def _escaped(code: int) -> str:
-    """Return a character by its number; bytes of arguments that are no UTF-8 have one from 0xdc80 on in Python."""
+    """Return the escape sequence of a code point. Surrogate escapes (invalid UTF-8) are shown as the original byte."""
     byte = code - 0xDC00 if 0xDC80 <= code <= 0xDCFF else code
     return f"\\x{byte:02x}" if byte < 0x100 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
 def amount(value: float, unit: str) -> str:
-    """Return a value with its unit, three digits or so."""
+    """Format a value with its unit, to about three significant digits."""
     scales = _SCALES.get(unit)
     if scales is None:
         return f"{value:g} {printable(unit)}".rstrip()
@@ -54,21 +54,21 @@ def amount(value: float, unit: str) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    """Return a count with its noun, in the singular for one."""
+    """Format a count with its noun in the singular or plural."""
     return f"{amount(count, 'count')} {noun if count == 1 else noun + 's'}"
 
 
 def share(part: float, whole: float) -> str:
-    """Return a share in per cent."""
+    """Format ``part / whole`` as a percentage."""
     return f"{100 * part / whole:.1f} %" if whole else "-"
 
 
 def print_json(document: Any, indent: int | None = 2) -> None:
-    """Print a document for programs."""
+    """Print a document as JSON."""
     click.echo(json_text(document, indent))
 
 
 def json_text(document: Any, indent: int | None = 2) -> str:
-    """Return a document for programs; what a terminal would obey is escaped, which changes no value."""
+    """Serialize a document as JSON, escaping the characters that a terminal would interpret."""
     text = json.dumps(document, ensure_ascii=False, indent=indent)
     return _ACTING.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

@@ -1,4 +1,4 @@
-"""``phlare push``: files of any known format, one request each."""
+"""``phlare push``: uploads profile files in any supported format, one request per file."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ _FILED_TODAY = "`--time now` files it today."
 
 @dataclass(frozen=True, slots=True)
 class FileResult:
-    """Result of pushing a file. ``reason`` and ``message`` are empty when all of it was stored."""
+    """The result of pushing a file. ``reason`` and ``message`` are empty if the whole file was stored."""
 
     file: str
-    stored: int  #: profiles
+    stored: int  #: number of profiles
     series: int
     samples: int
     format: str = ""
     reason: str = ""
     message: str = ""
-    dropped: dict[str, int] = field(default_factory=dict)  #: what of the file is in no profile
+    dropped: dict[str, int] = field(default_factory=dict)  #: counts of the items that were not stored, by kind
     notes: list[str] = field(default_factory=list)
 
 
@@ -60,8 +60,8 @@ def push(
     A rejected file does not affect the others. Retries never store a file twice, nor does pushing it again within 30
     minutes. To store equal content as a new measurement, pass --time now.
     """
-    said = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
-    parameters = [*[(name, value) for name, value in said.items() if value], *map(label, labels)]
+    options = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
+    parameters = [*[(name, value) for name, value in options.items() if value], *map(label, labels)]
     if sample_rate:
         parameters.append(("sample_rate", str(sample_rate)))
     server = context.server()
@@ -77,23 +77,25 @@ def push(
 
 
 def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> FileResult:
-    """Push one file, again while the server asks for it. Raises ServerUnreachableError when nobody answers."""
+    """Push one file, with retries. Raises ``ServerUnreachableError`` if the server does not respond."""
     try:
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
-    # The server evaluates a relative time anew for each request, unless a key shows that the request is a retry.
+    # The server re-evaluates a relative time for each request, unless an idempotency key marks it as a retry.
     headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
     return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers)))
 
 
-def verdict(file: str, answer: ServerResponse) -> FileResult:
-    """Return the fate of a file by the server's answer."""
-    if answer.status != 200:
-        refusal: RejectedError = answer.refusal
-        help_text = f"{refusal.told.rstrip('.')}. {_FILED_TODAY}" if refusal.reason == _OUT_OF_WINDOW else refusal.told
-        return FileResult(file, 0, 0, 0, reason=refusal.reason or f"status {answer.status}", message=help_text)
-    document = answer.document()
+def verdict(file: str, response: ServerResponse) -> FileResult:
+    """Convert the server's response to an upload into a ``FileResult``."""
+    if response.status != 200:
+        rejection: RejectedError = response.refusal
+        help_text = (
+            f"{rejection.told.rstrip('.')}. {_FILED_TODAY}" if rejection.reason == _OUT_OF_WINDOW else rejection.told
+        )
+        return FileResult(file, 0, 0, 0, reason=rejection.reason or f"status {response.status}", message=help_text)
+    document = response.document()
     stored: list[dict[str, Any]] = document.get("stored", [])
     rejected = document.get("rejected", [])
     first = rejected[0] if rejected else {}
@@ -113,7 +115,7 @@ def verdict(file: str, answer: ServerResponse) -> FileResult:
 
 
 def label(text: str) -> tuple[str, str]:
-    """Return the name and value of a label as written on the command line."""
+    """Parse a ``name=value`` label from the command line."""
     name, equals, value = text.partition("=")
     if not equals or not name:
         raise click.BadParameter(f"{text!r} is not a label; write name=value.", param_hint="--label")
@@ -121,7 +123,7 @@ def label(text: str) -> tuple[str, str]:
 
 
 def _with_progress(files: tuple[Path, ...], is_quiet: bool) -> Iterator[Path]:
-    """Yield the files; on a terminal a bar shows how many are left."""
+    """Yield the files, showing a progress bar on a terminal."""
     hidden = is_quiet or len(files) == 1 or not sys.stderr.isatty()
     yield from tqdm(files, unit="file", disable=hidden, file=sys.stderr)
 

@@ -1,4 +1,4 @@
-"""``phlare query``, ``top``, ``diff`` and ``export``: asking for profiles."""
+"""The query commands: ``phlare types``, ``query``, ``top``, ``diff`` and ``export``."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
-#: Taken when the selector names no profile type and there are several: what most people look for first.
+#: The default profile type if the selector specifies none and several exist.
 _PREFERRED = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-#: A selector that is one word: the name of series, or of a service by mistake.
+#: Matches a one-word selector: a series name, or a service name given by mistake.
 _WORD = re.compile(r"[\w.-]+")
 
 
 @dataclass(frozen=True, slots=True)
 class QueryOptions:
-    """Selection of a query, as the user wrote it."""
+    """The selector, profile type and time range as given on the command line."""
 
     selector: str
     profile_type: str
@@ -37,7 +37,7 @@ class QueryOptions:
     until: str
 
     def parameters(self, server: Server) -> list[tuple[str, str]]:
-        """Return the parameters of a query; without a profile type the one there is, or the CPU's, is taken."""
+        """Return the query parameters. The profile type defaults to CPU, or else to the only type that has data."""
         profile_type = self.profile_type
         if not profile_type and ":" not in self.selector.partition("{")[0]:
             profile_type = _type_of(server, self)
@@ -46,7 +46,7 @@ class QueryOptions:
 
 
 def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the range of time."""
+    """Add the ``--from`` and ``--until`` options to a command."""
     until = click.option("--until", default="now", show_default=True, help="End of the time range.")
     start = click.option(
         "--from", "start", default="now-1h", show_default=True, help="Start: now-30m, 2h ago, a date or Unix time."
@@ -55,7 +55,7 @@ def range_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that select profiles; the command gets them as ``chosen``."""
+    """Add the options that select profiles to a command, which receives their values as ``chosen``."""
 
     @wraps(command)
     def run(selector: str, profile_type: str, start: str, until: str, **more: Any) -> Any:
@@ -70,13 +70,13 @@ def selection_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @server_options
 def types(context: Context, start: str, until: str) -> None:
     """List the profile types with data in the range."""
-    answer = context.server().get("/api/v1/profile-types", [("from", start), ("until", until)])
+    result = context.server().get("/api/v1/profile-types", [("from", start), ("until", until)])
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    for one in answer["profile_types"]:
+    for one in result["profile_types"]:
         click.echo(printable(one["id"]))
-    _warn_if_incomplete(answer)
+    _warn_if_incomplete(result)
 
 
 @click.command()
@@ -90,14 +90,14 @@ def query(context: Context, chosen: QueryOptions, depth: int, least: float) -> N
     SELECTOR uses Prometheus syntax: {service_name="checkout", region!="eu"}, optionally with the profile type in front.
     """
     server = context.server()
-    answer = server.get("/api/v1/flamegraph", chosen.parameters(server))
+    result = server.get("/api/v1/flamegraph", chosen.parameters(server))
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    for line in call_tree(answer, depth, least / 100):
+    for line in call_tree(result, depth, least / 100):
         click.echo(line)
-    _warn_if_empty(server, chosen, answer["profiles"])
-    _warn_if_incomplete(answer)
+    _warn_if_empty(server, chosen, result["profiles"])
+    _warn_if_incomplete(result)
 
 
 @click.command()
@@ -108,22 +108,22 @@ def top(context: Context, chosen: QueryOptions, limit: int) -> None:
     """List the functions with the highest self value."""
     server = context.server()
     parameters = [*chosen.parameters(server), ("limit", str(limit))]
-    answer = server.get("/api/v1/top", parameters)
+    result = server.get("/api/v1/top", parameters)
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    whole, unit = answer["total"], answer["unit"]
+    whole, unit = result["total"], result["unit"]
     rows = [
         [amount(one["self"], unit), share(one["self"], whole), amount(one["total"], unit), share(one["total"], whole),
          one["name"]]
-        for one in answer["functions"]
+        for one in result["functions"]
     ]  # fmt: skip
-    held = "in use on average, from" if answer.get("in_use") else "in"
-    profiles = counted(answer["profiles"], "profile")
-    click.echo(f"{amount(whole, unit)} {held} {profiles}, {counted(answer['count'], 'function')}")
+    held = "in use on average, from" if result.get("in_use") else "in"
+    profiles = counted(result["profiles"], "profile")
+    click.echo(f"{amount(whole, unit)} {held} {profiles}, {counted(result['count'], 'function')}")
     click.echo(table(["self", "", "total", "", "function"], rows, right=(0, 1, 2, 3)))
-    _warn_if_empty(server, chosen, answer["profiles"])
-    _warn_if_incomplete(answer)
+    _warn_if_empty(server, chosen, result["profiles"])
+    _warn_if_incomplete(result)
 
 
 @click.command()
@@ -156,11 +156,11 @@ def diff(
     parameters = [("profile_type", right["profile_type"])] if "profile_type" in right else []
     parameters += [(f"left_{name}", value) for name, value in left.items()]
     parameters += [(f"right_{name}", right[name]) for name in left]
-    answer = server.get("/api/v1/diff/top", [*parameters, ("limit", str(limit))])
+    result = server.get("/api/v1/diff/top", [*parameters, ("limit", str(limit))])
     if context.as_json:
-        print_json(answer)
+        print_json(result)
         return
-    _show_diff(answer)
+    _show_diff(result)
 
 
 @click.command()
@@ -177,26 +177,30 @@ def export(context: Context, chosen: QueryOptions, format_name: str, output: Pat
     """Export the profiles that match SELECTOR to a file for pprof, speedscope, a browser or DuckDB."""
     server = context.server()
     parameters = [*chosen.parameters(server), ("format", format_name)]
-    answer = server.get_bytes("/api/v1/export", parameters)
+    response = server.get_bytes("/api/v1/export", parameters)
     if output == Path("-"):
-        sys.stdout.buffer.write(answer.body)
+        sys.stdout.buffer.write(response.body)
         return
-    path = output or Path(_file_name(answer.headers.get("content-disposition", ""), f"profile.{format_name}"))
-    path.write_bytes(answer.body)
+    path = output or Path(_file_name(response.headers.get("content-disposition", ""), f"profile.{format_name}"))
+    path.write_bytes(response.body)
     if context.as_json:
         print_json(
-            {"file": str(path), "bytes": len(answer.body), "profiles": int(answer.headers.get("phlare-profiles", 0))}
+            {
+                "file": str(path),
+                "bytes": len(response.body),
+                "profiles": int(response.headers.get("phlare-profiles", 0)),
+            }
         )
     else:
         click.echo(
-            f"{path}: {amount(len(answer.body), 'bytes')} of {answer.headers.get('phlare-profiles', '?')} profiles"
+            f"{path}: {amount(len(response.body), 'bytes')} of {response.headers.get('phlare-profiles', '?')} profiles"
         )
-    if answer.headers.get("phlare-complete") == "false":
+    if response.headers.get("phlare-complete") == "false":
         click.echo("The result is incomplete: a source did not respond.", err=True)
 
 
 def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
-    """Return a flame graph as lines: total, share, and the name indented by its depth. ``least`` is a share."""
+    """Render a flame graph as an indented call tree. Nodes below the fraction ``least`` of the total are omitted."""
     names, whole, unit = graph["names"], graph["total"], graph["unit"]
     starts: dict[int, list[tuple[int, int, int, int]]] = {}
     for level, numbers in enumerate(graph["levels"]):
@@ -211,30 +215,30 @@ def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
         level, (start, end, total, name) = waiting.pop()
         lines.append(f"{amount(total, unit):>10} {share(total, whole):>8}  {'  ' * level}{printable(names[name])}")
         below = [node for node in starts.get(level + 1, []) if start <= node[0] and node[1] <= end]
-        kept = [node for node in below if whole and node[2] >= least * whole and level < depth]
-        waiting.extend((level + 1, node) for node in sorted(kept, key=lambda node: node[2]))
+        visible = [node for node in below if whole and node[2] >= least * whole and level < depth]
+        waiting.extend((level + 1, node) for node in sorted(visible, key=lambda node: node[2]))
     return lines
 
 
-def earlier(moment: str, by: str) -> str:
-    """Return a moment of a command line, so much earlier; one that counts from now still does.
+def earlier(time_text: str, by: str) -> str:
+    """Shift a command-line time back by the duration ``by``. A relative time stays relative.
 
-    Raises click.UsageError for what is no moment or no duration.
+    Raises ``click.UsageError`` if the time or the duration is invalid.
     """
     seconds = parse_period(by)
     if seconds is None:
         raise click.UsageError(no_duration(by))
     now_ns = time.time_ns()
-    timestamp_ns, later_ns = parse_time_ns(moment, now_ns), parse_time_ns(moment, now_ns + 1)
+    timestamp_ns, later_ns = parse_time_ns(time_text, now_ns), parse_time_ns(time_text, now_ns + 1)
     if timestamp_ns is None or later_ns is None:
-        raise click.UsageError(no_time(moment))
+        raise click.UsageError(no_time(time_text))
     if later_ns == timestamp_ns:
         return str(timestamp_ns // 1_000_000 - round(1000 * seconds))
     return f"now-{format_duration((now_ns - timestamp_ns) // 1_000_000 / 1000 + seconds)}"
 
 
 def _type_of(server: Server, chosen: QueryOptions) -> str:
-    """Return the profile type of what matches: the CPU's where there is one, else the only one."""
+    """Return the default profile type for the selection: CPU if it has data, else the only type that does."""
     known = _types_of(server, chosen)
     if _PREFERRED in known:
         return _PREFERRED
@@ -254,9 +258,9 @@ def _type_of(server: Server, chosen: QueryOptions) -> str:
 
 
 def _types_of(server: Server, chosen: QueryOptions) -> list[str]:
-    asked = [("query", chosen.selector), ("from", chosen.start), ("until", chosen.until)]
-    answer = server.get("/api/v1/series", [*asked, ("labels", "__profile_type__")])
-    return sorted({one["__profile_type__"] for one in answer["series"] if "__profile_type__" in one})
+    parameters = [("query", chosen.selector), ("from", chosen.start), ("until", chosen.until)]
+    result = server.get("/api/v1/series", [*parameters, ("labels", "__profile_type__")])
+    return sorted({one["__profile_type__"] for one in result["series"] if "__profile_type__" in one})
 
 
 def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> None:
@@ -269,31 +273,31 @@ def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> No
         click.echo(f"Nothing is of the type {printable(chosen.profile_type)}. There are: {listed}", err=True)
 
 
-def _show_diff(answer: dict[str, Any]) -> None:
-    unit, left, right = answer["unit"], answer["left_total"], answer["right_total"]
+def _show_diff(result: dict[str, Any]) -> None:
+    unit, left, right = result["unit"], result["left_total"], result["right_total"]
 
     def shares(one: dict[str, Any], part: str) -> list[str]:
         before, after = one[f"left_{part}"], one[f"right_{part}"]
         points = 100 * (after / (right or 1) - before / (left or 1))
         return [share(before, left), share(after, right), f"{points:+.1f}"]
 
-    rows = [[*shares(one, "total"), *shares(one, "self"), one["name"]] for one in answer["functions"]]
-    click.echo(f"baseline {amount(left, unit)}, compared {amount(right, unit)}, {answer['profiles']} profiles")
+    rows = [[*shares(one, "total"), *shares(one, "self"), one["name"]] for one in result["functions"]]
+    click.echo(f"baseline {amount(left, unit)}, compared {amount(right, unit)}, {result['profiles']} profiles")
     head = ["total before", "after", "points", "self before", "after", "points", "function"]
     click.echo(table(head, rows, right=(0, 1, 2, 3, 4, 5)))
-    _warn_if_incomplete(answer)
+    _warn_if_incomplete(result)
 
 
 def _file_name(disposition: str, default: str) -> str:
-    """Return the file name of a header, without any folder in it."""
+    """Return the file name from a Content-Disposition header, without any directory part."""
     name = disposition.partition('filename="')[2].partition('"')[0]
     return Path(name).name or default
 
 
-def _warn_if_incomplete(answer: dict[str, Any]) -> None:
-    sources = answer.get("sources", {})
+def _warn_if_incomplete(result: dict[str, Any]) -> None:
+    sources = result.get("sources", {})
     if not sources.get("complete", True):
-        away = ", ".join(printable(str(one["name"])) for one in sources.get("missing", []))
-        click.echo(f"The result is incomplete: {away} did not respond.", err=True)
+        unavailable = ", ".join(printable(str(one["name"])) for one in sources.get("missing", []))
+        click.echo(f"The result is incomplete: {unavailable} did not respond.", err=True)
     if sources.get("approximate"):
         click.echo(APPROXIMATE_NOTICE, err=True)

@@ -1,4 +1,4 @@
-"""``phlare report``: a week of one service or of all, for people who never open the pages."""
+"""``phlare report``: writes a weekly summary of one or all services as Markdown or HTML."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ def report(context: Context, service: str, start: str, until: str, format_name: 
 
     The HTML file has the pictures, and needs no server. For a PDF, print it from a browser.
     """
-    asked = [(name, value) for name, value in (("service", service), ("from", start), ("until", until)) if value]
+    parameters = [(name, value) for name, value in (("service", service), ("from", start), ("until", until)) if value]
     is_file = output != Path("-")
     if context.as_json and (is_file or format_name):
         raise click.UsageError("--json prints the report for programs. Leave out --format and --output.")
     if context.as_json:
-        print_json(context.server().get("/api/v1/report", [*asked, ("format", "json")]))
+        print_json(context.server().get("/api/v1/report", [*parameters, ("format", "json")]))
         return
     chosen = format_name or ("html" if output.suffix.lower() in _HTML_ENDINGS else "markdown")
-    body = context.server().get_bytes("/api/v1/report", [*asked, ("format", chosen)]).body
+    body = context.server().get_bytes("/api/v1/report", [*parameters, ("format", chosen)]).body
     if not is_file:
         click.echo(printable(body.decode("utf-8", "replace"), keep="\n\u202f\u2060"), nl=False)
         return

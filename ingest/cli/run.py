@@ -47,7 +47,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
     if (executable := _find_executable(command[0])) is None:
         sys.exit(f"Error: {command[0]}: No such file or directory")
     if flag := isolating_flag(command, _shebang(executable)):
-        _say(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
+        _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
         _start_profiling(settings, service, output, is_wrapper=unwrap(command) != command)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
@@ -160,7 +160,7 @@ def _start_profiling(settings: dict[str, str], service: str, output: str, is_wra
             protocol.spawn_uploader(address, json.dumps(run_options))
             os._exit(0)
         except Exception as error:
-            _say(f"not profiled: cannot start the uploader process, which needs Linux: {error}")
+            _warn(f"not profiled: cannot start the uploader process, which needs Linux: {error}")
         finally:
             os._exit(1)
     with suppress(ChildProcessError):  # SIGCHLD is ignored
@@ -177,5 +177,5 @@ def _variable(name: str) -> str:
     return os.environ.get(name, "").strip()
 
 
-def _say(text: str) -> None:
+def _warn(text: str) -> None:
     print(f"phlare: {text}", file=sys.stderr, flush=True)

@@ -1,4 +1,4 @@
-"""Talking to a server: one request, one answer, and errors in a sentence."""
+"""The HTTP client of the CLI, with retries and readable error messages."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ import urllib3
 from ingest.cli.output import printable
 from ingest.text.urls import InvalidUrlError, parse_address
 
-#: Longest wait for an answer: a query may take half a minute.
+#: The read timeout. A query may take half a minute.
 TIMEOUT_SECONDS = 60.0
 CONNECT_SECONDS = 5.0
 
-#: Attempts of a request, the first included, and the longest pause between two whatever the server asks for.
+#: Maximum attempts per request, including the first, and the cap on the server's Retry-After delay.
 MAX_ATTEMPTS = 6
 MAX_PAUSE_SECONDS = 10.0
 _RETRYABLE = frozenset({429, 502, 503, 504})
@@ -28,31 +28,31 @@ Parameters = Iterable[tuple[str, str]]
 
 
 class RejectedError(click.ClickException):
-    """The server refused: exit code 1."""
+    """The server rejected the request (exit code 1)."""
 
     def __init__(self, status: int, reason: str, message: str) -> None:
         super().__init__(printable(f"{reason}: {message}" if reason else message))
         self.status = status
         self.reason = reason
-        self.told = message  #: without the reason
+        self.told = message  #: the message without the reason prefix
 
 
 class ServerUnreachableError(click.ClickException):
-    """Nobody answered: exit code 3."""
+    """The server did not respond (exit code 3)."""
 
     exit_code = 3
 
 
 @dataclass(frozen=True, slots=True)
 class ServerResponse:
-    """A response of the server."""
+    """The status, lower-cased headers and body of an HTTP response."""
 
     status: int
     headers: Mapping[str, str]
     body: bytes
 
     def document(self) -> dict[str, Any]:
-        """Return the body read as a JSON object; an empty one when it is something else."""
+        """Parse the body as a JSON object. Return an empty dict if it is not one."""
         try:
             read = json.loads(self.body)
         except ValueError:
@@ -61,17 +61,17 @@ class ServerResponse:
 
     @property
     def refusal(self) -> RejectedError:
-        """The refusal that the body tells of."""
+        """The error described by the response body."""
         document = self.document()
         plain = self.body[:300].decode("utf-8", "replace").strip() or f"HTTP status {self.status}"
         return RejectedError(self.status, str(document.get("reason", "")), str(document.get("message", "")) or plain)
 
 
 class Server:
-    """One server, as one user and tenant."""
+    """A client for one server, with a fixed token and tenant."""
 
     def __init__(self, url: str, token: str = "", tenant: str = "", timeout_seconds: float = TIMEOUT_SECONDS) -> None:
-        """Raises click.BadParameterError for an address that is none."""
+        """Raises ``click.BadParameter`` if ``url`` is invalid."""
         try:
             address = parse_address(url)
         except InvalidUrlError as error:
@@ -94,8 +94,10 @@ class Server:
         body: bytes | IO[bytes] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> ServerResponse:
-        """Make one request, whatever its status. Raises :class:`ServerUnreachableError` when nobody answers, and
-        :class:`click.UsageError` for a parameter that is no text.
+        """Send one request and return the response, whatever its status.
+
+        Raises :class:`ServerUnreachableError` if the server does not respond, and :class:`click.UsageError` if a
+        parameter is not valid UTF-8.
         """
         address = f"{self.url}{path}"
         try:
@@ -120,43 +122,43 @@ class Server:
         return ServerResponse(response.status, lowered, response.data)
 
     def get(self, path: str, parameters: Parameters = ()) -> dict[str, Any]:
-        """Return the JSON object at ``path``. Raises :class:`RejectedError` for every status but 200."""
-        answer = self.request("GET", path, parameters)
-        if answer.status != 200:
-            raise answer.refusal
-        return answer.document()
+        """Return the JSON object at ``path``. Raises :class:`RejectedError` unless the status is 200."""
+        response = self.request("GET", path, parameters)
+        if response.status != 200:
+            raise response.refusal
+        return response.document()
 
     def call(self, path: str, message: Mapping[str, Any]) -> ServerResponse:
-        """Call a method by Connect. Raises :class:`RejectedError` for every status but 200."""
-        answer = self.request(
+        """Call a Connect RPC method. Raises :class:`RejectedError` unless the status is 200."""
+        response = self.request(
             "POST", path, body=json.dumps(message).encode(), headers={"Content-Type": "application/json"}
         )
-        if answer.status != 200:
-            raise answer.refusal
-        return answer
+        if response.status != 200:
+            raise response.refusal
+        return response
 
     def get_bytes(self, path: str, parameters: Parameters = ()) -> ServerResponse:
-        """Return the answer at ``path``. Raises :class:`RejectedError` for every status but 200."""
-        answer = self.request("GET", path, parameters)
-        if answer.status != 200:
-            raise answer.refusal
-        return answer
+        """Return the raw response for ``path``. Raises :class:`RejectedError` unless the status is 200."""
+        response = self.request("GET", path, parameters)
+        if response.status != 200:
+            raise response.refusal
+        return response
 
 
 def repeated(request: Callable[[], ServerResponse]) -> ServerResponse:
-    """Make a request, and again while the server asks for it."""
+    """Send a request, and retry on a retryable status for up to ``MAX_ATTEMPTS`` attempts."""
     for _ in range(MAX_ATTEMPTS - 1):
-        answer = request()
-        if answer.status not in _RETRYABLE:
-            return answer
-        time.sleep(min(pause_seconds(answer), MAX_PAUSE_SECONDS))
+        response = request()
+        if response.status not in _RETRYABLE:
+            return response
+        time.sleep(min(pause_seconds(response), MAX_PAUSE_SECONDS))
     return request()
 
 
-def pause_seconds(answer: ServerResponse) -> float:
-    """Return the pause that the server asks for; a second when it names none."""
-    asked = answer.headers.get("retry-after", "")
-    return float(asked) if asked.isascii() and asked.isdigit() and len(asked) < 6 else 1.0
+def pause_seconds(response: ServerResponse) -> float:
+    """Return the Retry-After delay of a response, or one second if it is missing or invalid."""
+    retry_after = response.headers.get("retry-after", "")
+    return float(retry_after) if retry_after.isascii() and retry_after.isdigit() and len(retry_after) < 6 else 1.0
 
 
 def _why(error: Exception) -> str:

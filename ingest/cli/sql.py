@@ -1,4 +1,4 @@
-"""``phlare sql``: a query over stored profiles, without a server."""
+"""``phlare sql``: runs a SQL query over stored profiles, without a server."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from ingest.text.units import no_time, parse_time_ns
 
 _FORMATS = ("table", "csv", "json", "parquet")
 _ROWS_AT_ONCE = 1000
-#: Most rows of a table in a terminal: columns are as wide as their longest value, so all rows are in memory.
+#: Maximum rows in table output. All rows are buffered, because column widths depend on the longest value.
 _TABLE_ROWS = 1000
 
 
-def _moment(context: click.Context, parameter: click.Parameter, text: str | None) -> int | None:
+def _parse_time(context: click.Context, parameter: click.Parameter, text: str | None) -> int | None:
     timestamp_ns = None if text is None else parse_time_ns(text, time.time_ns())
     if text is not None and timestamp_ns is None:
         raise click.BadParameter(no_time(text))
@@ -37,8 +37,8 @@ def _moment(context: click.Context, parameter: click.Parameter, text: str | None
 @click.option("--tenant", envvar="PHLARE_TENANT", help="Read this tenant only.")
 @click.option("--service", help="Read this service only.")
 @click.option("--type", "profile_type", help="Read this profile type only, such as cpu.")
-@click.option("--from", "since_ns", callback=_moment, help="Start: now-30m, 2h ago, a date or Unix time.")
-@click.option("--until", "until_ns", callback=_moment, help="End of the time range.")
+@click.option("--from", "since_ns", callback=_parse_time, help="Start: now-30m, 2h ago, a date or Unix time.")
+@click.option("--until", "until_ns", callback=_parse_time, help="End of the time range.")
 @click.option("--format", "format_name", type=click.Choice(_FORMATS), default="table", show_default=True)
 @click.option("--json", "format_name", flag_value="json", help="The same as --format json.")
 @click.option("-o", "--output", type=click.Path(dir_okay=False, path_type=Path), help="Output file, for parquet.")
@@ -49,15 +49,15 @@ def sql(query: str, address: str | None, format_name: str, output: Path | None, 
     """
     if (format_name == "parquet") != (output is not None):
         raise click.UsageError("--format parquet and --output FILE go together.")
-    # By name: they are not part of the client, and nothing else of it needs DuckDB.
+    # Imported lazily: these modules are not part of the client, and no other command needs DuckDB.
     opening = import_module("phlareweb.archive.reader")
     errors = import_module("phlareweb.archive.errors")
     try:
         place = import_module("phlareweb.archive.location").find_place(address or _usual_address(environ), environ)
         with opening.Archive(place, opening.Wanted(**wanted)) as archive:
-            for sentence in archive.left_out:
-                click.echo(printable(sentence), err=True)
-            _answer(archive, query, format_name, output)
+            for message in archive.left_out:
+                click.echo(printable(message), err=True)
+            _run_query(archive, query, format_name, output)
     except errors.ArchiveError as error:
         raise click.ClickException(printable(str(error))) from error
     except import_module("duckdb").Error as error:
@@ -65,14 +65,14 @@ def sql(query: str, address: str | None, format_name: str, output: Path | None, 
 
 
 def _usual_address(variables: Mapping[str, str]) -> str:
-    """Return the place of the blocks of a server with these variables."""
+    """Return the bucket location that a server with these environment variables would use."""
     if bucket := variables.get("PHLARE_S3_BUCKET"):
         return f"s3://{bucket}/{variables.get('PHLARE_S3_PREFIX', '')}"
     chosen = variables.get("PHLARE_BUCKET_DIR") or variables.get("PHLARE_DATA_DIR")
     return chosen or str(import_module("phlareweb.data_dir").default_data_dir())
 
 
-def _answer(archive: Any, query: str, format_name: str, output: Path | None) -> None:
+def _run_query(archive: Any, query: str, format_name: str, output: Path | None) -> None:
     if output is not None:
         archive.sql(query).write_parquet(str(output))
         return
@@ -80,11 +80,11 @@ def _answer(archive: Any, query: str, format_name: str, output: Path | None) -> 
     columns = [str(column[0]) for column in result.description]
     rows = _rows(result)
     if format_name == "json":
-        _say_json(columns, rows)
+        _print_json(columns, rows)
     elif format_name == "csv":
-        _say_csv(columns, rows)
+        _print_csv(columns, rows)
     else:
-        _say_table(columns, rows)
+        _print_table(columns, rows)
 
 
 def _rows(result: Any) -> Iterator[tuple[Any, ...]]:
@@ -92,7 +92,7 @@ def _rows(result: Any) -> Iterator[tuple[Any, ...]]:
         yield from some
 
 
-def _say_table(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
+def _print_table(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
     shown = list(islice(rows, _TABLE_ROWS))
     numbers = [at for at in range(len(columns)) if shown and all(isinstance(row[at], int | float) for row in shown)]
     click.echo(table([printable(name) for name in columns], [[_text(cell) for cell in row] for row in shown], numbers))
@@ -100,16 +100,16 @@ def _say_table(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
         click.echo(f"There are more than {_TABLE_ROWS} rows: use LIMIT, or another --format.", err=True)
 
 
-def _say_csv(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
-    """Print the values as they are into a file or a pipe, and what a terminal would obey made visible."""
+def _print_csv(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
+    """Print the rows as CSV. Control characters are escaped only if the output is a terminal."""
     writer = csv.writer(sys.stdout, lineterminator="\n")
     is_shown = sys.stdout.isatty()
     for row in chain([columns], rows):
         writer.writerow([printable(_text(cell)) if is_shown else _text(cell) for cell in row])
 
 
-def _say_json(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
-    """Print a list with an object per row and line."""
+def _print_json(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
+    """Print the rows as a JSON array, with one object per line."""
     separator = "[\n"
     for row in rows:
         click.echo(separator + json_text(dict(zip(columns, map(_plain, row), strict=True)), None), nl=False)
@@ -118,13 +118,13 @@ def _say_json(columns: Sequence[str], rows: Iterator[tuple[Any, ...]]) -> None:
 
 
 def _text(cell: Any) -> str:
-    """Return a value for people and spreadsheets: nothing for null, lists and maps as JSON."""
+    """Format a cell for table or CSV output. Null becomes an empty string; lists and maps become JSON."""
     plain = _plain(cell)
     return "" if plain is None else json_text(plain, None) if isinstance(plain, list | dict) else str(plain)
 
 
 def _plain(cell: Any) -> Any:
-    """Return a value as one that JSON has; times, decimals, NaN and infinity as text, bytes in hexadecimal."""
+    """Convert a cell to a JSON-compatible value. Times, decimals, NaN and infinity become strings; bytes become hex."""
     if isinstance(cell, bytes):
         return cell.hex()
     if isinstance(cell, Mapping):

@@ -1,4 +1,4 @@
-"""Patience with a server of this machine that is not up yet: its start takes seconds, the first one longer."""
+"""Waits for a local server to finish starting. That takes a few seconds, and longer on the first start."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ import urllib3
 
 from phlareweb import local_servers
 
-#: The longest wait; the request that follows says what is wrong.
+#: The maximum wait. After that, the command's own request reports the error.
 MAX_SECONDS = 300.0
 _PAUSE_SECONDS = 0.2
 
 
 def wait_while_it_starts(url: str) -> None:
-    """Return once the server at ``url`` has started, at once if it is none that was started here with ``up``."""
+    """Block until the server at ``url`` has started. Return immediately if it is not a local ``up`` server."""
     deadline = time.monotonic() + MAX_SECONDS
-    has_told = False
+    is_announced = False
     while (server := local_servers.at(url, local_servers.running())) is not None and _is_starting(server.url):
         if time.monotonic() > deadline:
             return
-        if not has_told:
+        if not is_announced:
             click.echo(f"Waiting for {server.url} to start", err=True)
-            has_told = True
+            is_announced = True
         time.sleep(_PAUSE_SECONDS)
 
 
 def _is_starting(url: str) -> bool:
-    """Return whether the server is starting: it does not answer yet, or says that other processes start."""
+    """Return whether the server does not respond yet, or reports its state as starting."""
     try:
-        answer = urllib3.request("GET", f"{url}/api/v1/health", timeout=MAX_SECONDS, retries=False)
-        found = json.loads(answer.data)
+        response = urllib3.request("GET", f"{url}/api/v1/health", timeout=MAX_SECONDS, retries=False)
+        found = json.loads(response.data)
     except urllib3.exceptions.HTTPError:
         return True
     except ValueError:

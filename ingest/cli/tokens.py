@@ -1,4 +1,4 @@
-"""``phlare tokens``: the API tokens of a tenant."""
+"""``phlare tokens``: manages a tenant's API tokens."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
     if not yes:
         found = context.server().get("/api/v1/tokens")
         is_new = found.get("tenant_is_new", False)
-        refusal = rejection_of(NewTenant(context.tenant, found["similar_tenant"])) if is_new else ""
-        if refusal:
-            raise click.ClickException(refusal)
+        rejection = rejection_of(NewTenant(context.tenant, found["similar_tenant"])) if is_new else ""
+        if rejection:
+            raise click.ClickException(rejection)
     parameters = [("name", name), ("scopes", ",".join(scopes)), *([("expires_in", expires_in)] if expires_in else [])]
-    answer = context.server().request("POST", "/api/v1/tokens", parameters)
-    if answer.status != 201:
-        raise answer.refusal
-    made = answer.document()
+    response = context.server().request("POST", "/api/v1/tokens", parameters)
+    if response.status != 201:
+        raise response.refusal
+    made = response.document()
     if context.as_json:
         print_json(made)
     else:
@@ -54,11 +54,11 @@ def create(context: Context, name: str, scopes: tuple[str, ...], expires_in: str
 @server_options
 def list_tokens(context: Context) -> None:
     """List the tenant's tokens, including expired and revoked ones."""
-    answer = context.server().get("/api/v1/tokens")
+    response = context.server().get("/api/v1/tokens")
     if context.as_json:
-        print_json(answer)
+        print_json(response)
         return
-    rows = [[_text(one.get(column)) for column in _COLUMNS] for one in answer["tokens"]]
+    rows = [[_text(one.get(column)) for column in _COLUMNS] for one in response["tokens"]]
     click.echo(table(list(_COLUMNS), rows))
 
 
@@ -67,12 +67,12 @@ def list_tokens(context: Context) -> None:
 @server_options
 def revoke(context: Context, prefix: str) -> None:
     """Permanently revoke the token that begins with PREFIX."""
-    prefix = token_name(prefix)  # addresses are in the logs of proxies
-    answer = context.server().request("DELETE", f"/api/v1/tokens/{prefix}")
-    if answer.status != 200:
-        raise answer.refusal
+    prefix = token_name(prefix)  # never put a whole token in the URL, which proxies log
+    response = context.server().request("DELETE", f"/api/v1/tokens/{prefix}")
+    if response.status != 200:
+        raise response.refusal
     if context.as_json:
-        print_json(answer.document())
+        print_json(response.document())
     else:
         click.echo(f"{prefix} is revoked; every process rejects it within seconds.")
 

@@ -1,4 +1,4 @@
-"""Options whose refusals say what to write instead."""
+"""Click parameter types whose error messages show the expected format."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class _Count(click.ParamType):
     name = "integer"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Return the number."""
+        """Parse a count, or fail with a usage error."""
         count = parse_count(value) if isinstance(value, str) else value
         return self.fail(no_count(value), param, ctx) if count is None else count
 
@@ -22,7 +22,7 @@ class _Percentage(click.ParamType):
     name = "float"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Return the number."""
+        """Parse a percentage, or fail with a usage error."""
         found = parse_percentage(value) if isinstance(value, str) else value
         return self.fail(no_percentage(value), param, ctx) if found is None else found
 
