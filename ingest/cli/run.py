@@ -123,7 +123,7 @@ def _local_url() -> str:
     local_servers = import_module("phlareweb.local_servers")  # its imports are slow, and not needed with a URL
     try:
         return str(local_servers.server_url())
-    except local_servers.SeveralServers as error:
+    except local_servers.AmbiguousServerError as error:
         raise ValueError(str(error)) from error
 
 
