@@ -1,12 +1,12 @@
-"""The admin as a Django application."""
+"""The app configuration of the admin site."""
 
 from django.contrib.admin.apps import SimpleAdminConfig
 
 
 class OperatorsAdminConfig(SimpleAdminConfig):
-    """Django's admin with our own site.
+    """Django's admin with a custom site.
 
-    The pages are loaded with the URL configuration: only the web server needs them, and they take 15 MiB of memory.
+    The pages are only loaded with the URL configuration, because they take 15 MiB and only the web server needs them.
     """
 
     default_site = "ingest.admin_pages.site.OperatorsSite"

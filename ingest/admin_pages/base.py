@@ -20,35 +20,35 @@ MAX_NAMED = 20
 
 
 class ReadOnlyAdmin(ModelAdmin):
-    """Rows that users can view, but not add, change or delete."""
+    """A model admin that allows viewing, but not adding, changing or deleting."""
 
     list_filter_submit = True
     list_per_page = 50
 
     def has_add_permission(self, request: HttpRequest) -> bool:
-        """Rows are added by the system."""
+        """Only the server adds rows."""
         return False
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Rows are a record of what happened."""
+        """Rows are a historical record and cannot be changed."""
         return False
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Rows are a record of what happened."""
+        """Rows are a historical record and cannot be deleted."""
         return False
 
 
 class EditableAdmin(ModelAdmin):
-    """Rows that users edit. List and form say when changes take effect."""
+    """A model admin whose list and form show a note on when changes take effect."""
 
     formfield_overrides = {DateTimeField: {"form_class": SplitTimestampField}}
-    effect_note = ""  #: when saved changes take effect, in a sentence
+    effect_note = ""  #: describes when saved changes take effect
     list_before_template = "ingest/admin/effect_note_in_list.html"
     change_form_before_template = "ingest/admin/effect_note_in_form.html"
 
 
 def actor_of(request: HttpRequest) -> Actor:
-    """Return the user and address of a request, for the audit log."""
+    """Return the user and source IP address of a request, for the audit log."""
     user: Any = request.user
     return Actor(user.get_username(), source_address(request.META))
 
@@ -61,7 +61,7 @@ def is_confirmed(request: HttpRequest) -> bool:
 def confirmation(
     model_admin: ModelAdmin, request: HttpRequest, action: str, rows: Sequence[Model], question: str, consequence: str
 ) -> TemplateResponse:
-    """Return the page that asks to confirm an action on several rows; confirming sends the same request again."""
+    """Return the confirmation page for a bulk action. Confirming resubmits the action."""
     sent = [("action", action), *((ACTION_CHECKBOX_NAME, str(row.pk)) for row in rows)]
     return ask(model_admin, request, question, consequence, [str(row) for row in rows], sent)
 
@@ -74,7 +74,7 @@ def ask(
     about: Sequence[str],
     sent: Sequence[tuple[str, str]],
 ) -> TemplateResponse:
-    """Return a page with a question ``about`` some things; confirming sends the fields ``sent`` (again)."""
+    """Return a confirmation page that lists the items in ``about``. Confirming resubmits the fields in ``sent``."""
     context = {
         **model_admin.admin_site.each_context(request),
         "title": question,

@@ -1,7 +1,6 @@
-"""Current usage of a tenant's limits, which only web processes know.
+"""The current usage of a tenant's limits, which is only available in web processes.
 
-The pages load this module by name when they need it: every process loads the admin, and the imports here cost tens of
-megabytes.
+The admin pages import this module lazily, because its imports take tens of megabytes.
 """
 
 from __future__ import annotations
@@ -11,5 +10,5 @@ from ingest.wiring.tenants import get_limits
 
 
 def used_of(tenant: str) -> dict[str, int]:
-    """Return the usage by field of Limits, without those that are unknown, for example while Redis is unavailable."""
+    """Return the usage per ``Limits`` field. Unknown values are omitted, for example while Redis is unavailable."""
     return used_now(tenant, get_limits(tenant))

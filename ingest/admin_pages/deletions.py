@@ -1,4 +1,4 @@
-"""Deletions of profiles in the admin: listed, and added after a look at what they mean."""
+"""Admin pages to list and create profile deletions."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ingest.wiring.deletions import new_deletion, save_deletion
 
 
 class DeletionForm(forms.ModelForm):
-    """Form with the profiles to delete."""
+    """Selects the profiles to delete."""
 
     start = TimestampField(
         label="From", help_text="Time of the first profile (UTC), such as 2026-12-19 08:00 or now-1d."
@@ -35,7 +35,7 @@ class DeletionForm(forms.ModelForm):
         widgets = {"selector": UnfoldAdminTextInputWidget}
 
     def clean(self) -> dict[str, Any]:
-        """Refuse what could not be deleted."""
+        """Validate the selector and time range, and build the deletion."""
         found: dict[str, Any] = super().clean() or {}
         if self.errors:
             return found
@@ -48,7 +48,7 @@ class DeletionForm(forms.ModelForm):
 
 
 class ProfileDeletionAdmin(EditableAdmin):
-    """Deletions. They cannot be changed or taken back."""
+    """The admin for deletions, which cannot be changed or undone."""
 
     effect_note = (
         "Queries ignore deleted profiles at once, also copies that arrive later. Workers remove them from the bucket "
@@ -74,11 +74,11 @@ class ProfileDeletionAdmin(EditableAdmin):
 
     @display(description="removed from the bucket (UTC)", ordering="removed_ms")
     def removed(self, row: ProfileDeletion) -> str:
-        """Return when no block had the profiles any more."""
+        """Return the time at which the profiles were removed from the last block."""
         return shown_ns(row.removed_ms * NS_PER_MS) if row.removed_ms else "in progress"
 
     def get_fields(self, request: HttpRequest, obj: ProfileDeletion | None = None) -> Any:
-        """A new deletion is typed in, one that is there is shown."""
+        """Show input fields for a new deletion, and read-only fields for an existing one."""
         if obj is None:
             return ("tenant", "selector", "start", "end")
         return ("tenant", "selector", *self.readonly_fields)
@@ -88,7 +88,7 @@ class ProfileDeletionAdmin(EditableAdmin):
         return False
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """A deletion cannot be taken back."""
+        """A deletion cannot be undone."""
         return False
 
     def save_model(self, request: HttpRequest, obj: ProfileDeletion, form: Any, change: bool) -> None:

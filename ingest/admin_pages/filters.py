@@ -1,4 +1,4 @@
-"""Filters of the admin lists. Tenants are text fields, not menus, because there can be thousands."""
+"""List filters for the admin. The tenant filter is a text field because there can be thousands of tenants."""
 
 from __future__ import annotations
 
@@ -32,42 +32,42 @@ STATE_TITLES = {
 
 
 class _ExactTextFilter(TextFilter):
-    """Rows whose field of the same name equals the text."""
+    """Filters on an exact match between the entered text and the field ``parameter_name``."""
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:
-        """Return the rows."""
+        """Apply the filter if any text was entered."""
         value = self.value()
         return queryset.filter(**{self.parameter_name: value.strip()}) if value and value.strip() else queryset
 
 
 class TenantNameFilter(_ExactTextFilter):
-    """Rows of one tenant."""
+    """Filters by tenant."""
 
     title, parameter_name = "tenant", "tenant"
 
 
 class OwnerFilter(_ExactTextFilter):
-    """Blocks that one ingester wrote."""
+    """Filters blocks by the ingester that wrote them."""
 
     title, parameter_name = "ingester", "owner"
 
 
 class ActorFilter(_ExactTextFilter):
-    """Actions of one user or kind of credentials."""
+    """Filters audit log entries by user or credential type."""
 
     title, parameter_name = "user", "actor"
 
 
 class _ChoiceFilter(DropdownFilter):
-    """Rows whose field of the same name equals the selected value."""
+    """Filters on an exact match between the selected value and the field ``parameter_name``."""
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:
-        """Return the rows."""
+        """Apply the filter if a value is selected."""
         return queryset.filter(**{self.parameter_name: self.value()}) if self.value() else queryset
 
 
 class AuditActionFilter(_ChoiceFilter):
-    """Audit log entries of one action."""
+    """Filters audit log entries by action."""
 
     title, parameter_name = "action", "action"
 
@@ -77,7 +77,7 @@ class AuditActionFilter(_ChoiceFilter):
 
 
 class AuditOutcomeFilter(_ChoiceFilter):
-    """Audit log entries with one result."""
+    """Filters audit log entries by result."""
 
     title, parameter_name = "result", "outcome"
 
@@ -87,7 +87,7 @@ class AuditOutcomeFilter(_ChoiceFilter):
 
 
 class BlockStateFilter(_ChoiceFilter):
-    """Blocks by lifecycle state."""
+    """Filters blocks by lifecycle state."""
 
     title, parameter_name = "state", "state"
 
@@ -97,7 +97,7 @@ class BlockStateFilter(_ChoiceFilter):
 
 
 class SettingFilter(_ChoiceFilter):
-    """Changes of one setting."""
+    """Filters the settings history by setting."""
 
     title, parameter_name = "setting", "setting"
 
@@ -107,16 +107,16 @@ class SettingFilter(_ChoiceFilter):
 
 
 class OverrideFilter(DropdownFilter):
-    """Tenants that override a limit."""
+    """Filters tenants by the limits that they override."""
 
     title, parameter_name = "override", "own"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return all limits, and entries for any and none."""
+        """Return one choice per limit, plus "any" and "none"."""
         return [("any", "Any limit"), ("none", "No overrides"), *_SETTINGS]
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:
-        """Return the rows."""
+        """Return the tenants that match the selected choice."""
         chosen = self.value()
         columns = [name for name, _ in _SETTINGS]
         if chosen in ("any", "none"):
@@ -126,16 +126,16 @@ class OverrideFilter(DropdownFilter):
 
 
 class TokenStateFilter(DropdownFilter):
-    """Tokens by state."""
+    """Filters tokens by state."""
 
     title, parameter_name = "state", "state"
 
     def lookups(self, request: HttpRequest, model_admin: ModelAdmin) -> Choices:
-        """Return the states, and active tokens that were never used."""
+        """Return the token states, plus a choice for active tokens that were never used."""
         return [("works", "Active"), ("expired", "Expired"), ("revoked", "Revoked"), ("unused", "Active, never used")]
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:
-        """Return the rows."""
+        """Return the tokens in the selected state."""
         is_active = Q(revoked_at=None) & (Q(expires_at=None) | Q(expires_at__gt=Now()))
         match self.value():
             case "works":
@@ -150,7 +150,7 @@ class TokenStateFilter(DropdownFilter):
 
 
 class TokenScopeFilter(DropdownFilter):
-    """Tokens by scope."""
+    """Filters tokens by scope."""
 
     title, parameter_name = "scope", "scope"
 
@@ -159,7 +159,7 @@ class TokenScopeFilter(DropdownFilter):
         return [("can_push", "push"), ("can_query", "query"), ("can_admin", "admin")]
 
     def queryset(self, request: HttpRequest, queryset: QuerySet) -> QuerySet:
-        """Return the rows."""
+        """Return the tokens with the selected scope."""
         chosen = self.value()
         is_known = chosen in ("can_push", "can_query", "can_admin")
         return queryset.filter(**{chosen: True}) if is_known else queryset

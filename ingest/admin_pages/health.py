@@ -1,4 +1,4 @@
-"""The verdict of health in the header of the admin's pages. Only web processes load this module, by name."""
+"""The health status label in the admin header. It is imported lazily, and only by web processes."""
 
 from __future__ import annotations
 
@@ -17,6 +17,6 @@ _COLOURS = {
 
 
 def label(_request: HttpRequest) -> tuple[str, str]:
-    """Return text and colour of the label; the overview has all the words."""
+    """Return the label's text and colour. The overview page shows the details."""
     verdict = get_health_watch().verdict
     return verdict.title, _COLOURS[verdict.state]

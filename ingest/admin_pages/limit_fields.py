@@ -1,4 +1,4 @@
-"""Form field for a limit of a tenant, such as ``64MiB``, ``90s`` or ``30``. Empty for the default."""
+"""A form field for a tenant limit, such as ``64MiB``, ``90s`` or ``30``. An empty value means the default."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.profiles.tenant_limits.limit_table import InvalidLimit, LimitInfo, L
 
 
 class LimitField(forms.CharField):
-    """Converts text to the value of the limit's column and back."""
+    """Converts between the entered text and the limit's database value."""
 
     def __init__(self, info: LimitInfo, default: int | str) -> None:
         shown = f"Default: {format_limit(info, default)}." if default != "" else ""
@@ -27,14 +27,14 @@ class LimitField(forms.CharField):
         self._info = info
 
     def prepare_value(self, value: Any) -> Any:
-        """Return the text for the form: the formatted value of the database, or the input of the user unchanged."""
+        """Format a database value for display. User input is returned unchanged."""
         if value is None or (isinstance(value, str) and self._info.kind is not LimitKind.TEXT):
             return value
         number = limit_value(value)
         return None if number is None else format_limit(self._info, number)
 
     def to_python(self, value: Any) -> Any:
-        """Return the value of the column; None is the default."""
+        """Parse the input into a database value. None means the default."""
         text = super().to_python(value)
         if text is None:
             return None
@@ -44,7 +44,7 @@ class LimitField(forms.CharField):
         return column_value(self._info, parsed)
 
     def has_changed(self, initial: Any, data: Any) -> bool:
-        """Return whether the input means a different value than the one in the database."""
+        """Return whether the parsed input differs from the stored value."""
         try:
             return bool(self.to_python(data) != initial)
         except ValidationError:

@@ -1,4 +1,4 @@
-"""Limits of a tenant as the admin shows them: default, override, effective value, usage, and history."""
+"""Formats a tenant's limits for the admin: default, override, effective value, usage and history."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
 from ingest.text.units import format_timestamp, quantity
 
-#: Changes on the page of a tenant; the list of changes has all.
+#: Maximum number of changes shown on a tenant's page. The settings history lists all of them.
 MAX_CHANGES = 20
 
 
@@ -43,7 +43,7 @@ class FormattedChange:
 
 
 def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping[str, int]) -> list[FormattedLimit]:
-    """Return every limit; ``used`` is by the field of Limits. Raises django.db.DatabaseError."""
+    """Format every limit. ``used`` is keyed by ``Limits`` field. Raises ``django.db.DatabaseError``."""
     own, latest = tenant.own_limits(), _latest_changes(tenant.name)
     rows: list[FormattedLimit] = []
     for info in LIMIT_TABLE:
@@ -65,7 +65,7 @@ def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping
 
 
 def shown_changes(tenant: str) -> list[FormattedChange]:
-    """Return the newest changes of a tenant's settings, the newest first. Raises django.db.DatabaseError."""
+    """Return the latest changes to a tenant's settings, newest first. Raises ``django.db.DatabaseError``."""
     infos = {info.column: info for info in LIMIT_TABLE}
     return [
         FormattedChange(

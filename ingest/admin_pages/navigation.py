@@ -10,7 +10,7 @@ from django.urls import reverse
 
 from ingest.ui.shell import NAVIGATION
 
-#: Title of a group -> its models, each with its title, its permission to look and its symbol.
+#: Each group's title and links. A link is a title, a model (``application.model``) and an icon.
 _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
     (
         "Tenants",
@@ -38,7 +38,7 @@ _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
         ),
     ),
 )
-#: Symbols of the pages outside the admin, by their name in :data:`ingest.ui.shell.NAVIGATION`.
+#: Icons of the pages outside the admin, by their name in :data:`ingest.ui.shell.NAVIGATION`.
 _SYMBOLS = {
     "home": "today",
     "explore": "local_fire_department",
@@ -58,12 +58,12 @@ _SYMBOLS = {
 
 
 def sidebar(request: HttpRequest) -> list[dict[str, Any]]:
-    """Return the groups of links in the form that django-unfold takes."""
+    """Return the sidebar's link groups in django-unfold's format."""
     overview = {"title": "Overview", "icon": "dashboard", "link": reverse("admin:index")}
     groups: list[dict[str, Any]] = [{"items": [overview]}]
     for title, models in _GROUPS:
         items = [
-            {"title": name, "icon": icon, "link": list_url(model), "permission": _may_look(model)}
+            {"title": name, "icon": icon, "link": list_url(model), "permission": _view_permission(model)}
             for name, model, icon in models
         ]
         groups.append({"title": title, "separator": True, "items": items})
@@ -77,20 +77,20 @@ def sidebar(request: HttpRequest) -> list[dict[str, Any]]:
 
 
 def list_url(model: str) -> str:
-    """Return the address of the list of a model, which is given as ``application.model``."""
+    """Return the changelist URL of a model, given as ``application.model``."""
     return str(reverse(f"admin:{model.replace('.', '_')}_changelist"))
 
 
 def pages_url(request: HttpRequest) -> str:
-    """Return the URL of the link on the site name."""
+    """Return the URL that the site name links to."""
     return str(reverse("explore"))
 
 
-def _may_look(model: str) -> Callable[[HttpRequest], bool]:
+def _view_permission(model: str) -> Callable[[HttpRequest], bool]:
     application, name = model.split(".")
 
-    def asks(request: HttpRequest) -> bool:
+    def has_permission(request: HttpRequest) -> bool:
         user: Any = request.user
         return any(user.has_perm(f"{application}.{verb}_{name}") for verb in ("view", "change"))
 
-    return asks
+    return has_permission

@@ -1,4 +1,4 @@
-"""Forms that name a tenant ask before they make a new one, which a misspelt name does as well."""
+"""Confirmation before an admin form creates a tenant, since an unknown tenant id may be a typo."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ingest.admin_pages.base import ask, is_confirmed
 
 
 class _UnconfirmedTenantsError(Exception):
-    """Ends the saving of a form, of which nothing stays in the database."""
+    """Aborts saving a form and rolls back its transaction."""
 
     def __init__(self, found: Sequence[NewTenant]) -> None:
         super().__init__()
@@ -22,10 +22,10 @@ class _UnconfirmedTenantsError(Exception):
 
 
 class NewTenantConfirmationAdmin(ModelAdmin):
-    """Saves forms that call :meth:`check_tenants` once their user has confirmed new tenants."""
+    """A model admin that requires confirmation for the new tenants that :meth:`check_tenants` finds."""
 
     def changeform_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
-        """Show or save a form, or ask; confirming sends the same form again."""
+        """Show or save the form. For unconfirmed new tenants, show a confirmation page that resubmits it."""
         try:
             response: HttpResponse = super().changeform_view(request, *args, **options)
         except _UnconfirmedTenantsError as error:
@@ -36,7 +36,7 @@ class NewTenantConfirmationAdmin(ModelAdmin):
         return response
 
     def check_tenants(self, request: HttpRequest, names: Iterable[str]) -> None:
-        """Go on if these tenants exist, or if the user has confirmed that they are meant."""
+        """Abort the save if any of these tenants is new and the user has not confirmed it."""
         if is_confirmed(request):
             return
         known = known_tenants()

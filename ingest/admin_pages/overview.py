@@ -1,6 +1,6 @@
-"""The overview page of the admin: ring, tenants, rejected profiles, storage, recent activity.
+"""The overview page of the admin: ring, tenants, rejected profiles, storage and recent activity.
 
-Only web processes load this module, by name. Sections that the user has no permission for are not queried.
+This module is imported lazily, and only by web processes. Sections that the user may not view are not queried.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from ingest.text.units import format_duration, format_timestamp, quantity, shown
 from ingest.wiring.health_status import get_health_watch
 from ingest.wiring.processes import get_ring_view
 
-#: Rows of each table; each has a link to all of them.
+#: Maximum rows per table. Each table links to the full list.
 MAX_ROWS = 10
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
-    """Return the context of the page."""
+    """Return the template context of the overview page."""
     user: Any = request.user
     found: dict[str, Any] = {"ring": _ring()}
     if user.has_perm("ingest.view_blockrecord"):
         found["storage"] = _storage()
     if user.has_perm("ingest.view_tenant"):
         found["tenants"] = _tenants()
-        found["refused"] = _refused()
+        found["refused"] = _rejected()
     if user.has_perm("ingest.view_auditentry"):
         found["audit"] = _audit()
     return found
@@ -111,7 +111,7 @@ def _tenants() -> dict[str, Any]:
     return {"count": len(names), "configured": len(own), "tokens": sum(tokens.values()), "rows": rows}
 
 
-def _refused() -> dict[str, Any]:
+def _rejected() -> dict[str, Any]:
     found: Mapping[tuple[str, str], float] = discarded_profiles()
     ordered = sorted(found.items(), key=lambda entry: (-entry[1], entry[0]))
     rows = [

@@ -36,7 +36,7 @@ _OUTCOME_LABELS = {
 
 
 class BlockRecordAdmin(ReadOnlyAdmin):
-    """Blocks by tenant and time. Queries only read blocks with a row here, so rows cannot be deleted."""
+    """The admin for blocks. Rows cannot be deleted, because queries only read blocks that have a row."""
 
     list_display = ("ulid", "of_tenant", "owner", "state_with_time", "first", "last", "series", "profiles", "size")
     list_filter = (TenantNameFilter, OwnerFilter, BlockStateFilter, ("created_at", RangeDateTimeFilter))
@@ -71,7 +71,7 @@ class BlockRecordAdmin(ReadOnlyAdmin):
 
     @display(description="size", ordering="size_bytes")
     def size(self, block: BlockRecord) -> str:
-        """Return its size in the bucket."""
+        """Return the block's size in the bucket."""
         return quantity(block.size_bytes, "bytes")
 
     @display(description="state (UTC)", ordering="state")
@@ -110,7 +110,7 @@ class AuditEntryAdmin(ReadOnlyAdmin):
 
     @display(description="result", ordering="outcome", label=_OUTCOME_LABELS)
     def coloured_outcome(self, entry: AuditEntry) -> str:
-        """Return the result with its colour."""
+        """Return the result, which is shown as a coloured label."""
         return str(entry.outcome)
 
 
@@ -126,12 +126,12 @@ class TenantChangeAdmin(ReadOnlyAdmin):
 
     @display(description="tenant", ordering="tenant")
     def of_tenant(self, change: TenantChange) -> str:
-        """Return the tenant."""
+        """Return the tenant, or a placeholder for changes to the defaults."""
         return change.tenant or "all tenants (default)"
 
     @display(description="setting", ordering="setting")
     def name(self, change: TenantChange) -> str:
-        """Return the name of the setting as in the form of a tenant."""
+        """Return the setting's title, as shown in the tenant form."""
         info = BY_COLUMN.get(change.setting)
         return info.title if info is not None else str(change.setting)
 

@@ -19,7 +19,7 @@ from ingest.retention.preview import PERIOD, RULES, sentences
 
 @dataclass(frozen=True, slots=True)
 class FormattedPreview:
-    """The effect of a period, formatted."""
+    """The effect of a retention period, formatted for display."""
 
     period: str
     title: str
@@ -28,7 +28,7 @@ class FormattedPreview:
 
 
 class RetentionPreviewForm(forms.Form):
-    """A retention period and rules; empty for the defaults."""
+    """The retention period and rules to preview. Empty fields mean the defaults."""
 
     def __init__(self, *args: object, tenant: str, **kwargs: object) -> None:
         super().__init__(*args, **kwargs)
@@ -37,7 +37,7 @@ class RetentionPreviewForm(forms.Form):
         self.fields["rules"] = LimitField(RULES, RULES.value_in(settings.LIMITS))
 
     def clean(self) -> dict[str, Any]:
-        """Add the limits to preview, or an error for what the form of the tenant rejects."""
+        """Validate the values as the tenant form does, and add the resulting limits to the cleaned data."""
         found: dict[str, Any] = super().clean() or {}
         if not self.errors:
             own = {info.name: limit_value(found[name]) for name, info in (("period", PERIOD), ("rules", RULES))}
@@ -51,7 +51,7 @@ class RetentionPreviewForm(forms.Form):
 
 
 def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
-    """Return the effect of period and rules on the blocks of a tenant. Raises django.db.DatabaseError."""
+    """Return the effect of the retention settings on a tenant's blocks. Raises ``django.db.DatabaseError``."""
     found = previews(tenant, limits)
     period_ns = limits.compactor_blocks_retention_period_ns
     period = format_limit(PERIOD, period_ns) if period_ns else "0 (keep indefinitely)"
@@ -67,7 +67,7 @@ def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
 
 
 def default_retention_note() -> str:
-    """Return a note on the default retention period; empty if profiles are kept indefinitely."""
+    """Return a note on the default retention period, or an empty string if retention is unlimited."""
     period_ns = int(PERIOD.value_in(settings.LIMITS))
     if not period_ns:
         return ""

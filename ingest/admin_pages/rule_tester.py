@@ -1,4 +1,4 @@
-"""Test of relabelling rules: the effect of each rule on a series that the user enters."""
+"""The relabelling rule tester, which shows the effect of each rule on a series that the user enters."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class RuleTestResult:
 
 
 class RuleTestForm(forms.Form):
-    """A series, its sample type, and the rules."""
+    """The series, sample type and rules to test."""
 
     labels = forms.CharField(
         label="Series labels",
@@ -133,7 +133,7 @@ class RuleTestForm(forms.Form):
 
 
 def run_rules(form: RuleTestForm) -> RuleTestResult:
-    """Return the effect of the rules of a valid form on its series."""
+    """Apply the rules of a validated form to its series."""
     data: dict[str, Any] = form.cleaned_data
     rules = rules_in_order(data["rules"], DefaultRulesPosition(data["position"]))
     are_defaults_first = data["position"] == DefaultRulesPosition.FIRST
@@ -147,8 +147,8 @@ def run_rules(form: RuleTestForm) -> RuleTestResult:
     kind, _, unit = data["sample_type"].partition("/")
     # As in ingest.profiles.prepare, sample type rules run first and see the original labels.
     typed = tuple({**dict(data["labels"]), "__type__": kind, "__unit__": unit}.items())
-    keeps = relabel(data["sample_type_rules"], typed) is not None
-    return RuleTestResult(tuple(steps), after, data["sample_type"], keeps)
+    is_retained = relabel(data["sample_type_rules"], typed) is not None
+    return RuleTestResult(tuple(steps), after, data["sample_type"], is_retained)
 
 
 def _is_default(number: int, rules: int, own: int, are_defaults_first: bool) -> bool:
@@ -168,7 +168,7 @@ def _rule_text(step: RelabelStep) -> str:
 
 
 def _series(text: str) -> dict[str, str]:
-    """Return the labels of a series in the format of pages and commands, which starts with its name or profile type."""
+    """Parse a series in selector syntax, optionally prefixed with its name or profile type, into labels."""
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):
         raise ValidationError(matchers.message)

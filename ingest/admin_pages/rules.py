@@ -1,4 +1,4 @@
-"""Groups of rules in the admin, edited as the YAML that Prometheus reads."""
+"""Admin pages for rule groups, which are edited as Prometheus rule YAML."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ rules:
 
 
 class RuleGroupForm(forms.ModelForm):
-    """A group as text."""
+    """Edits a rule group as YAML."""
 
     text = forms.CharField(
         label="Rules",
@@ -44,7 +44,7 @@ class RuleGroupForm(forms.ModelForm):
         self.initial.setdefault("text", _EXAMPLE if is_new else yaml_text(group_document(decoded(self.instance))))
 
     def clean_text(self) -> Any:
-        """Return the group that was written."""
+        """Parse the YAML into a rule group. An existing group cannot be renamed."""
         try:
             group = parse_group(self.cleaned_data["text"])
         except InvalidRulesError as error:
@@ -57,7 +57,7 @@ class RuleGroupForm(forms.ModelForm):
 
 
 class RuleGroupAdmin(EditableAdmin):
-    """Groups of rules."""
+    """The admin for rule groups."""
 
     effect_note = "Workers evaluate new rules within seconds. The Alerts page shows the results."
     form = RuleGroupForm
@@ -73,11 +73,11 @@ class RuleGroupAdmin(EditableAdmin):
         return ", ".join(rule.name for rule in decoded(row).rules)
 
     def get_queryset(self, request: HttpRequest) -> QuerySet[RuleGroup]:
-        """Leave out those that were deleted and whose alerts are ending."""
+        """Exclude deleted groups whose alerts are still being resolved."""
         return super().get_queryset(request).exclude(definition="")
 
     def get_readonly_fields(self, request: HttpRequest, obj: RuleGroup | None = None) -> tuple[str, ...]:
-        """A group stays where it is."""
+        """The tenant and namespace of an existing group cannot be changed."""
         return () if obj is None else ("tenant", "namespace")
 
     def save_model(self, request: HttpRequest, obj: RuleGroup, form: Any, change: bool) -> None:
@@ -88,10 +88,10 @@ class RuleGroupAdmin(EditableAdmin):
         obj.pk, obj.name, obj.definition = saved.pk, saved.name, saved.definition
 
     def delete_model(self, request: HttpRequest, obj: RuleGroup) -> None:
-        """Delete the group; receivers hear that its alerts have ended."""
+        """Delete the group. Receivers are notified that its alerts are resolved."""
         delete_groups(obj.tenant, obj.namespace, obj.name, actor_of(request))
 
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet[RuleGroup]) -> None:
-        """Delete groups."""
+        """Delete the selected groups."""
         for row in queryset:
             self.delete_model(request, row)

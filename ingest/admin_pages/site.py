@@ -14,14 +14,14 @@ from unfold.sites import UnfoldAdminSite
 
 
 class UnrepeatedInput(TextInput):
-    """A field that is empty when its form is shown again: a password may have been typed into it."""
+    """An input that is empty when its form is redisplayed, in case a password was typed into it."""
 
     def format_value(self, value: Any) -> None:
-        """Return nothing to show."""
+        """Never render the submitted value."""
 
 
 class StaffSignInForm(AuthenticationForm):
-    """Username and password."""
+    """The admin's sign-in form, which does not echo the username."""
 
     username = UsernameField(widget=UnrepeatedInput)
 
@@ -35,13 +35,13 @@ class OperatorsSite(UnfoldAdminSite):
     index_template = "ingest/admin/overview.html"
 
     def login(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
-        """Sign in; users without staff status are told why they have to sign in again."""
+        """Show the sign-in page, with a warning if the current user is not staff."""
         user: Any = request.user
         if request.method == "GET" and user.is_authenticated and not self.has_permission(request):
             messages.warning(request, f"{user.get_username()} is not a staff user. Sign in with a staff account.")
         return super().login(request, extra_context)
 
     def index(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
-        """Show the overview. It is loaded by name, because only web processes need the ring."""
+        """Show the overview. Its module is imported lazily, because only web processes need the ring."""
         found = import_string("ingest.admin_pages.overview.overview")(request)
         return super().index(request, {**(extra_context or {}), **found})

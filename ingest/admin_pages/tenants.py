@@ -38,7 +38,7 @@ SERIES = "max_global_series_per_tenant"
 
 
 def _rows_of(group: str) -> list[Any]:
-    """Return the fields of a group of limits: two numbers per row, texts in rows of their own."""
+    """Lay out a group of limits: two numeric fields per row, and one text field per row."""
     infos = [info for info in LIMIT_TABLE if info.group == group]
     texts = [info.column for info in infos if info.kind is LimitKind.TEXT]
     numbers = [info.column for info in infos if info.kind is not LimitKind.TEXT]
@@ -77,12 +77,12 @@ class TenantAdmin(EditableAdmin):
         return [row for row in self.fieldsets if obj is not None or not set(row[1]["fields"]) & set(known)]
 
     def get_urls(self) -> list[Any]:
-        """Add the way from a tenant's ID, which is all that other pages know."""
+        """Add a URL that finds a tenant by its ID, since other pages do not know its primary key."""
         by_name = self.admin_site.admin_view(self.form_of)
         return [path("of/<str:name>/", by_name, name="ingest_tenant_of"), *super().get_urls()]
 
     def form_of(self, request: HttpRequest, name: str) -> HttpResponseRedirect:
-        """Redirect to the form of a tenant, or to that of a new one with its ID."""
+        """Redirect to a tenant's change form, or to a prefilled add form if it has no row."""
         tenant = Tenant.objects.filter(name=name).first()
         if tenant is None:
             return HttpResponseRedirect(f"{reverse('admin:ingest_tenant_add')}?{urlencode({'name': name})}")
@@ -158,7 +158,7 @@ class TenantAdmin(EditableAdmin):
         return LimitField(info, info.value_in(settings.LIMITS))
 
     def save_model(self, request: HttpRequest, obj: Tenant, form: Any, change: bool) -> None:
-        """Save the row and the history of the change."""
+        """Save the tenant and record the change in the settings history."""
         _save(request, obj)
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
@@ -180,7 +180,7 @@ class TenantAdmin(EditableAdmin):
             _delete(request, tenant)
 
     def delete_view(self, request: HttpRequest, object_id: str, extra_context: Any = None) -> Any:
-        """Confirm the deletion; say if the default retention period deletes profiles."""
+        """Show the confirmation page, with a warning if the default retention period would delete profiles."""
         return super().delete_view(
             request, object_id, {**(extra_context or {}), "retention_note": default_retention_note()}
         )
@@ -198,8 +198,8 @@ class TenantAdmin(EditableAdmin):
                 f"seconds, the default shard size after 30 s. {default_retention_note() or 'No profiles are deleted.'} "
                 "The history keeps the previous values."
             )
-            question = f"Reset {counted(len(tenants), 'tenant')} to the default limits?"
-            return confirmation(self, request, "reset_to_defaults", tenants, question, consequence)
+            title = f"Reset {counted(len(tenants), 'tenant')} to the default limits?"
+            return confirmation(self, request, "reset_to_defaults", tenants, title, consequence)
         for tenant in tenants:
             for info in LIMIT_TABLE:
                 setattr(tenant, info.column, None)
@@ -252,7 +252,7 @@ class TenantAdmin(EditableAdmin):
 
 
 def _rules_of(tenant: Tenant) -> dict[str, str]:
-    """Return the initial values of the form: the rules of the tenant."""
+    """Return the tenant's current rules, as initial values for the rule tester."""
     limits, own = settings.LIMITS, tenant.own_limits()
     names = (
         "ingestion_relabeling_rules",

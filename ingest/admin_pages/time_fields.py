@@ -1,4 +1,4 @@
-"""Form fields for times: what queries take as a time, they take too."""
+"""Form fields that accept the same time formats as queries."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ class TimestampField(forms.CharField):
     widget = UnfoldAdminTextInputWidget
 
     def to_python(self, value: Any) -> Any:
-        """Return the time; refuses what is none."""
+        """Parse the time. Raises ``ValidationError`` if it is invalid."""
         text = super().to_python(value)
-        return _moment_ns(text) if text else None
+        return _parse_ns(text) if text else None
 
 
 class SplitTimestampField(forms.SplitDateTimeField):
-    """A time whose date and time of day have an input each. What belongs to neither may stand in the first."""
+    """A timestamp with separate date and time inputs. The date input also accepts other formats, such as ``now-1d``."""
 
     def clean(self, value: Any) -> datetime | None:
-        """Return the time; refuses what is none, and days that can be two."""
+        """Parse both inputs as one time. Raises ``ValidationError`` if it is invalid or the date is ambiguous."""
         text = " ".join(filter(None, (str(part or "").strip() for part in value or ())))
         if not text:
             return super().clean(value)
-        return datetime.fromtimestamp(_moment_ns(text) / 1e9, UTC)
+        return datetime.fromtimestamp(_parse_ns(text) / 1e9, UTC)
 
 
-def _moment_ns(text: str) -> int:
+def _parse_ns(text: str) -> int:
     timestamp_ns = parse_time_ns(text, time.time_ns())
     if timestamp_ns is None:
         raise ValidationError(no_time(text))

@@ -97,8 +97,8 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
             return None
         if not is_confirmed(request):
             consequence = "Clients that use these tokens lose access within seconds. This cannot be undone."
-            question = f"Revoke {counted(len(tokens), 'token')}?"
-            return confirmation(self, request, "revoke", tokens, question, consequence)
+            title = f"Revoke {counted(len(tokens), 'token')}?"
+            return confirmation(self, request, "revoke", tokens, title, consequence)
         revoked = sum(revoke_token(token, actor_of(request)) for token in tokens)
         self.message_user(request, f"Revoked {counted(revoked, 'token')}. This takes effect within seconds.")
         return None

@@ -39,7 +39,7 @@ USEFUL_PERMISSIONS = frozenset(
 
 
 class RolesOfUser(TabularInline):
-    """The roles of a user, on the page of the user."""
+    """The inline that lists a user's roles on the user page."""
 
     model = Membership
     extra = 0
@@ -48,7 +48,7 @@ class RolesOfUser(TabularInline):
     verbose_name_plural = "Tenant roles"
 
     def formfield_for_dbfield(self, db_field: Any, request: HttpRequest, **kwargs: Any) -> Any:
-        """Label each field for screen readers: a row of the table has no labels."""
+        """Add an ARIA label to each field, because table rows have no visible labels."""
         field = super().formfield_for_dbfield(db_field, request, **kwargs)
         if db_field.name in self.fields:
             field.widget.attrs["aria-label"] = str(db_field.verbose_name).capitalize()
@@ -72,7 +72,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
     list_per_page = 50
     search_fields = ("username", "first_name", "last_name")
     compressed_fields = False
-    #: Without an email address: phlareweb sends no mail.
+    #: The email address is omitted because phlareweb sends no mail.
     fieldsets = (
         (None, {"fields": ("username", "password")}),
         ("Name", {"fields": ("first_name", "last_name")}),
@@ -132,17 +132,17 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         super().delete_queryset(request, queryset)
 
     def log_addition(self, request: HttpRequest, obj: Any, message: Any) -> Any:
-        """Log a new user in both logs."""
+        """Record a new user in the audit log and in Django's admin log."""
         _log(request, AccessAction.CREATE_USER, str(obj))
         return super().log_addition(request, obj, message)
 
     def log_change(self, request: HttpRequest, obj: Any, message: Any) -> Any:
-        """Log a change in both logs, including a new password."""
+        """Record a change, including a password change, in the audit log and in Django's admin log."""
         _log(request, AccessAction.CHANGE_USER, f"{obj}: {_privileges(obj)}{_fields(message)}")
         return super().log_change(request, obj, message)
 
     def log_deletions(self, request: HttpRequest, queryset: QuerySet) -> Any:
-        """Log deleted users in both logs."""
+        """Record deleted users in the audit log and in Django's admin log."""
         for user in queryset:
             _log(request, AccessAction.DELETE_USER, str(user))
         return super().log_deletions(request, queryset)
@@ -171,17 +171,17 @@ class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
         return _is_superuser(request)
 
     def log_addition(self, request: HttpRequest, obj: Any, message: Any) -> Any:
-        """Log a new group in both logs."""
+        """Record a new group in the audit log and in Django's admin log."""
         _log(request, AccessAction.CHANGE_GROUP, f"{obj}: added")
         return super().log_addition(request, obj, message)
 
     def log_change(self, request: HttpRequest, obj: Any, message: Any) -> Any:
-        """Log a change in both logs."""
+        """Record a change in the audit log and in Django's admin log."""
         _log(request, AccessAction.CHANGE_GROUP, f"{obj}{_fields(message)}")
         return super().log_change(request, obj, message)
 
     def log_deletions(self, request: HttpRequest, queryset: QuerySet) -> Any:
-        """Log deleted groups in both logs."""
+        """Record deleted groups in the audit log and in Django's admin log."""
         for group in queryset:
             _log(request, AccessAction.CHANGE_GROUP, f"{group}: deleted")
         return super().log_deletions(request, queryset)
@@ -219,7 +219,7 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
 
 
 def _useful(db_field: Any) -> dict[str, Any]:
-    """Return the options of a many-to-many field: checkboxes, which are accessible, for useful permissions only."""
+    """Return the options of a many-to-many field: accessible checkboxes, limited to ``USEFUL_PERMISSIONS``."""
     checkboxes = {"widget": UnfoldAdminCheckboxSelectMultipleWidget}
     if db_field.related_model is not Permission:
         return checkboxes
@@ -228,7 +228,7 @@ def _useful(db_field: Any) -> dict[str, Any]:
 
 
 def _with_short_names(field: Any) -> Any:
-    """Label permissions with their name only, without that of the application."""
+    """Label permissions by name only, without the application prefix."""
     if field is not None and field.queryset.model is Permission:
         field.label_from_instance = _name_of
     return field
@@ -257,7 +257,7 @@ def _privileges(user: Any) -> str:
 
 
 def _fields(message: Any) -> str:
-    """Return the changed fields that a message of Django's log names, as `` (changed: Groups)``."""
+    """Format the changed fields of a Django admin log message, such as `` (changed: Groups)``."""
     entries = message if isinstance(message, list) else []
     names = [name for entry in entries for name in entry.get("changed", {}).get("fields", [])]
     return f" (changed: {', '.join(names)})" if names else ""

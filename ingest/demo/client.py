@@ -1,4 +1,4 @@
-"""Pushing one profile over HTTP as an agent does: patient with a server that says so, otherwise honest at once."""
+"""The demo's HTTP push client. Like an agent, it retries transient errors and reports all others immediately."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from ingest.demo.schedule import Push
 from ingest.profiles.suspects import DEMO_CLIENT
 from ingest.text.urls import InvalidUrlError, parse_address
 
-#: Tries of one push in all, the first included.
+#: Maximum attempts per push, including the first.
 MAX_ATTEMPTS = 8
-#: Longest wait between two tries, whatever the server asks for.
+#: The cap on the delay between attempts, including the server's Retry-After.
 MAX_WAIT_SECONDS = 10.0
-#: First wait when the server could not be reached; doubles from try to try.
+#: The initial backoff if the server is unreachable. It doubles with each attempt.
 FIRST_WAIT_SECONDS = 0.25
 TIMEOUT_SECONDS = 30.0
 _RETRYABLE = frozenset({429, 502, 503, 504})
@@ -29,18 +29,18 @@ class DemoPushResult:
     """Result of one push."""
 
     stored: bool
-    refusals: tuple[str, ...] = ()  #: reasons, also of the part that was refused when the rest was stored
+    refusals: tuple[str, ...] = ()  #: rejection reasons, including those of a partial rejection
     message: str = ""
     attempts: int = 1
 
 
 class PushClient:
-    """Pushes through ``POST /api/v1/profiles``, from any number of threads, each with a connection of its own."""
+    """A thread-safe client for ``POST /api/v1/profiles``, with one connection per thread."""
 
     def __init__(self, url: str, tenant: str, wait: Callable[[float], bool], token: str = "") -> None:
-        """``wait(seconds)`` waits and returns True when the work is to be given up; ``token`` may push."""
+        """``wait(seconds)`` sleeps between attempts, and returns True to cancel. ``token`` needs the push scope."""
         self._address = parse_url(url)
-        self.url = self._address.geturl()  #: for people
+        self.url = self._address.geturl()  #: for display
         self._headers = {
             **parse_address(url).headers,
             "Content-Type": "application/octet-stream",
@@ -53,32 +53,32 @@ class PushClient:
         self._opened: list[http.client.HTTPConnection] = []
 
     def close(self) -> None:
-        """Close all connections; nobody may be pushing."""
+        """Close all connections. No push may be in progress."""
         for connection in self._opened:
             connection.close()
 
     def push(self, push: Push) -> DemoPushResult:
-        """Push until the server decided. Trying again is safe: the same profile is never stored twice."""
+        """Push one profile, with retries. Retrying is safe because the server deduplicates profiles."""
         body = push.recording.restamped(push.time_ns)
         path = f"{self._address.path}/api/v1/profiles?{urlencode(push.labels)}"
-        verdict = DemoPushResult(stored=False)
+        result = DemoPushResult(stored=False)
         for attempt in range(1, MAX_ATTEMPTS + 1):
-            verdict, wait_seconds = self._attempt(path, body, attempt)
+            result, wait_seconds = self._attempt(path, body, attempt)
             if wait_seconds is None or attempt == MAX_ATTEMPTS or self._wait(wait_seconds):
                 break
-        return verdict
+        return result
 
     def add_rules(self, namespace: str, group: str) -> str:
-        """Add a group of rules; returns why it was refused, or nothing."""
+        """Add a rule group. Return an error message, or an empty string on success."""
         path = f"{self._address.path}/prometheus/config/v1/rules/{namespace}"
         try:
-            status, _, answer = self._request("POST", path, group.encode())
+            status, _, response_body = self._request("POST", path, group.encode())
         except (OSError, http.client.HTTPException) as error:
             return str(error) or type(error).__name__
-        return "" if status == 202 else str(_document(answer).get("message") or f"the server returned {status}")
+        return "" if status == 202 else str(_document(response_body).get("message") or f"the server returned {status}")
 
     def is_ready(self) -> tuple[bool, str]:
-        """Return whether the server takes pushes, and otherwise why not."""
+        """Return whether the server accepts pushes, and the reason if it does not."""
         try:
             status, _, body = self._request("GET", f"{self._address.path}/ready", None)
         except (OSError, http.client.HTTPException) as error:
@@ -86,20 +86,20 @@ class PushClient:
         return status == 200, body.decode("utf-8", "replace").strip()
 
     def _attempt(self, path: str, body: bytes, attempt: int) -> tuple[DemoPushResult, float | None]:
-        """Return the verdict so far and the seconds to wait before another try, None when there is to be none."""
+        """Make one attempt. Return its result and the seconds to wait before a retry, or None for no retry."""
         try:
-            status, retry_after, answer = self._request("POST", path, body)
+            status, retry_after, response_body = self._request("POST", path, body)
         except (OSError, http.client.HTTPException) as error:
             wait_seconds = min(FIRST_WAIT_SECONDS * 2 ** (attempt - 1), MAX_WAIT_SECONDS)
             return DemoPushResult(False, ("unreachable",), str(error) or type(error).__name__, attempt), wait_seconds
         if status == 200:
-            return _accepted(answer, attempt), None
-        reason, message = _refused(status, answer)
-        verdict = DemoPushResult(False, (reason,), message, attempt)
-        return verdict, (_wait_seconds(retry_after) if status in _RETRYABLE else None)
+            return _accepted(response_body, attempt), None
+        reason, message = _rejection(status, response_body)
+        result = DemoPushResult(False, (reason,), message, attempt)
+        return result, (_wait_seconds(retry_after) if status in _RETRYABLE else None)
 
     def _request(self, method: str, path: str, body: bytes | None) -> tuple[int, str, bytes]:
-        """Make one request; a connection that the server closed meanwhile is opened again by the next try."""
+        """Send one request. On failure the connection is closed, so that the next attempt reconnects."""
         connection = self._connection()
         try:
             connection.request(method, path, body=body, headers=self._headers)
@@ -120,7 +120,7 @@ class PushClient:
 
 
 def parse_url(url: str) -> SplitResult:
-    """Return the parts of the address of a server, without user and password; raises ValueError when it is not one."""
+    """Split a server URL and drop its credentials. Raises ``InvalidUrlError`` if it is invalid."""
     try:
         parts = urlsplit(parse_address(url).url)
     except InvalidUrlError as error:
@@ -130,25 +130,25 @@ def parse_url(url: str) -> SplitResult:
     return parts._replace(path=parts.path.rstrip("/"))
 
 
-def _accepted(answer: bytes, attempt: int) -> DemoPushResult:
-    document = _document(answer)
-    refusals = tuple(str(one.get("reason", "unknown")) for one in document.get("rejected", []))
-    return DemoPushResult(bool(document.get("stored")) or bool(document.get("empty")), refusals, attempts=attempt)
+def _accepted(response_body: bytes, attempt: int) -> DemoPushResult:
+    document = _document(response_body)
+    reasons = tuple(str(one.get("reason", "unknown")) for one in document.get("rejected", []))
+    return DemoPushResult(bool(document.get("stored")) or bool(document.get("empty")), reasons, attempts=attempt)
 
 
-def _refused(status: int, answer: bytes) -> tuple[str, str]:
-    document = _document(answer)
+def _rejection(status: int, response_body: bytes) -> tuple[str, str]:
+    document = _document(response_body)
     return str(document.get("reason") or f"http_{status}"), str(document.get("message", ""))
 
 
-def _document(answer: bytes) -> dict[str, Any]:
+def _document(response_body: bytes) -> dict[str, Any]:
     try:
-        document = json.loads(answer)
+        document = json.loads(response_body)
     except ValueError:
         return {}
     return document if isinstance(document, dict) else {}
 
 
 def _wait_seconds(retry_after: str) -> float:
-    """Return the seconds of a ``Retry-After`` header; its other form, a date, counts as not given."""
+    """Return the delay from a ``Retry-After`` header. A date is treated like a missing header."""
     return min(float(retry_after), MAX_WAIT_SECONDS) if retry_after.isdecimal() else 1.0

@@ -1,4 +1,4 @@
-"""The recorded profiles that the demonstration pushes; docs/recordings.md says where they come from."""
+"""The recorded profiles that the demo pushes. Their origin is described in docs/recordings.md."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ RECORDINGS_DIR = Path(__file__).parent / "recordings"
 
 @dataclass(frozen=True)
 class DemoRecording:
-    """One pprof profile of a real program, with what ``index.json`` says about it."""
+    """A pprof profile of a real program, with its metadata from ``index.json``."""
 
     name: str
-    kind: str  #: recordings of one kind differ in the load the program was under
+    kind: str  #: recordings of the same kind differ only in the program's load
     file: str
     language: str
     profiler: str
     service: str
-    labels: Mapping[str, str]  #: with ``__name__``
-    sample_labels: tuple[str, ...]  #: ``name=value`` of labels that samples carry
+    labels: Mapping[str, str]  #: including ``__name__``
+    sample_labels: tuple[str, ...]  #: the per-sample labels, as ``name=value``
     samples: int
     sample_types: tuple[str, ...]  #: ``type/unit``
     totals: tuple[int, ...]  #: sum of the values per sample type
@@ -34,16 +34,15 @@ class DemoRecording:
 
     @property
     def load(self) -> int:
-        """Return the sum that recordings of one kind are compared by: the last sample type's, which profilers make the
-        one to look at."""
+        """The total of the last sample type (the default in pprof), used to rank recordings of the same kind."""
         return self.totals[-1]
 
     def raw(self) -> bytes:
-        """Return the file as it is, gzipped."""
+        """Return the gzipped contents of the file."""
         return (self.directory / self.file).read_bytes()
 
     def restamped(self, time_ns: int) -> bytes:
-        """Return the profile as if it had been recorded at ``time_ns``, not compressed; nothing else differs."""
+        """Return the uncompressed profile with its timestamp set to ``time_ns``."""
         copy = profile_pb2.Profile()
         copy.CopyFrom(self._message)
         copy.time_nanos = time_ns

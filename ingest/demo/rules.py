@@ -1,4 +1,4 @@
-"""The rule that the demonstration brings: it fires while the slower release of the checkout runs, or ran lately."""
+"""The demo's alerting rule. It fires while the slower checkout release runs, and for 30 minutes afterwards."""
 
 from __future__ import annotations
 

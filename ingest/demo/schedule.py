@@ -1,7 +1,7 @@
-"""Profiles and times of the demo: a small shop with four services in two regions, with a load that rises and falls.
+"""The demo's push schedule: a small shop with four services in two regions, and a load that rises and falls.
 
-Everything follows from the time alone, so that a second run within the hour pushes the very same profiles, which the
-database recognises, and so that following on continues the curves.
+The schedule is a pure function of time. A second run therefore pushes identical profiles, which the server
+deduplicates, and ``--follow`` continues the same curves.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ import xxhash
 from ingest.demo.library import DemoRecording
 from ingest.time_units import NS_PER_SECOND
 
-#: One "day" of the shop.
+#: The length of one simulated day.
 DAY_SECONDS = 40 * 60
-#: Version 1.5.0 of the checkout runs in one region in every second stretch of this length: every hour sees it begin.
+#: One region switches between checkout 1.4.0 and 1.5.0 at this interval, so that every hour contains a rollout.
 ROLLOUT_SECONDS = 20 * 60
-#: Random part of the load, both ways.
+#: The amplitude of the random variation in load.
 JITTER = 0.15
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """Profiles of one kind from one place."""
+    """A sequence of profiles from one service and region."""
 
-    kinds: tuple[str, ...]  #: kinds of recordings; with two, the second is a release that is rolled out and back
+    kinds: tuple[str, ...]  #: kinds of recordings; a second kind is a release that alternates with the first
     labels: tuple[tuple[str, str], ...]
-    day_shift: float = 0.0  #: how much later the day begins here, in days
+    day_shift: float = 0.0  #: the offset of the load cycle, in simulated days
 
 
 EU = (("region", "eu-west"), ("namespace", "shop"))
@@ -55,7 +55,7 @@ class Push:
     """One profile to push."""
 
     recording: DemoRecording
-    labels: tuple[tuple[str, str], ...]  #: sorted, with ``__name__`` and ``service_name``
+    labels: tuple[tuple[str, str], ...]  #: sorted, including ``__name__`` and ``service_name``
     time_ns: int
 
 
@@ -68,7 +68,7 @@ def schedule(
 ) -> Iterator[Push]:
     """Yield the pushes with ``start_ns <= time < end_ns``, oldest first, one per stream and interval.
 
-    Times are multiples of the interval, shifted a little from stream to stream as agents are.
+    Each stream has its own offset within the interval, as real agents do.
     """
     by_load = _by_load(recordings)
     step_ns = interval_seconds * NS_PER_SECOND
@@ -80,7 +80,7 @@ def schedule(
 
 
 def load_at(stream: Stream, number: int, time_ns: int) -> float:
-    """Return the load, 0 to 1, of a stream at a time."""
+    """Return a stream's load at ``time_ns``, between 0 and 1."""
     turn = 2 * math.pi * (time_ns / NS_PER_SECOND / DAY_SECONDS - stream.day_shift)
     draw = xxhash.xxh64_intdigest(f"{number} {time_ns}".encode()) / 2**64
     return min(max(0.5 - 0.5 * math.cos(turn) + JITTER * (2 * draw - 1), 0.0), 1.0)
@@ -95,7 +95,7 @@ def _push(by_load: Mapping[str, Sequence[DemoRecording]], stream: Stream, number
 
 
 def _by_load(recordings: Iterable[DemoRecording]) -> dict[str, list[DemoRecording]]:
-    """Return the recordings of each kind, the quietest first."""
+    """Group the recordings by kind, in order of increasing load."""
     by_kind: dict[str, list[DemoRecording]] = defaultdict(list)
     for recording in recordings:
         by_kind[recording.kind].append(recording)

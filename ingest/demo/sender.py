@@ -1,4 +1,4 @@
-"""Pushing many profiles at once, a bounded number under way, and counting what became of them."""
+"""Pushes profiles with bounded concurrency, and counts the results."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from ingest.demo.client import DemoPushResult
 from ingest.demo.schedule import Push
 
-#: Pushes under way or waiting for a thread, per thread: enough that none is idle, few enough to stop quickly.
+#: Pushes in flight or queued, per thread. This is enough to saturate the threads and still stop quickly.
 _AHEAD = 2
 
 
@@ -25,17 +25,17 @@ class PushTally:
     messages: dict[str, str] = field(default_factory=dict)  #: one example per reason
     retries: int = 0
 
-    def add(self, push: Push, verdict: DemoPushResult) -> None:
+    def add(self, push: Push, result: DemoPushResult) -> None:
         """Count one push."""
         key = (push.recording.service, push.recording.labels["__name__"])
-        (self.stored if verdict.stored else self.not_stored)[key] += 1
-        self.reasons.update(verdict.refusals)
-        for reason in verdict.refusals:
-            self.messages.setdefault(reason, verdict.message)
-        self.retries += verdict.attempts - 1
+        (self.stored if result.stored else self.not_stored)[key] += 1
+        self.reasons.update(result.refusals)
+        for reason in result.refusals:
+            self.messages.setdefault(reason, result.message)
+        self.retries += result.attempts - 1
 
     def lines(self) -> list[str]:
-        """Return the summary, a line per kind of profile, then one per reason of refusal."""
+        """Return the summary: one line per service and profile name, then one per rejection reason."""
         rows = []
         for key in sorted(self.stored.keys() | self.not_stored.keys()):
             failed = f", {self.not_stored[key]} not stored" if self.not_stored[key] else ""
@@ -55,18 +55,18 @@ def send_all(
     stop: threading.Event,
     on_done: Callable[[Push, DemoPushResult], None],
 ) -> None:
-    """Push with ``threads`` threads until all is done or ``stop`` is set; what is under way is always waited for.
+    """Push with ``threads`` threads until all pushes are done or ``stop`` is set. Submitted pushes always complete.
 
-    ``on_done`` is called in this thread.
+    ``on_done`` is called in the calling thread.
     """
     waiting = iter(pushes)
-    under_way: dict[Future[DemoPushResult], Push] = {}
+    in_flight: dict[Future[DemoPushResult], Push] = {}
     with ThreadPoolExecutor(threads, thread_name_prefix="push") as pool:
         while True:
-            while not stop.is_set() and len(under_way) < threads * _AHEAD and (one := next(waiting, None)) is not None:
-                under_way[pool.submit(push, one)] = one
-            if not under_way:
+            while not stop.is_set() and len(in_flight) < threads * _AHEAD and (one := next(waiting, None)) is not None:
+                in_flight[pool.submit(push, one)] = one
+            if not in_flight:
                 return
-            done, _ = wait(under_way, return_when=FIRST_COMPLETED)
+            done, _ = wait(in_flight, return_when=FIRST_COMPLETED)
             for future in done:
-                on_done(under_way.pop(future), future.result())
+                on_done(in_flight.pop(future), future.result())

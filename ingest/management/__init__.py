@@ -1,1 +1,1 @@
-"""What the ``manage.py`` commands share: option types, prompts and progress output."""
+"""Helpers shared by the ``manage.py`` commands: option types, prompts and progress output."""

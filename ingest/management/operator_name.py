@@ -1,4 +1,4 @@
-"""Name of the user who runs a command, for the history of the ring and the audit log."""
+"""Identifies the user who runs a command, for the ring history and the audit log."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import getpass
 
 
 def operator_name() -> str:
-    """Return the name of the machine's user."""
+    """Return the operating system user's name, as recorded in the audit log."""
     try:
         return f"{getpass.getuser()} with manage.py"
     except (KeyError, OSError):

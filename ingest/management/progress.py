@@ -1,4 +1,4 @@
-"""How far a long command is, on a terminal."""
+"""A progress bar for long-running commands."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from tqdm import tqdm
 
 
 def show_progress(done: Iterator[object], total: int) -> Iterable[object]:
-    """Pass on what is done, and draw a bar for it where somebody watches."""
+    """Wrap ``done`` in a progress bar, which is only shown on a terminal."""
     bar: Iterable[object] = tqdm(done, total=total, unit="item", disable=None)
     return bar

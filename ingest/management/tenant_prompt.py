@@ -1,4 +1,4 @@
-"""Common part of commands that name a tenant: they ask before they create one."""
+"""The confirmation prompt that commands show before they create a tenant."""
 
 from __future__ import annotations
 
@@ -15,15 +15,18 @@ from ingest.profiles.tenant import validate_tenant
 
 
 def add_yes(parser: ArgumentParser) -> None:
-    """Declare the option that answers the question."""
+    """Add the ``--yes`` option, which skips the prompt."""
     parser.add_argument("--yes", action="store_true", help="create a new tenant without confirmation")
 
 
 def confirm_if_new(tenant: str, options: dict[str, Any]) -> None:
-    """Ask whether a new tenant is meant. Raises CommandError if not or if none can be, and django.db.DatabaseError."""
+    """Prompt for confirmation if the tenant does not exist yet.
+
+    Raises ``CommandError`` if the id is invalid or not confirmed, and ``django.db.DatabaseError`` if the lookup fails.
+    """
     checked = validate_tenant(tenant)
     if isinstance(checked, Rejection):
         raise CommandError(checked.message)
-    refusal = "" if options["yes"] else rejection_of(find_new(tenant, known_tenants()))
-    if refusal:
-        raise CommandError(refusal)
+    rejection = "" if options["yes"] else rejection_of(find_new(tenant, known_tenants()))
+    if rejection:
+        raise CommandError(rejection)

@@ -1,4 +1,4 @@
-"""Options of commands whose refusals say what to write instead."""
+"""Argparse option types whose error messages show the expected format."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ingest.text.units import no_count, no_duration, parse_count, parse_duration
 
 
 def whole_number(text: str) -> int:
-    """Return the number that an option has. Raises ArgumentTypeError."""
+    """Parse a count. Raises ``ArgumentTypeError`` if it is invalid."""
     count = parse_count(text)
     if count is None:
         raise ArgumentTypeError(no_count(text))
@@ -16,7 +16,7 @@ def whole_number(text: str) -> int:
 
 
 def hours(text: str) -> float:
-    """Return the value of an option in hours. Raises ArgumentTypeError."""
+    """Parse a number of hours. Raises ``ArgumentTypeError`` if it is invalid."""
     seconds = parse_duration(f"{text}h")
     if seconds is None:
         raise ArgumentTypeError(no_duration(f"{text}h"))

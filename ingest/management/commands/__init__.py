@@ -1,1 +1,1 @@
-"""``manage.py`` commands that operate the database."""
+"""``manage.py`` commands for operating the server."""

@@ -1,4 +1,4 @@
-"""``manage.py backup``: copy everything that is stored to a folder."""
+"""``manage.py backup``: copies all stored data to a folder."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ from ingest.wiring.verification import report_damage
 
 
 class Command(BaseCommand):
-    """Makes a backup, or brings an earlier one up to date."""
+    """Creates a backup, or updates an existing one."""
 
     help = (
         "Copy the bucket, the database, the keys and the settings to a folder, whether the server runs or not. The "
         "backup has everything that was acknowledged when it began. Each run verifies the copies and adds a generation."
     )
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
         parser.add_argument("folder", type=Path, help="empty, or an earlier backup of this installation")
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Report what the backup has, or what it lacks."""
+        """Run the backup, and report damaged or missing blocks."""
         folder: Path = options["folder"].absolute()
         try:
             source = backup_source(Actor(operator_name(), "manage.py"), folder)
@@ -55,7 +55,7 @@ class Command(BaseCommand):
                 f"No backup was made: neither the bucket nor the backup has a good copy of "
                 f"{counted(len(objects.problems), 'block')}. `manage.py verify` says what to do."
             )
-        with suppress(StorageError, DatabaseError):  # the next run of retention does the same
+        with suppress(StorageError, DatabaseError):  # the next retention run does this too
             mark_copy_as_older()
         blocks = counted(result.generation.manifest.blocks, "block")
         self.stdout.write(f"The backup is complete: generation {result.generation.number} in {folder} has {blocks}.")

@@ -1,4 +1,4 @@
-"""``manage.py catalogue``: look at the catalogue of blocks, or make it again from the bucket."""
+"""``manage.py catalogue``: lists the block catalogue, rebuilds it from the bucket, or quarantines a block."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Command(BaseCommand):
     """Lists or rebuilds the catalogue."""
 
     help = "List the blocks in the bucket with their state, or rebuild the list from the bucket."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""
@@ -41,7 +41,7 @@ class Command(BaseCommand):
                 self._move(action, options["block"])
 
     def _move(self, action: str, block: str | None) -> None:
-        """Leave a block out of queries, or take that back."""
+        """Quarantine a block, which excludes it from queries, or restore it."""
         if block is None:
             raise CommandError(f"Name a block, as in: catalogue {action} 01HZX...")
         is_put_back = action == "put-back"
@@ -74,7 +74,7 @@ class Command(BaseCommand):
         self.stdout.write(f"{rows.count() + metrics.count()} blocks")
 
     def _rebuild(self) -> None:
-        """Rebuild the catalogue, and name what is left out or removed."""
+        """Rebuild the catalogue, and print the blocks that were skipped or removed."""
         try:
             installation.require_own_bucket(blocks_bucket())
             done = installation.rebuild_from_bucket(

@@ -1,4 +1,4 @@
-"""``manage.py compaction``: look at merges of blocks, run them now, or try again what was set aside."""
+"""``manage.py compaction``: lists compaction jobs, runs them now, or retries failed ones."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Command(BaseCommand):
     """Shows and runs compaction."""
 
     help = "Show pending compaction jobs, run them now, or retry jobs that were set aside after failures."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""

@@ -40,7 +40,7 @@ class Command(CommandWithExamples):
     """Deletes profiles, and lists deletions."""
 
     help = "Delete profiles of a tenant by selector and time, and list deletions."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
     def add_arguments(self, parser: ArgumentParser) -> None:

@@ -1,4 +1,4 @@
-"""``manage.py demo``: fill a running server with recorded profiles, as if a small shop had run for the last hour."""
+"""``manage.py demo``: fills a running server with an hour of recorded profiles from a small shop."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from ingest.text.token_text import clean_token, header_problem
 from ingest.text.urls import InvalidUrlError
 from ingest.time_units import NS_PER_SECOND
 
-#: How much shorter the range is: a server refuses profiles of exactly its greatest age, and pushing takes a while.
+#: Subtracted from the range, so that the oldest profiles do not exceed the server's maximum age during the run.
 MARGIN_SECONDS = 120
-#: Exit code of a command that Ctrl-C ended.
+#: The exit code after Ctrl-C.
 _INTERRUPTED = 130
 
 
 class Command(BaseCommand):
-    """Pushes recordings over HTTP. A second run pushes the same profiles, which the database keeps once."""
+    """Pushes the recordings over HTTP. A second run pushes the same profiles, which the server deduplicates."""
 
     help = "Push recorded profiles of a small shop (Python, Go, Node and Java) to a running server."
     requires_system_checks: list[str] = []
@@ -64,14 +64,14 @@ class Command(BaseCommand):
         started = time.monotonic()
         with closing(client), stopped_by_ctrl_c(stop):
             end_ns = self._fill(client, options, stop, tally)
-            if refusal := client.add_rules(NAMESPACE, GROUP):
-                self.stderr.write(f"the example of an alert was not added: {refusal}")
+            if rejection := client.add_rules(NAMESPACE, GROUP):
+                self.stderr.write(f"the example of an alert was not added: {rejection}")
             while options["follow"] and not stop.is_set():
                 end_ns = self._follow(client, options, stop, tally, end_ns)
         self._report(tally, time.monotonic() - started, client.url, stop.is_set() and not options["follow"])
 
     def _client(self, options: dict[str, Any], stop: threading.Event) -> PushClient:
-        """Return a client of a server that is there."""
+        """Return a client for the server. Raises ``CommandError`` if the server is not ready."""
         token = clean_token(options["token"])
         if problem := header_problem(token, "token"):
             raise CommandError(f"--token: {problem}")
@@ -89,14 +89,14 @@ class Command(BaseCommand):
         return client
 
     def _fill(self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally) -> int:
-        """Push the past; return the end of what was pushed."""
+        """Push the historical profiles, and return the end of the pushed range."""
         now_ns = time.time_ns()
         start_ns = now_ns - max(int(options["hours"] * 3600) - MARGIN_SECONDS, 0) * NS_PER_SECOND
         pushes = list(schedule(load_recordings(), start_ns, now_ns, options["interval"]))
         with tqdm(total=len(pushes), unit=" profiles", file=sys.stderr, disable=None) as bar:
 
-            def on_done(push: Push, verdict: DemoPushResult) -> None:
-                tally.add(push, verdict)
+            def on_done(push: Push, result: DemoPushResult) -> None:
+                tally.add(push, result)
                 bar.update()
 
             send_all(pushes, client.push, options["threads"], stop, on_done)
@@ -105,7 +105,7 @@ class Command(BaseCommand):
     def _follow(
         self, client: PushClient, options: dict[str, Any], stop: threading.Event, tally: PushTally, start_ns: int
     ) -> int:
-        """Push what became due since ``start_ns``, after a pause; return the end of what was pushed."""
+        """Wait, then push the profiles that became due since ``start_ns``. Return the end of the pushed range."""
         stop.wait(max(options["interval"] / len(STREAMS), 0.5))
         now_ns = time.time_ns()
         send_all(
@@ -118,7 +118,7 @@ class Command(BaseCommand):
         return now_ns
 
     def _report(self, tally: PushTally, seconds: float, url: str, interrupted: bool) -> None:
-        """Print what became of the pushes; exits with 130 when interrupted and 1 when something was not stored."""
+        """Print a summary. Exits with 130 if interrupted, and with 1 if any profile was not stored."""
         stored, not_stored = tally.stored.total(), tally.not_stored.total()
         failed = f", {not_stored} not stored" if not_stored else ""
         self.stdout.write(f"{stored} profiles stored{failed} in {seconds:.1f} s")

@@ -1,4 +1,4 @@
-"""``manage.py flush``: have every ingester upload all that it has, whatever its age."""
+"""``manage.py flush``: makes every ingester upload all its data, regardless of age."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from ring.errors import NotReadyError
 
 
 class Command(BaseCommand):
-    """Asks for a flush and returns once everything is uploaded."""
+    """Requests a flush and waits until everything is uploaded."""
 
     help = (
         "Make every ingester upload all its data, and wait until it has. Fails if acknowledged data could "
         "not be uploaded."
     )
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
@@ -29,7 +29,7 @@ class Command(BaseCommand):
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Flush every ingester. One that does not answer does not stop the others."""
+        """Flush every ingester, even if some do not respond."""
         wait = not options["no_wait"]
         try:
             flushed = flush_all(Actor(operator_name(), "manage.py"), wait)

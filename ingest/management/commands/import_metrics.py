@@ -1,4 +1,4 @@
-"""``manage.py import_metrics``: store the history of a Prometheus or Mimir, or samples of any age from a file."""
+"""``manage.py import_metrics``: imports metrics of any age from Prometheus or Mimir blocks, or from a file."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def _label(text: str) -> tuple[str, str]:
 
 
 class Command(CommandWithExamples):
-    """Imports blocks and files, one after the other."""
+    """Imports TSDB blocks and OpenMetrics files sequentially."""
 
     help = "Import TSDB blocks of Prometheus, Mimir or Thanos, and files of OpenMetrics text, whatever their age."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -64,7 +64,7 @@ class Command(CommandWithExamples):
         add_yes(parser)
 
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Import all that can be read, and fail at the end if something could not."""
+        """Import every readable source, then fail if any source was unreadable."""
         tenant, found = options["tenant"], DiscoveredSources()
         if tenant != DEFAULT_TENANT and not settings.INGEST.multitenancy_enabled:
             raise CommandError(f"Multi-tenancy is off, so queries read the tenant {DEFAULT_TENANT} alone.")
@@ -98,7 +98,7 @@ class Command(CommandWithExamples):
                 else:
                     samples += 0 if earlier else receipt.samples
                     left_out.update(receipt.left_out)
-                    result = f"{'imported before, ' if earlier else ''}{_told(receipt)}"
+                    result = f"{'imported before, ' if earlier else ''}{_summary(receipt)}"
                 bar.update(done - bar.n)
                 bar.clear()
                 self.stdout.write(printable(f"[{number}/{len(found.sources)}] {source.name}: {result}"))
@@ -109,7 +109,7 @@ class Command(CommandWithExamples):
             self.stdout.write(f"Retention deletes samples when they are {format_duration(period_ns / 1e9)} old.")
 
 
-def _told(receipt: Receipt) -> str:
+def _summary(receipt: Receipt) -> str:
     times = f" from {shown_ns(receipt.first_ns)} to {shown_ns(receipt.last_ns)} UTC" if receipt.samples else ""
     left_out = f", {sum(receipt.left_out.values())} left out" if receipt.left_out else ""
     return f"{counted(receipt.samples, 'sample')}{times}{left_out}"

@@ -29,7 +29,7 @@ class Command(BaseCommand):
         "Show whether the database and the bucket belong together (exit code 1 if not), or continue with both as they "
         "are after one was lost. Retention, compaction and backups wait until then."
     )
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the actions."""

@@ -1,4 +1,4 @@
-"""``manage.py phlare``: the command ``phlare``, where it is not installed."""
+"""``manage.py phlare``: runs the ``phlare`` CLI without installing it."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from ingest.cli.main import cli
 
 
 class Command(BaseCommand):
-    """Passes everything on; the options are those of ``phlare``, not of Django."""
+    """Forwards all arguments to the ``phlare`` CLI. Django's standard options do not apply."""
 
     help = "The command phlare: push, query, diff, top, export, sql, tail, doctor, limits, tokens."
     requires_system_checks: list[str] = []
 
     def run_from_argv(self, argv: list[str]) -> None:
-        """Run with the arguments as they are."""
+        """Run the CLI, bypassing Django's argument parsing."""
         cli(args=argv[2:], prog_name="manage.py phlare")

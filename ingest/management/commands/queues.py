@@ -1,4 +1,4 @@
-"""``manage.py queues``: what waits for each ingester, and what to do with the queue of one that is gone."""
+"""``manage.py queues``: lists the ingesters' queues, and reroutes or purges the queue of a removed ingester."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Command(CommandWithExamples):
     """Lists, reroutes and purges the queues of ingesters."""
 
     help = "List the queues of ingesters, or reroute or purge the queue of one that left the ring."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _HELP
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -45,9 +45,9 @@ class Command(CommandWithExamples):
         """Run the action."""
         match options["action"]:
             case "reroute":
-                self._tell(queues.reroute_queue(options["instance"]))
+                self._report(queues.reroute_queue(options["instance"]))
             case "purge":
-                self._tell(queues.purge_queue(options["instance"]))
+                self._report(queues.purge_queue(options["instance"]))
             case _:
                 self._list()
 
@@ -77,7 +77,7 @@ class Command(CommandWithExamples):
         if problems:
             raise CommandError(" ".join(problems))
 
-    def _tell(self, done: QueueOutcome) -> None:
+    def _report(self, done: QueueOutcome) -> None:
         self.stdout.write(
             f"{done.instance}: {done.messages} messages taken out, {done.records} records stored elsewhere, "
             f"{done.refused} rejected, {done.gone} payloads had expired, {done.damaged} damaged, "
@@ -93,5 +93,5 @@ def _cells(info: QueueInfo, member: Instance | None, redis_name: str) -> tuple[s
     else:
         age = "expired" if info.oldest_seconds is None else f"{info.oldest_seconds:.0f} s"
     presence = "gone" if member is None else "yes" if member.reads_from(redis_name) else "moved"
-    reads = str(info.reads) if redis_name == MAIN_REDIS else "-"  # they wait on the main one, wherever pushes do
+    reads = str(info.reads) if redis_name == MAIN_REDIS else "-"  # reads are always queued on the main Redis
     return info.instance, str(info.messages), reads, age, presence, redis_name

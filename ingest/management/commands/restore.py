@@ -36,7 +36,7 @@ class Command(BaseCommand):
         "Verify a backup and restore its bucket, database and keys into an empty installation, or only its database "
         "beside an existing bucket. Start the server afterwards. If the command is interrupted, run it again."
     )
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
@@ -84,5 +84,5 @@ class Command(BaseCommand):
         if incident is not None:
             self.stderr.write(f"{incident.message} {incident.advice}")
         if not only_database:
-            with suppress(SystemExit):  # leftovers that the old bucket had as well are reported, but are no failure
+            with suppress(SystemExit):  # leftovers from the original bucket are reported, but do not fail the restore
                 call_command("verify", "--quick", stdout=self.stdout, stderr=self.stderr)

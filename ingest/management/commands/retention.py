@@ -1,4 +1,4 @@
-"""``manage.py retention``: what the next rounds of retention delete, or would delete with another period."""
+"""``manage.py retention``: previews what retention will delete, with the current or a different period."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Command(CommandWithExamples):
 
     help = "Preview which blocks retention hides and deletes next, with the current or another period."
     examples = _EXAMPLES
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the action."""
@@ -51,8 +51,8 @@ class Command(CommandWithExamples):
     def handle(self, *args: Any, **options: Any) -> None:
         """Print the preview of one tenant or of all."""
         try:
-            asked = options["tenant"]
-            for tenant in [asked] if asked else tenants_with_blocks(also_of_metrics=True):
+            selected = options["tenant"]
+            for tenant in [selected] if selected else tenants_with_blocks(also_of_metrics=True):
                 self._show(tenant, {PERIOD: options["period"], RULES: options["rules"]})
         except DatabaseError as error:
             raise CommandError(f"The database is unavailable: {error}") from error
@@ -75,11 +75,11 @@ class Command(CommandWithExamples):
         period_ns = limits.compactor_blocks_retention_period_ns
         period = f"for {format_limit(PERIOD, period_ns)}" if period_ns else "indefinitely"
         self.stdout.write(f"{tenant}: retained {period}")
-        for sentence in sentences(previews(tenant, limits)):
-            self.stdout.write(f"  {sentence}")
+        for line in sentences(previews(tenant, limits)):
+            self.stdout.write(f"  {line}")
         if tried[RULES] is not None:
             try:
-                for sentence in rule_shares(tenant, limits, blocks_bucket()):
-                    self.stdout.write(f"  {sentence}")
+                for line in rule_shares(tenant, limits, blocks_bucket()):
+                    self.stdout.write(f"  {line}")
             except StorageError as error:
                 raise CommandError(f"The blocks cannot be read: {error}") from error

@@ -1,7 +1,7 @@
-"""``manage.py ring``: look at the ring and act on it by hand.
+"""``manage.py ring``: inspects the ring and runs actions on its instances.
 
-Actions are those of REST and of the ring page, audited alike. ``ready`` is a probe that runs every few seconds, so what
-the actions need is imported by name, by the subcommands that use it.
+The actions are the same as in the REST API and on the ring page, and are audited in the same way. ``ready`` runs as a
+probe every few seconds and must start quickly, so each subcommand imports its dependencies lazily.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ _TIMEOUT_SECONDS = 5.0
 
 
 class Command(BaseCommand):
-    """Shows the ring, its history, and changes entries."""
+    """Shows the ring and its history, and changes its entries."""
 
     help = "Show the ring and its history, or act on one instance."
-    #: They load the web side, which the probe has no time for.
+    #: System checks import the web application, which is too slow for a probe.
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -81,11 +81,11 @@ class Command(BaseCommand):
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run the subcommand."""
         if options["action"] in ("status", "history", "ready"):
-            self._look(options)
+            self._inspect(options)
         else:
             self._act(options)
 
-    def _look(self, options: dict[str, Any]) -> None:
+    def _inspect(self, options: dict[str, Any]) -> None:
         config: RingConfig = settings.RING
         client = redis_client(settings.REDIS_URL, _TIMEOUT_SECONDS, _TIMEOUT_SECONDS)
         store = RedisRingStore(client, config.name)
@@ -124,18 +124,18 @@ class Command(BaseCommand):
                 result = actions.cancel_shutdown(actor, instance)
             case _:
                 result = actions.prepare_shutdown(actor, instance)
-        self._tell(result)
+        self._report(result)
         if options["action"] in ("read-only", "shutdown") and (verdict := _verdict()).pushes is not Coverage.ALL:
             for line in verdict.lines:
                 self.stdout.write(self.style.WARNING(line))
 
-    def _tell(self, result: ActionResult) -> None:
+    def _report(self, result: ActionResult) -> None:
         if not result.is_good:
             raise CommandError(result.message)
         self.stdout.write(result.message)
 
     def _all_ready(self) -> None:
-        """Print the same as ``/ready``."""
+        """Print the same lines as ``/ready``, and exit with 1 if the server is not ready."""
         verdict = _verdict()
         for line in verdict.lines:
             self.stdout.write(line)
@@ -143,8 +143,8 @@ class Command(BaseCommand):
             sys.exit(1)
 
     def _ready(self, store: RedisRingStore, instance: str) -> None:
-        """End with 0 or 1: ``exec`` probes read nothing else."""
-        why = why_not_ready(_said(store.client, instance))
+        """Exit with 1 if the instance is not ready. ``exec`` probes only use the exit code."""
+        why = why_not_ready(_last_status(store.client, instance))
         if why:
             self.stdout.write(f"{instance} is not ready: {why}")
             sys.exit(1)
@@ -158,11 +158,11 @@ class Command(BaseCommand):
         status = ring_status(
             snapshot, loaded.view.ring_ms, config.name, loaded.view.revision, silence_ms=config.silence_ms
         )
-        not_ready = {one.id: why_not_ready(_said(store.client, one.id)) for one in status.instances}
+        not_ready = {one.id: why_not_ready(_last_status(store.client, one.id)) for one in status.instances}
         verdict = _verdict()
         if as_json:
-            told = {"problems": verdict.problems, "verdict": verdict.as_json()}
-            document = {**status.as_json(), **told, "damaged": loaded.damaged, "why_not_ready": not_ready}
+            health = {"problems": verdict.problems, "verdict": verdict.as_json()}
+            document = {**status.as_json(), **health, "damaged": loaded.damaged, "why_not_ready": not_ready}
             self.stdout.write(json.dumps(document, indent=2))
             return
         for line in _table(status):
@@ -188,19 +188,19 @@ class Command(BaseCommand):
 
 
 def _verdict() -> HealthStatus:
-    """Return the verdict. It loads modules for which the probe has no time."""
+    """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
     found: HealthStatus = import_string("ingest.wiring.health_status.check_once")()
     return found
 
 
-def _said(client: redis.Redis, instance: str) -> Mapping[str, Any]:
-    """Return the last status of an ingester; empty when it was silent for a minute."""
+def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
+    """Return an ingester's last published status. It is empty if none was published in the last minute."""
     raw: Any = client.get(ingester_status_key(instance))
     return parsed(raw)
 
 
 def _table(status: RingStatus) -> list[str]:
-    """Return the instances as aligned lines under a headline."""
+    """Format the ring as a summary line and a table of instances."""
     headline = (
         f"Ring {status.name}: {status.healthy_count} of {len(status.instances)} instances healthy, "
         f"replication {status.replication_factor}, revision {status.revision}"

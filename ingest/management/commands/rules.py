@@ -1,4 +1,4 @@
-"""``manage.py rules``: load rule files of Prometheus, show and delete the rules of tenants, and test who is told."""
+"""``manage.py rules``: loads Prometheus rule files, shows and deletes a tenant's rules, and tests receivers."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ examples:
 
 
 class Command(CommandWithExamples):
-    """Loads, shows and deletes rules, and tests who is told of alerts."""
+    """Loads, shows and deletes rules, and tests alert receivers."""
 
     help = "Load alerting and recording rules from Prometheus rule files, show or delete them, and test receivers."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -57,9 +57,9 @@ class Command(CommandWithExamples):
         show = actions.add_parser("show", help="print rules as YAML")
         delete = actions.add_parser("delete", help="delete all rules of a namespace")
         delete.add_argument("namespace")
-        told = actions.add_parser("receivers", help="list the receivers of alerts, or test one of them")
-        told.add_argument("--test", metavar="NAME", help="have a worker send a test to this receiver")
-        for action in (load, show, delete, told):
+        receivers = actions.add_parser("receivers", help="list the receivers of alerts, or test one of them")
+        receivers.add_argument("--test", metavar="NAME", help="have a worker send a test to this receiver")
+        for action in (load, show, delete, receivers):
             action.add_argument("--tenant", default=DEFAULT_TENANT, help="default: %(default)s")
 
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -74,8 +74,8 @@ class Command(CommandWithExamples):
             elif options["action"] == "receivers":
                 self._receivers(options["test"], tenant)
             else:
-                for kept in groups_of((tenant,)):
-                    self.stdout.write(f"# {kept.namespace}\n{yaml_text([group_document(kept.group)])}")
+                for entry in groups_of((tenant,)):
+                    self.stdout.write(f"# {entry.namespace}\n{yaml_text([group_document(entry.group)])}")
         except (InvalidRulesError, UnavailableError) as error:
             raise CommandError(str(error)) from error
         except ValidationError as error:
@@ -102,7 +102,7 @@ class Command(CommandWithExamples):
         known = listed_for((tenant,)) if name is None else listed()
         if name is None:
             for named, record in known or ():
-                self.stdout.write(f"{named.name} ({named.origin}): {_fared(record)}")
+                self.stdout.write(f"{named.name} ({named.origin}): {_describe_receiver(record)}")
             if not known:
                 why = (
                     "no worker has reported its receivers yet"
@@ -114,14 +114,14 @@ class Command(CommandWithExamples):
         receiver = next((named for named, _ in known or () if named.name == name), None)
         if receiver is None:
             raise CommandError(f"there are {', '.join(named.name for named, _ in known or ()) or 'no receivers'}")
-        answer = send_test(receiver, shown_tenant(tenant), operator_name())
-        if answer.problem:
-            raise CommandError(answer.of_test(name))
-        self.stdout.write(answer.of_test(name))
+        result = send_test(receiver, shown_tenant(tenant), operator_name())
+        if result.problem:
+            raise CommandError(result.of_test(name))
+        self.stdout.write(result.of_test(name))
 
 
 def _confirm(warning: str) -> None:
-    """Raise CommandError unless the operator agrees at a terminal."""
+    """Prompt for confirmation. Raises ``CommandError`` if the operator declines or there is no terminal."""
     if not sys.stdin.isatty():
         raise CommandError(f"{warning} Nothing was changed; add --yes if this is intended.")
     with suppress(click.Abort):
@@ -130,8 +130,10 @@ def _confirm(warning: str) -> None:
     raise CommandError("Nothing was changed.")
 
 
-def _fared(record: ReceiverState) -> str:
-    """Return the state of a receiver in a sentence."""
+def _describe_receiver(record: ReceiverState) -> str:
+    """Describe a receiver's state and the time of its last notification."""
     state, message = record.state({one.tenant for one in record.refused})
-    told = f"{datetime.fromtimestamp(record.told_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC" if record.told_ms else "never"
-    return f"{state}, last notified {told}. {message}".rstrip()
+    notified = (
+        f"{datetime.fromtimestamp(record.told_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC" if record.told_ms else "never"
+    )
+    return f"{state}, last notified {notified}. {message}".rstrip()

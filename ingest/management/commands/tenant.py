@@ -1,4 +1,4 @@
-"""``manage.py tenant``: look at the settings of tenants and change them."""
+"""``manage.py tenant``: shows and changes tenant settings."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from ring.core.shard_report import shard_report
 from ring.redis_store import RedisRingStore
 
 _DEFAULT = "default"
-#: How long the command waits for Redis, which knows the ring.
+#: The timeout for reading the ring from Redis.
 _TIMEOUT_SECONDS = 5.0
 
 _EXAMPLES = """
@@ -52,10 +52,10 @@ examples:
 
 
 class Command(CommandWithExamples):
-    """Lists, shows and changes settings of tenants, and says who changed what."""
+    """Lists, shows and changes tenant settings, and shows their history."""
 
     help = "Show and change the settings of single tenants. Tenants without settings have the defaults."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -96,16 +96,16 @@ class Command(CommandWithExamples):
         except DatabaseError as error:
             raise CommandError(f"The database is unavailable: {error}") from error
 
-    def _say(self, text: str) -> None:
-        """Print what may hold text of others, such as relabelling rules of several lines."""
+    def _print(self, text: str) -> None:
+        """Print untrusted text with control characters escaped. Newlines are preserved for multi-line rules."""
         self.stdout.write(printable(text, keep="\n"))
 
     def _list(self) -> None:
         for tenant in Tenant.objects.all():
             own = tenant.own_limits()
             shown = [f"{info.option}={format_limit(info, own[info.name])}" for info in LIMIT_TABLE if info.name in own]
-            self._say(f"{tenant.name}  " + "  ".join(shown))
-        self._say(f"{Tenant.objects.count()} tenants have overrides")
+            self._print(f"{tenant.name}  " + "  ".join(shown))
+        self._print(f"{Tenant.objects.count()} tenants have overrides")
 
     def _show(self, name: str) -> None:
         tenant = Tenant.objects.filter(name=name).first() or _checked(Tenant(name=name))
@@ -113,27 +113,27 @@ class Command(CommandWithExamples):
         for info in LIMIT_TABLE:
             default = format_limit(info, info.value_in(settings.LIMITS))
             if info.name in own:
-                self._say(f"{info.option}  {format_limit(info, own[info.name])}  (its own; the default is {default})")
+                self._print(f"{info.option}  {format_limit(info, own[info.name])}  (its own; the default is {default})")
             else:
-                self._say(f"{info.option}  {default}  (default)")
+                self._print(f"{info.option}  {default}  (default)")
 
         self._show_shard(name, int(own.get(SHARD_SIZE, settings.LIMITS.ingestion_tenant_shard_size)))
 
     def _show_shard(self, name: str, size: int) -> None:
-        """Print who takes the tenant's writes; a size that was changed just now counts already."""
+        """Print the ingesters of the tenant's shard, using ``size`` even if it has not taken effect yet."""
         config: RingConfig = settings.RING
         client = redis_client(settings.REDIS_URL, _TIMEOUT_SECONDS, _TIMEOUT_SECONDS)
         try:
             snapshot = Snapshot(RedisRingStore(client, config.name).load().view.ring, config.rules)
         except (redis.RedisError, OSError) as error:
-            self._say(f"\nshard: unknown, because Redis is unavailable: {error}")
+            self._print(f"\nshard: unknown, because Redis is unavailable: {error}")
             return
         finally:
             client.close()
         report = shard_report(snapshot, name, size)
-        self._say(f"\nshard: {', '.join(report.members) or 'nobody'}")
+        self._print(f"\nshard: {', '.join(report.members) or 'nobody'}")
         for reason in report.reasons:
-            self._say(f"  {reason}")
+            self._print(f"  {reason}")
 
     def _set(self, options: dict[str, Any]) -> None:
         name, setting, text = options["tenant"], options["setting"], options["value"]
@@ -146,12 +146,12 @@ class Command(CommandWithExamples):
         confirm_if_new(name, options)
         save_tenant(_checked(tenant), _who())
         when = f"; writes follow in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
-        self._say(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
+        self._print(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
 
     def _history(self, name: str | None, limit: int) -> None:
         changes = TenantChange.objects.filter(tenant=name) if name else TenantChange.objects.all()
         for change in changes[: max(1, limit)]:
-            self._say(
+            self._print(
                 f"{change.changed_at:%Y-%m-%dT%H:%M:%SZ}  {change.tenant or '(default)'}  "
                 f"{_shown(change)}  by {change.changed_by}"
             )
@@ -168,7 +168,7 @@ def _checked(tenant: Tenant) -> Tenant:
 def _shown(change: TenantChange) -> str:
     info = BY_COLUMN.get(change.setting)
     value = change.text if change.value is None else change.value
-    if info is None:  # of another version
+    if info is None:  # a setting that this version does not know
         return f"{change.setting}={value}"
     return f"{info.option}={_DEFAULT if value is None else format_limit(info, value)}"
 

@@ -1,4 +1,4 @@
-"""``manage.py tokens``: API tokens of tenants."""
+"""``manage.py tokens``: manages the API tokens of tenants."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ examples:
 
 
 class Command(CommandWithExamples):
-    """Makes, lists and revokes tokens."""
+    """Creates, lists and revokes tokens."""
 
     help = "Create, list and revoke the API tokens of tenants."
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -117,7 +117,7 @@ class Command(CommandWithExamples):
 
 
 def _end(text: str) -> datetime:
-    """Return when a token that works for so long ends."""
+    """Return the expiry time for a lifetime such as ``90d``."""
     seconds = parse_period(text)
     if seconds is None:
         raise CommandError(no_duration(text))

@@ -1,4 +1,4 @@
-"""``manage.py verify``: whether everything that is stored is whole."""
+"""``manage.py verify``: checks the integrity of all stored data."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ingest.text.units import counted, quantity
 from ingest.verification.findings import BlockProblem, BlockProblemKind
 from ingest.wiring.verification import get_verifier, report_damage
 
-#: Exit codes, beside 0.
+#: Exit codes: problems were found; verification could not be completed.
 _FOUND, _NOT_DONE = 1, 2
 
 
@@ -27,7 +27,7 @@ class Command(BaseCommand):
         "Compare the bucket with the catalogue and read every block: checksums, counts, leftovers. Changes nothing. "
         "Exit codes: 0 everything is whole, 1 findings, 2 the bucket or the database cannot be read."
     )
-    requires_system_checks = ("phlare",)  # all others load the whole web side
+    requires_system_checks = ("phlare",)  # the other checks import the whole web application
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Declare the options."""
@@ -35,7 +35,7 @@ class Command(BaseCommand):
         parser.add_argument("--json", action="store_true", help="print JSON")
 
     def handle(self, *args: Any, **options: Any) -> None:
-        """Print each finding with what to do about it."""
+        """Verify the data, and print each problem with advice."""
         found: list[BlockProblem] = []
         try:
             verifier = get_verifier(is_thorough=not options["quick"])
