@@ -1,5 +1,5 @@
 #!/usr/bin/env python
-"""Entry point of every command: ``python manage.py up`` starts the whole database."""
+"""The entry point for management commands. ``python manage.py up`` starts the whole server."""
 
 import os
 import sys

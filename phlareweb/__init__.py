@@ -1,4 +1,4 @@
-"""A continuous-profiling database. ``phlareweb.open`` reads what one has stored, without a server."""
+"""A continuous-profiling database. ``phlareweb.open`` reads its stored data without a server."""
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -8,7 +8,7 @@ if TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> object:
-    """Load what a notebook uses when it is used: programs import this package for the profiler alone."""
+    """Import ``open`` lazily, because profiled programs import this package only for the profiler."""
     if name != "open":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from importlib import import_module

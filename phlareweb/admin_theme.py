@@ -1,4 +1,4 @@
-"""Appearance of the admin: the colours of the pages, its sidebar and its scripts. Read by django-unfold."""
+"""The django-unfold configuration of the admin: colours, sidebar and scripts."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 from django.http import HttpRequest
 from django.templatetags.static import static
 
-#: Greys and blues of static/phlare/theme.css as steps from light to dark. Text keeps a contrast of 4.5 in both themes.
+#: The greys and blues of static/phlare/theme.css, from light to dark. Text has a 4.5:1 contrast in both themes.
 _BASE = {
     "50": "#f5f6f8", "100": "#eceef2", "200": "#cfd4dc", "300": "#c3c9d2", "400": "#a3aab5", "500": "#525a66",
     "600": "#434a55", "700": "#3d4450", "800": "#2b3139", "900": "#14171c", "950": "#0e1014",
@@ -43,7 +43,7 @@ UNFOLD: dict[str, Any] = {
     "SITE_FAVICONS": [{"rel": "icon", "type": "image/svg+xml", "href": _icon}],
     "ENVIRONMENT": "ingest.admin_pages.health.label",
     "BORDER_RADIUS": "6px",
-    # Django's history of a row misses what commands and the API did; the audit log and the changes of settings do not.
+    # Django's object history misses changes by commands and the API. The audit log and settings history have them.
     "SHOW_HISTORY": False,
     "COLORS": {"base": _BASE, "primary": _PRIMARY, "font": _FONT},
     "STYLES": [_style],

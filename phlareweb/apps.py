@@ -1,10 +1,10 @@
-"""The project as a Django application: it brings the system checks of the settings and the ``up`` command."""
+"""The project's own Django app, which provides the system checks for settings and the ``up`` command."""
 
 from django.apps import AppConfig
 
 
 class PhlarewebConfig(AppConfig):
-    """Registers the checks of the settings."""
+    """Registers the system checks."""
 
     name = "phlareweb"
 

@@ -1,4 +1,4 @@
-"""Serving below a path of a host that has other things as well."""
+"""Support for serving the site under a URL prefix."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ Application = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
 
 class BasePath:
-    """A WSGI application that takes the path off the front of an address before ``application`` sees it.
+    """WSGI middleware that strips the URL prefix from the request path.
 
-    Proxies differ in whether they take it off themselves; an address that comes without it is left as it is, so both
-    kinds work with the same setting, and so do agents that push to this server directly. Below ``/pyroscope`` or
-    ``/api`` an address without the path may look like one with it: where only the whole is one of the site, it stays.
+    Some proxies strip the prefix themselves, and agents may push to this server directly, so a path without the prefix
+    is passed on unchanged. With a prefix such as ``/pyroscope`` or ``/api``, a path can be ambiguous. It is left
+    unchanged if it matches a route only with the prefix.
     """
 
     def __init__(self, application: Application, path: str, is_address: Callable[[str], bool]) -> None:
-        """``is_address`` says whether something answers at a path of the site."""
+        """``is_address`` returns whether a path matches a route of the site."""
         self._application = application
         self._path = path
         self._is_address = is_address
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
-        """Pass a request on."""
-        asked = environ.get("PATH_INFO", "")
-        if asked == self._path or asked.startswith(f"{self._path}/"):
-            rest = asked[len(self._path) :] or "/"
-            if self._is_address(rest) or not self._is_address(asked):
+        """Strip the prefix if necessary, and call the wrapped application."""
+        request_path = environ.get("PATH_INFO", "")
+        if request_path == self._path or request_path.startswith(f"{self._path}/"):
+            rest = request_path[len(self._path) :] or "/"
+            if self._is_address(rest) or not self._is_address(request_path):
                 environ["PATH_INFO"] = rest
         return self._application(environ, start_response)

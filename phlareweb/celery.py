@@ -1,7 +1,7 @@
 """The Celery application.
 
-Loads no task by itself: workers import ``ingest.tasks`` when they start (``CELERY_IMPORTS``), beat and the web server
-only know names. That keeps kernels out of processes that never run one.
+This module imports no tasks. Workers import ``ingest.tasks`` at startup (``CELERY_IMPORTS``), while beat and the web
+server refer to tasks by name. Processes that never run a kernel therefore do not load any.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.checks import reject_bad_environment
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
-# Celery runs all system checks in each worker, which loads the whole web side into it; ours are run below.
+# Celery would run all system checks in each worker, which imports the whole web application. Ours run below.
 os.environ.setdefault("CELERY_SKIP_CHECKS", "1")
 
-# Celery warns of root because a pickled message could do anything; none is accepted here.
+# Celery warns about running as root because of pickled messages, which are not accepted here.
 warnings.filterwarnings("ignore", category=SecurityWarning)
 
 app = Celery("phlareweb")
@@ -32,16 +32,16 @@ app.config_from_object("django.conf:settings", namespace="CELERY")
 
 @setup_logging.connect
 def _leave_logging_alone(**_kwargs: Any) -> None:
-    """Django has configured logging for every process alike; a receiver here keeps Celery from doing it again."""
+    """Stop Celery from configuring logging, which Django has already done. Connecting any receiver has that effect."""
 
 
 if settings.ROLE:
     reject_bad_environment(settings.PHLARE_ENVIRONMENT)
     reject_old_server(settings.REDIS_URL)
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
-    import_string("phlareweb.role_checks.install")()  # by name, so that only who serves them loads a server
+    import_string("phlareweb.role_checks.install")()  # imported lazily, because it loads an HTTP server
 if settings.ROLE == "ingester":
-    # By name, so that the step and what it needs are imported by the worker that runs it.
+    # Given as a string, so that only the worker that runs the step imports it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")
 if settings.ROLE in ("ingester", "worker"):
     app.steps["worker"].add("ingest.bootsteps:LegacyQueuesStep")

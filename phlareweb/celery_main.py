@@ -1,7 +1,7 @@
-"""Celery's ``worker`` and ``beat`` commands by themselves: ``python -m phlareweb.celery_main worker -P solo ...``.
+"""Runs only Celery's ``worker`` and ``beat`` commands: ``python -m phlareweb.celery_main worker -P solo ...``.
 
-``celery -A phlareweb worker ...`` does the same. It also loads every other command of Celery's, and with them a library
-for interactive shells: 13 MiB and a tenth of a second for each of five processes that never open one.
+``celery -A phlareweb worker ...`` is equivalent, but also imports Celery's other commands and an interactive shell
+library. That costs 13 MiB and 0.1 s in each of five processes.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from phlareweb.up.preload import rarely_collect
 
 
 def main() -> None:
-    """Run the command that the arguments name."""
+    """Run the Celery command given on the command line."""
     rarely_collect()
     commands = click.Group("celery", commands={"worker": worker, "beat": beat})
     commands(obj=CLIContext(app=app, no_color=True, workdir=None, quiet=True), auto_envvar_prefix="CELERY")

@@ -1,4 +1,4 @@
-"""Checks of the configuration, as Django system checks."""
+"""Django system checks for the configuration."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from phlareweb.env import Environment, Problem, ProblemId
 
 log = structlog.get_logger(__name__)
 
-#: Tag of our own checks, for commands that must not load the whole web side to run all.
+#: The tag of our checks. Commands use it to skip the other checks, which import the whole web application.
 TAG = "phlare"
 
 
 @register(TAG)
 def environment_is_understood(**_kwargs: Any) -> list[CheckMessage]:
-    """Report every variable whose value could not be used, and every ``PHLARE_*`` name that is not a setting."""
+    """Report every variable with an invalid value, and every unknown ``PHLARE_*`` variable."""
     environment: Environment = settings.PHLARE_ENVIRONMENT
     return [_message(problem) for problem in (*environment.problems, *environment.unknown_variables())]
 
 
 @register(TAG)
 def access_is_controlled_where_others_can_reach_it(**_kwargs: Any) -> list[CheckMessage]:
-    """Warn of a server that listens beyond this machine and asks nobody who they are."""
+    """Warn if the server listens on a non-loopback address without access control."""
     return [_message(problem) for problem in _open_ports()]
 
 
 def open_to_others(bind: str, access_enabled: bool) -> Problem | None:
-    """Return the problem with listening on ``bind``; None on loopback, or with access control."""
+    """Return a warning for listening on ``bind``, or None if it is a loopback address or access control is on."""
     if access_enabled or _is_loopback(bind):
         return None
     return Problem(
@@ -46,7 +46,7 @@ def open_to_others(bind: str, access_enabled: bool) -> Problem | None:
 
 
 def warn_of_open_ports() -> None:
-    """Log what the check would say, in a process that is about to serve."""
+    """Log the open-port warnings in a server process, where system checks do not run."""
     for problem in _open_ports():
         log.warning("open_to_others", problem=problem.message, hint=problem.hint)
 
@@ -63,13 +63,13 @@ def _is_loopback(bind: str) -> bool:
     try:
         return ipaddress.ip_address(bind.strip("[]")).is_loopback
     except ValueError:
-        return False  # a name, or nothing: it may stand for any address
+        return False  # a host name or an empty string may resolve to any address
 
 
 def reject_bad_environment(environment: Environment) -> None:
-    """End a process that is about to serve, with a line for each problem: the system checks do not run in it.
+    """Exit with one line per problem if the environment is invalid.
 
-    Raises :class:`SystemExit`.
+    Server processes call this at startup, because system checks do not run in them.
     """
     if environment.problems:
         sys.exit("\n".join(_lines(environment.problems)))

@@ -1,21 +1,21 @@
-"""The data directory: its layout, and the two things a process needs from it before Django starts.
+"""The data directory: its layout, and the secrets and socket path that are needed before Django starts.
 
-| path | holds |
+| path | contents |
 | --- | --- |
-| ``secret_key`` | key that signs sessions, made at the first start, mode 0600 |
-| ``admin_token`` | token of the administration, made at the first start, mode 0600 |
+| ``secret_key`` | key that signs sessions, generated at the first start, mode 0600 |
+| ``admin_token`` | the admin token, generated at the first start, mode 0600 |
 | ``phlareweb.sqlite3`` | catalogue, tenants and keys, unless a database URL is set |
 | ``bucket/`` | uploaded blocks, unless an S3 bucket is set |
-| ``compaction/`` | blocks that a general worker merges, removed afterwards |
-| ``import/`` | samples that `import_metrics` sorts, removed afterwards |
+| ``compaction/`` | temporary files of compaction jobs |
+| ``import/`` | temporary files of `import_metrics` |
 | ``alertmanager/`` | configurations and silences of tenants' Alertmanagers |
 | ``redis/`` | socket and working directory of the embedded Redis |
 | ``ring/`` | tokens of the ingesters of this machine |
 | ``metrics/`` | Prometheus files of the running processes, wiped by each ``up`` |
-| ``static/`` | copies of the static files, named by their content and compressed |
-| ``run/`` | lock of ``up`` and files it writes for its processes and for commands |
+| ``static/`` | content-hashed, compressed copies of the static files |
+| ``run/`` | the lock file of ``up``, and files that it writes for its processes and for commands |
 
-Each ingester keeps its log, heads and blocks in a folder of its own beside these.
+Each ingester also has its own folder here for its WAL, heads and blocks.
 """
 
 from __future__ import annotations
@@ -30,42 +30,44 @@ from pathlib import Path
 from phlareweb.home import HOME, IS_INSTALLED
 from phlareweb.user_folders import user_data_folder
 
-#: A Unix socket's path has to fit 108 bytes with its final zero on Linux, 104 on macOS.
+#: A Unix socket path, including its NUL terminator, is limited to 108 bytes on Linux and 104 on macOS.
 MAX_SOCKET_PATH_BYTES = 100
 SECRET_KEY_BYTES = 48
 
 
 @dataclass(frozen=True, slots=True)
 class DataDirUnusable:
-    """The data directory cannot be used; the message says why."""
+    """The reason why the data directory cannot be used."""
 
     message: str
 
 
 def default_data_dir() -> Path:
-    """Return the data directory of whoever sets none: in the checkout, or among the user's data for a package."""
+    """Return the default data directory: ``data/`` in a checkout, or the user's data folder for an
+    installed package.
+    """
     return user_data_folder() if IS_INSTALLED else HOME / "data"
 
 
 def secret_key(data_dir: Path) -> str | DataDirUnusable:
-    """Return the key kept in ``data_dir``, making directory and key when they are missing."""
-    return _kept_secret(data_dir / "secret_key")
+    """Return the secret key stored in ``data_dir``, creating the directory and the key if needed."""
+    return _stored_secret(data_dir / "secret_key")
 
 
 def admin_token_path(data_dir: Path) -> Path:
-    """Return the file with the token of the administration."""
+    """Return the path of the admin token file."""
     return data_dir / "admin_token"
 
 
 def admin_token(data_dir: Path) -> str | DataDirUnusable:
-    """Return the token of the administration kept in ``data_dir``, making directory and token when missing."""
-    return _kept_secret(admin_token_path(data_dir))
+    """Return the admin token stored in ``data_dir``, creating the directory and the token if needed."""
+    return _stored_secret(admin_token_path(data_dir))
 
 
-def _kept_secret(path: Path) -> str | DataDirUnusable:
-    """Return the secret in a file, making it when it is missing.
+def _stored_secret(path: Path) -> str | DataDirUnusable:
+    """Read a secret from a file, generating it first if the file is missing.
 
-    Processes that start at once agree on one: each writes its own file, and only the first link succeeds.
+    Concurrent processes get the same secret: each writes a temporary file, and only the first hard link succeeds.
     """
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -78,7 +80,7 @@ def _kept_secret(path: Path) -> str | DataDirUnusable:
 
 
 def _write_once(path: Path, content: str) -> None:
-    """Make ``path`` appear with its whole content, unless it is there already."""
+    """Create ``path`` atomically with ``content``. Does nothing if it already exists."""
     descriptor, draft = tempfile.mkstemp(prefix=f".{path.name}-", dir=path.parent)
     try:
         with os.fdopen(descriptor, "w", encoding="ascii") as stream:
@@ -94,8 +96,9 @@ def _write_once(path: Path, content: str) -> None:
 
 
 def redis_socket(data_dir: Path) -> Path:
-    """Return the socket of the embedded Redis of ``data_dir``: inside it, or in the temporary directory when the path
-    would be too long for a socket. Any command that is given the same data directory finds the same server.
+    """Return the socket path of the embedded Redis. The same ``data_dir`` always gives the same path.
+
+    The socket is inside ``data_dir``, or in the temporary directory if that path would be too long.
     """
     socket = data_dir / "redis" / "redis.sock"
     if len(os.fsencode(socket)) <= MAX_SOCKET_PATH_BYTES:

@@ -22,9 +22,9 @@ from pathlib import Path
 
 from phlareweb.user_folders import user_cache_folder
 
-#: The packages of ``phlare`` and the oldest versions that work. The extra ``client`` installs these.
+#: The dependencies of ``phlare`` and their minimum versions. The ``client`` extra installs these.
 CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.0"}
-#: An environment with only these and the server's packages belongs to no application.
+#: An environment that has only these and the server's packages is considered dedicated to the server.
 _TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"})
 #: The file that makes the original environment's packages importable in the private one, after its own.
 _LINK = "phlareweb-origin.pth"
@@ -42,7 +42,7 @@ class Pin:
 
     @property
     def is_for_all(self) -> bool:
-        """Return whether every platform needs it."""
+        """Whether the pin applies to all platforms (it has no environment marker)."""
         return ";" not in self.line
 
 
@@ -74,9 +74,9 @@ def read_pins(requirements: str) -> Iterator[Pin]:
 
 
 def installed_versions(folders: Iterable[str]) -> dict[str, str]:
-    """Return the packages that can be imported from ``folders``, by the names of their metadata.
+    """Return the version of each package in ``folders``, taken from the name of its metadata directory.
 
-    Reading that metadata, as ``importlib.metadata`` does, would cost every command a tenth of a second.
+    Reading the metadata itself, as ``importlib.metadata`` does, would add 0.1 s to every command.
     """
     found: dict[str, str] = {}
     for folder in folders:
@@ -98,7 +98,7 @@ def is_ready(needs: Needs) -> bool:
 
 
 def ensure(needs: Needs) -> str:
-    """Install what is missing. Return the interpreter to run the command with, or "" for this one.
+    """Install missing packages. Return the interpreter to run the command with, or "" for the current one.
 
     Exits with a message if pip fails.
     """
@@ -109,7 +109,7 @@ def ensure(needs: Needs) -> str:
     is_dedicated = all(pinned.get(name) == version or name in _TOOLS for name, version in installed.items())
     if needs.extra == "server" and is_dedicated and importlib.util.find_spec("pip"):
         _install(needs, sys.executable, sys.prefix, installed)
-        site.main()  # pip uses the user's site folder if the interpreter's is read-only, and that may be new
+        site.main()  # pip may have created the user site directory, if the system one is read-only
         importlib.invalidate_caches()
         return ""
     prefix = _private_prefix()
@@ -141,7 +141,7 @@ def _is_satisfied(needs: Needs, folders: Iterable[str]) -> bool:
 
 
 def _private_prefix() -> Path:
-    """Return the private environment that belongs to this one and to this version of Python."""
+    """Return the path of the private environment for the current environment and Python version."""
     if (_site_packages(Path(sys.prefix)) / _LINK).exists():
         return Path(sys.prefix)
     name = f"{zlib.crc32(os.fsencode(sys.prefix + sys.version)):08x}"
@@ -161,13 +161,13 @@ def _create_environment(prefix: Path) -> None:
 
 
 def _install(needs: Needs, python: str, prefix: str, installed: Mapping[str, str]) -> None:
-    """Run pip with progress lines on stderr, where its errors go too. Exits if it fails."""
+    """Run pip, and print progress to stderr. Exits if pip fails."""
     lines = [pin.line for pin in needs.pins if installed.get(pin.name) != pin.version]
     print(f"phlareweb: installing {len(lines)} packages into {prefix}; only the first start does.", file=sys.stderr)
     options = ["--no-input", "--disable-pip-version-check", "--root-user-action=ignore", "--progress-bar=off"]
-    options.append("--no-warn-conflicts")  # with an application's packages, which never run with these
+    options.append("--no-warn-conflicts")  # conflicts with the application's packages do not matter
     if not sys.dont_write_bytecode:
-        # Python compiles what is imported; compiling all of it would take a third of the time.
+        # Precompiling takes a third of the installation time, and Python compiles modules on import anyway.
         options.append("--no-compile")
     command = [python, "-m", "pip", "install", *options, *lines]
     collected = 0

@@ -1,7 +1,6 @@
-"""The commands of an installed package: ``phlareweb``, which is ``manage.py`` under another name, and ``phlare``.
+"""The console entry points: ``phlareweb`` (equivalent to ``manage.py``) and ``phlare``.
 
-Everything is imported by name and late: the packages may have to be installed first, and ``phlare run`` has to start
-quickly.
+All imports are lazy, because dependencies may have to be installed first and ``phlare run`` must start quickly.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ Each command has its own --help as soon as these packages are installed.
 
 
 def phlareweb() -> None:
-    """Run a command of ``manage.py``."""
+    """Run a management command."""
     _prepare("phlareweb")
-    os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # the shell may have that of another project
+    os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # overrides another project's value
     import_module("phlareweb.up.preload").prepare(sys.argv[1:])
     import_module("phlareweb.manage").run(["phlareweb", *sys.argv[1:]])
 
@@ -38,7 +37,7 @@ def phlareweb() -> None:
 def phlare() -> None:
     """Run the client."""
     if sys.argv[1:2] == ["run"]:
-        # PYTHONPATH is the program's, whose modules may have the names of standard ones.
+        # Search the profiled program's PYTHONPATH last, because its modules may shadow the standard library.
         theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
         sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
         import_module("ingest.cli.run").run(sys.argv[2:])
@@ -47,7 +46,7 @@ def phlare() -> None:
 
 
 def _prepare(command: str) -> None:
-    """Make the packages of a command importable, the project's own before any of the same name."""
+    """Install a command's dependencies if needed, and put the project's packages first on ``sys.path``."""
     dependencies = import_module("phlareweb.dependencies")
     requirements = HOME / "requirements.txt"
     needs = dependencies.client_needs(requirements) if command == "phlare" else dependencies.server_needs(requirements)
@@ -56,7 +55,7 @@ def _prepare(command: str) -> None:
         sys.exit()
     if python := dependencies.ensure(needs):
         code = f"import sys; sys.argv.pop(0); from phlareweb.entry import {command}; {command}()"
-        # Scripts of packages that the private environment shares with this one, such as py-spy, stay here.
+        # Scripts of shared packages, such as py-spy, remain in the original environment's bin directory.
         os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), os.path.dirname(sys.executable)])
         os.execv(python, [python, "-P", "-c", code, *sys.argv])
     sys.path.insert(0, str(HOME))

@@ -1,4 +1,4 @@
-"""The environment variables of the database: those of :mod:`phlareweb.variables`, with sizes and durations."""
+"""Extends :mod:`phlareweb.variables` with the types that the server needs, such as sizes and durations."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ __all__ = ["DeclaredVariable", "EffectiveVariable", "Environment", "Problem", "P
 
 @dataclass(slots=True)
 class Environment(Variables):
-    """The environment variables of the process and what was learnt while reading them."""
+    """Reads typed settings from environment variables, and collects the problems found."""
 
     def env_bytes(self, name: str, default: int, *, minimum: int = 0, maximum: int | None = None) -> int:
-        """Return a size in bytes. Suffixes count in powers of 1024: ``64MiB``, ``64MB`` and ``64M`` are the same."""
+        """Return a size in bytes. All suffixes are powers of 1024: ``64MiB``, ``64MB`` and ``64M`` are equal."""
         self._declare(name, format_bytes(default), "bytes")
 
         def parse(text: str) -> int | Problem:
@@ -39,7 +39,7 @@ class Environment(Variables):
         return self._read(name, default, parse)
 
     def env_token(self, name: str) -> str:
-        """Return a token, kept as :meth:`env_secret` has it, without what editors and shells leave around it."""
+        """Read a token like :meth:`env_secret`, and strip stray characters from editors and shells."""
         token = clean_token(self.env_secret(name))
         problem = header_problem(token, "token")
         if problem:
@@ -47,7 +47,7 @@ class Environment(Variables):
         return "" if problem else token
 
     def env_duration(self, name: str, default: float, *, minimum: float = 0.0, maximum: float | None = None) -> float:
-        """Return a duration in seconds; ``90``, ``90s``, ``1m30s``, ``250ms``, ``1h``, ``7d`` and ``2w`` are read."""
+        """Return a duration in seconds. Accepts ``90``, ``90s``, ``1m30s``, ``250ms``, ``1h``, ``7d`` and ``2w``."""
         self._declare(name, format_duration(default), "duration")
 
         def parse(text: str) -> float | Problem:
@@ -59,7 +59,7 @@ class Environment(Variables):
         return self._read(name, default, parse)
 
     def env_price(self, name: str) -> float:
-        """Return an amount of money without its currency; 0 if it is not set."""
+        """Return a price without its currency, or 0 if it is not set."""
         self._declare(name, "0", "price")
 
         def parse(text: str) -> float | Problem:
@@ -69,6 +69,6 @@ class Environment(Variables):
         return self._read(name, 0.0, parse)
 
     def _whole_number(self, text: str) -> int | str:
-        """Return the number, or what is wrong with the text: the one grammar of all that people write."""
+        """Parse a count with the same syntax as all other user input. Return an error message if it is invalid."""
         found = parse_count(text)
         return no_count(text) if found is None else found

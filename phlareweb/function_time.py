@@ -1,7 +1,7 @@
-"""The CPU time of functions, found by their names and measured without a profiler.
+"""Measures the CPU time of functions, selected by name, without a profiler.
 
-A profiler slows down what it measures, loops threefold and small functions fiftyfold. Here a function gets other code
-while it is measured: with the same parameters, this starts a clock and runs the usual code, in which nothing changes.
+A tracing profiler slows loops down threefold and small functions fiftyfold. This module instead replaces a function's
+code object with a wrapper of the same signature, which starts a clock and runs the unmodified original code.
 """
 
 from __future__ import annotations
@@ -17,39 +17,37 @@ from itertools import islice
 from types import CodeType, FunctionType
 from typing import Any, Final
 
-#: Stands for the stopwatch in the source of measuring code. No parameter is called so.
+#: The placeholder for the stopwatch in the wrapper's source. It must not clash with a parameter name.
 _WATCH: Final = "_phlareweb_stopwatch"
-#: Functions that call themselves are looked for this many times: a look at all objects takes some milliseconds.
+#: Maximum number of recursive functions to unwrap. Each lookup may scan all objects, which takes milliseconds.
 _MOST_RECURSIVE: Final = 20
-#: Calls that tell what measuring one costs, and how often they are made: other threads may disturb some.
+#: Calls per calibration run, and the number of runs. Several runs are needed because other threads add noise.
 _SAMPLE: Final = 100
 _SAMPLES: Final = 10
 
 
 class Stopwatch:
-    """Runs while at least one of its functions does, in whatever thread.
+    """A clock that runs while at least one of its functions is running, in any thread.
 
-    It counts the CPU time of the process, and so what a function has other threads do.
+    It measures process CPU time, so it includes work that a function delegates to other threads.
     """
 
     def __init__(self) -> None:
-        self.calls = 0  #: without those from within another one
+        self.calls = 0  #: excluding nested calls
         self.seconds = 0.0
         self._since = 0.0
         self._threads: set[int] = set()
         self._lock = threading.Lock()
-        self._measuring: dict[int, CodeType] = {}  #: by the id of the usual code
-        self._recursive: list[
-            tuple[FunctionType, CodeType, CodeType]
-        ] = []  #: with their usual and their measuring code
+        self._measuring: dict[int, CodeType] = {}  #: wrappers, by the id of the original code
+        self._recursive: list[tuple[FunctionType, CodeType, CodeType]] = []  #: (function, original code, wrapper code)
 
     def measure(self, usual: CodeType) -> CodeType:
-        """Return code for a function whose calls are to be measured."""
+        """Return a wrapper code object that times calls to ``usual``."""
         declared, passed = _parameters(usual)
         free = ", ".join(usual.co_freevars)
         is_coroutine, is_generator = usual.co_flags & CO_COROUTINE, usual.co_flags & CO_GENERATOR
         how = "await " if is_coroutine else "yield from " if is_generator else ""
-        # On one line, which tracebacks show as that of the function.
+        # The wrapper is a single line, so that tracebacks point at the function's first line.
         source = (
             f"def outer({free}):\n"
             f" {'async ' if is_coroutine else ''}def measuring({', '.join(declared)}): {_WATCH} = '{_WATCH}'; "
@@ -70,12 +68,12 @@ class Stopwatch:
         return code
 
     def run(self, action: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Run something that is measured."""
+        """Call ``action`` with the clock running."""
         thread = threading.get_ident()
         if thread in self._threads:
             return action(*args, **kwargs)
-        # Other threads may go on at every call here. So the clock starts before functions get their usual code, and
-        # stops after that is taken from them.
+        # A thread switch can occur at any call here. The clock therefore starts before recursive functions are
+        # unwrapped, and stops after they are wrapped again.
         with self._lock:
             self.calls += 1
             self._threads.add(thread)
@@ -102,16 +100,16 @@ class Stopwatch:
         return _Steps(self, function(*args, **kwargs))
 
     def _let_recur(self, called: FunctionType) -> None:
-        """Give a function that was called from within itself its usual code until the first call ends.
+        """Restore a recursive function's original code until the outermost call returns.
 
-        Measured, each call would take longer and more of the stack.
+        Otherwise the wrapper would add time and stack depth to every recursive call.
         """
         if threading.get_ident() not in self._threads or len(self._recursive) >= _MOST_RECURSIVE:
             return
         started = time.thread_time()
         usual = called.__code__
         measuring = self._measuring[id(usual)]
-        # Most are found by their name. A look at all objects leaves cold caches, which would count as their time.
+        # Try a lookup by name first. Scanning all objects evicts CPU caches, which inflates the measurement.
         named = called.__globals__.get(usual.co_name)
         is_named = type(named) is FunctionType and (named.__code__ is measuring or named.__code__ is usual)
         functions: list[Any] = [named] if is_named else _functions()
@@ -125,7 +123,7 @@ class Stopwatch:
 
 
 class _Steps:
-    """A generator or a coroutine whose steps are measured, for ``yield from`` and ``await``."""
+    """Wraps a generator or coroutine and times each step. Supports ``yield from`` and ``await``."""
 
     def __init__(self, watch: Stopwatch, steps: Any) -> None:
         self._watch = watch
@@ -151,14 +149,14 @@ class _Steps:
 
 @contextmanager
 def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
-    """Measure all functions with these names, also those that are yet to be defined. A method may be ``Class.name``.
+    """Time all functions with these names, including those defined later. A method may be given as ``Class.name``.
 
-    Functions in C and asynchronous generators are not seen.
+    C functions and asynchronous generators are not supported.
     """
     watches = {name: Stopwatch() for name in names}
-    # By their ids, because codes are equal that have equal content. Functions may share one.
-    measuring: dict[int, tuple[CodeType, CodeType]] = {}  #: usual code, and what replaces it
-    usual: dict[int, CodeType] = {}  #: by the code that replaces it
+    # Keyed by id, because code objects compare by value. Several functions may share a code object.
+    measuring: dict[int, tuple[CodeType, CodeType]] = {}  #: (original code, replacement)
+    usual: dict[int, CodeType] = {}  #: original code, by the id of its replacement
 
     def replaced(code: CodeType) -> CodeType:
         if id(code) in measuring:
@@ -196,7 +194,7 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
 
 
 def cost_of_a_call() -> tuple[float, float]:
-    """Return the CPU time in seconds that measuring a call adds to what is measured, and to whoever calls."""
+    """Return the overhead of one measured call in CPU seconds, as seen by the stopwatch and by the caller."""
     inside, outside = [], []
     for _ in range(_SAMPLES):
         watch = Stopwatch()
@@ -213,10 +211,10 @@ def _nothing() -> None: ...
 
 
 def _functions() -> list[FunctionType]:
-    """Return all functions but those of this module."""
+    """Return all function objects in the process, except those of this module."""
     is_frozen = gc.get_freeze_count() > 0
-    gc.unfreeze()  # else what is frozen would be missing
-    # By their type, because lazy objects would be made for `isinstance`.
+    gc.unfreeze()  # gc.get_objects() omits frozen objects
+    # Compare types directly, because `isinstance` would evaluate lazy objects.
     found: list[Any] = [one for one in gc.get_objects() if type(one) is FunctionType]
     if is_frozen:
         gc.freeze()
@@ -224,12 +222,12 @@ def _functions() -> list[FunctionType]:
 
 
 def _code_in(code: CodeType) -> CodeType:
-    """Return the code of the function that is defined in some code."""
+    """Return the code object of the first function defined in ``code``."""
     return next(one for one in code.co_consts if isinstance(one, CodeType))
 
 
 def _parameters(code: CodeType) -> tuple[list[str], list[str]]:
-    """Return the declarations of a function's parameters, and the arguments that pass them on."""
+    """Return a function's parameter declarations, and the call arguments that forward them."""
     names = iter(code.co_varnames)
     positional = list(islice(names, code.co_argcount))
     keywords = list(islice(names, code.co_kwonlyargcount))

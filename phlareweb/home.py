@@ -1,4 +1,4 @@
-"""Finds the server's files: the checkout, or the folder that setup.py puts into an installed package."""
+"""Locates the server's files: the checkout, or the folder that setup.py adds to an installed package."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ _PACKAGE = Path(__file__).resolve().parent
 _INSTALLED = _PACKAGE / "server"
 
 IS_INSTALLED = _INSTALLED.is_dir()
-#: Holds manage.py, templates and static files. Working directory of every process of the server, which imports its
-#: packages from here.
+#: Contains manage.py, templates and static files. Every server process uses it as its working directory and imports its
+#: packages from it.
 HOME = _INSTALLED if IS_INSTALLED else _PACKAGE.parent

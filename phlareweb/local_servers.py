@@ -1,8 +1,7 @@
-"""The servers that this user runs on this machine: where each listens and keeps its data, and which one is meant.
+"""A registry of the servers that the current user runs on this machine, with their URLs and data directories.
 
-``up`` holds a locked file for as long as it runs. The kernel takes the lock away however the process ends, so whoever
-looks next knows a record that a killed server left, and removes it. Profiled programs import this as well: it needs the
-standard library only.
+Each ``up`` holds a lock on its record file. The kernel releases the lock however the process ends, so readers can
+detect and remove stale records. Profiled programs import this module, so it only uses the standard library.
 """
 
 from __future__ import annotations
@@ -21,38 +20,41 @@ from urllib.parse import urlsplit
 from phlareweb.home import HOME
 from phlareweb.user_folders import user_cache_folder
 
-#: Where a server listens unless it is told otherwise.
+#: The URL of a server with default settings.
 DEFAULT_URL = "http://127.0.0.1:4040"
 _OF_THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
 class AmbiguousServerError(Exception):
-    """Several servers fit. The message says how to choose one."""
+    """Several local servers match. The message explains how to choose one."""
 
 
 @dataclass(frozen=True, slots=True)
 class LocalServer:
-    """One running ``up``."""
+    """The record of one running ``up`` process."""
 
     url: str
     data_dir: str
     home: str  #: the checkout or installation that it runs
-    variables: dict[str, str] = field(default_factory=dict)  #: what it chose and commands on its data need too
+    variables: dict[str, str] = field(default_factory=dict)  #: settings chosen by ``up`` that commands also need
 
 
 def server_url() -> str:
-    """Return the address of the server that is meant where nobody named one: that of this machine, whatever its port.
+    """Return the URL of the local server, which may still be starting.
 
-    It may still be starting. Without any it is :data:`DEFAULT_URL`, where a server of another user may listen. Raises
-    AmbiguousServerError.
+    If none is registered, returns :data:`DEFAULT_URL`, where another user's server may listen. Raises
+    ``AmbiguousServerError`` if several match.
     """
     server = meant(running(), str(HOME))
     return DEFAULT_URL if server is None else server.url
 
 
 def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:
-    """Return the only one of ``servers`` that runs the code in ``home``, or else the only one, or else that at the
-    usual address; None if there is none. Raises AmbiguousServerError."""
+    """Choose the default server, or return None if ``servers`` is empty.
+
+    Servers that run the code in ``home`` are preferred. Among several candidates, the one at the default URL wins; if
+    there is no such server, ``AmbiguousServerError`` is raised.
+    """
     ours = [server for server in servers if server.home == home] or servers
     if len(ours) <= 1:
         return next(iter(ours), None)
@@ -64,7 +66,7 @@ def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:
 
 @contextmanager
 def recorded(server: LocalServer) -> Iterator[None]:
-    """Let others find ``server`` for as long as this lasts; where no record can be written, they do not."""
+    """Register ``server`` for the duration of the context. A failure to write the record is ignored."""
     try:
         folder = _folder()
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -78,7 +80,7 @@ def recorded(server: LocalServer) -> Iterator[None]:
             fcntl.flock(file, fcntl.LOCK_EX)
             json.dump(asdict(server), file)
             file.flush()
-            os.rename(draft, record)  # locked and whole from the moment it is seen
+            os.rename(draft, record)  # readers only ever see a complete, locked file
         try:
             yield
         finally:
@@ -87,23 +89,23 @@ def recorded(server: LocalServer) -> Iterator[None]:
 
 
 def running() -> list[LocalServer]:
-    """Return the servers that run now, sorted by address."""
+    """Return the running servers, sorted by URL."""
     found = [server for path in _folder().glob("*.json") if (server := _read(path)) is not None]
     return sorted(found, key=lambda server: server.url)
 
 
 def at(url: str, servers: Iterable[LocalServer]) -> LocalServer | None:
-    """Return the one of ``servers`` that ``url`` leads to."""
-    asked = urlsplit(url)
+    """Return the server that ``url`` points to, or None."""
+    target = urlsplit(url)
     for server in servers:
-        place = urlsplit(server.url)
-        if asked.port == place.port and asked.hostname in {*_OF_THIS_MACHINE, place.hostname}:
+        candidate = urlsplit(server.url)
+        if target.port == candidate.port and target.hostname in {*_OF_THIS_MACHINE, candidate.hostname}:
             return server
     return None
 
 
 def admin_token(url: str) -> str:
-    """Return the admin token that the server of this machine at ``url`` made for itself; empty if there is none."""
+    """Return the generated admin token of the local server at ``url``, or an empty string."""
     server = at(url, running())
     try:
         return "" if server is None else Path(server.data_dir, "admin_token").read_text(encoding="ascii").strip()
@@ -112,7 +114,7 @@ def admin_token(url: str) -> str:
 
 
 def _read(path: Path) -> LocalServer | None:
-    """Return the server that a record names; removes the record of a server that is gone."""
+    """Read a server record. If the server is no longer running, delete the record and return None."""
     try:
         with path.open(encoding="utf-8") as file:
             try:
@@ -121,10 +123,10 @@ def _read(path: Path) -> LocalServer | None:
                 return LocalServer(**json.load(file))
         path.unlink(missing_ok=True)
     except (OSError, ValueError, TypeError):
-        pass  # removed meanwhile, or written by a version that records something else
+        pass  # removed concurrently, or written by an incompatible version
     return None
 
 
 def _folder() -> Path:
-    """Homes may be shared by machines."""
+    """Return the registry folder. It is per host, because machines may share a home directory."""
     return user_cache_folder() / "servers" / (platform.node() or "localhost")

@@ -1,8 +1,8 @@
-"""Logging of every process: one line an event, ``event key=value`` for people or one JSON object for machines.
+"""Logging for all processes: one line per event, as ``event key=value`` or as JSON.
 
-Events come from structlog; records of Django, Celery and Granian pass through the same formatter, and the values that
-:mod:`structlog.contextvars` holds (tenant, push_id) are added to both. Imports no framework, so that the web server's
-parent process can use it too.
+Our events come from structlog. Records from Django, Celery and Granian use the same formatter, and both kinds include
+the values bound in :mod:`structlog.contextvars` (tenant, push_id). This module imports no framework, so that the web
+server's parent process can use it too.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ FORMATS = ("console", "json")
 Event = MutableMapping[str, Any]
 
 _PLAIN = re.compile(r"[^\s\"=]+")
-#: What a terminal obeys, or shows in another order than it is written.
+#: Control and bidirectional characters that terminals interpret.
 _ACTING = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
 _IN_LINE, _IN_TEXT = re.compile(f"[{_ACTING}\\t\\n]"), re.compile(f"[{_ACTING}]")
 
-#: Applied to every event, ours and foreign, before it is rendered.
+#: Processors applied to both structlog events and standard library records before rendering.
 _SHARED: Sequence[Any] = (
     structlog.contextvars.merge_contextvars,
     structlog.stdlib.add_log_level,
@@ -36,7 +36,7 @@ _SHARED: Sequence[Any] = (
 
 
 def render_console(_logger: Any, _method: str, event: Event) -> str:
-    """Render one event as ``time LEVEL event key=value ...``; an exception follows on lines of its own."""
+    """Render an event as ``time LEVEL event key=value ...``, followed by any traceback on separate lines."""
     event = dict(event)
     exception = event.pop("exception", None)
     stack = event.pop("stack", None)
@@ -49,7 +49,7 @@ def render_console(_logger: Any, _method: str, event: Event) -> str:
 
 
 def _hide_tokens(_logger: Any, _method: str, line: Any) -> str:
-    """Leave only the names of API tokens in a line, such as one with an address that somebody put a token into."""
+    """Redact API tokens in a log line, such as one in a logged URL. Only the token's prefix remains."""
     return without_tokens(line)
 
 
@@ -66,7 +66,7 @@ def _value(value: object) -> str:
 
 
 def formatter(render: str) -> logging.Formatter:
-    """Return the formatter of all handlers: ``render`` is one of :data:`FORMATS`. Named by :func:`logging_config`."""
+    """Return the formatter for all handlers. ``render`` is one of :data:`FORMATS`. Used by :func:`logging_config`."""
     renderer: Any = render_console if render == "console" else structlog.processors.JSONRenderer(default=str)
     return structlog.stdlib.ProcessorFormatter(
         foreign_pre_chain=[*_SHARED, structlog.stdlib.ExtraAdder(["push_id", "tenant"])],
@@ -81,10 +81,10 @@ def formatter(render: str) -> logging.Formatter:
 
 
 def is_news(record: logging.LogRecord) -> bool:
-    """Return whether a record of a library is useful to the operator: the filter of all handlers.
+    """Return whether a library's log record is useful to the operator. All handlers use this filter.
 
-    An answer of 503 is the server's considered word (not ready yet, no quorum), and what lies behind it is logged where
-    it is known. Granian's advice on threads is for work that never waits, while a push waits for its quorum.
+    Django's records of 503 responses are dropped, because those are deliberate (not ready, no quorum) and their cause
+    is logged elsewhere. So is Granian's warning about the thread count, since our threads mostly wait for a quorum.
     """
     if record.name == "django.request":
         return getattr(record, "status_code", None) != 503 or record.exc_info is not None
@@ -92,12 +92,12 @@ def is_news(record: logging.LogRecord) -> bool:
 
 
 def news_filter() -> Callable[[logging.LogRecord], bool]:
-    """Return :func:`is_news`, in the form that :func:`logging_config` can name."""
+    """A filter factory for :func:`logging_config`, which returns :func:`is_news`."""
     return is_news
 
 
 def configure_structlog(level: str) -> None:
-    """Send structlog's events to the standard library's handlers. Events below ``level`` cost a comparison."""
+    """Route structlog events to the standard library's handlers. Events below ``level`` are dropped cheaply."""
     structlog.configure(
         processors=[
             structlog.stdlib.filter_by_level,
@@ -111,7 +111,7 @@ def configure_structlog(level: str) -> None:
 
 
 def logging_config(render: str, level: str) -> dict[str, Any]:
-    """Return the configuration of :mod:`logging` for every process: plain JSON data, so that it fits a file too."""
+    """Return the :mod:`logging` configuration for all processes. It is JSON-serializable, for use in a file."""
     return {
         "version": 1,
         "disable_existing_loggers": False,
@@ -130,13 +130,13 @@ def logging_config(render: str, level: str) -> dict[str, Any]:
             # Granian's own configuration would print its lines in another format, or twice.
             "_granian": {"handlers": [], "propagate": True, "level": level.upper()},
             "granian.access": {"handlers": [], "propagate": True, "level": level.upper()},
-            # Requests that were refused are events of ours with their reasons; Django's lines would repeat them.
+            # We log rejected requests ourselves, with the reason. Django's warnings would duplicate them.
             "django.request": {"level": "ERROR"},
-            # A line for every task received and done is two lines a push.
+            # At INFO level, Celery would log two lines per push.
             "celery.worker.strategy": {"level": "WARNING"},
             "celery.app.trace": {"level": "WARNING"},
             "kombu": {"level": "WARNING"},
-            # Its lines have the paths of requests, which are secrets where chats are told of something.
+            # urllib3 logs request paths, and the path of a chat webhook is a secret.
             "urllib3": {"level": "WARNING"},
         },
     }

@@ -1,4 +1,4 @@
-"""Running a management command, on the data of the server it is meant for."""
+"""Runs a management command with the data directory and settings of the appropriate server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from phlareweb.local_servers import LocalServer
 from phlareweb.up.forks import start_ahead
 from phlareweb.user_folders import user_cache_folder
 
-#: Commands that look at the data of a server, or change it. All others have none, or make it.
+#: Commands that read or change an existing server's data.
 ON_DATA = frozenset(
     {
         "backup", "catalogue", "compaction", "deletions", "flush", "queues", "retention", "ring", "rules", "tenant",
@@ -24,52 +24,52 @@ ON_DATA = frozenset(
         "shell", "import_metrics", "installation",
     }
 )  # fmt: skip
-#: Commands that never choose a running server, but use the settings of the data directory that they are given.
+#: Commands that use the recorded settings of their data directory, but never select a running server.
 _ON_NAMED_DATA = frozenset({"migrate", "restore"})
-#: Options with which a command says something about itself and does nothing.
-_ABOUT_ITSELF = frozenset({"-h", "--help", "--version"})
+#: Options that only print information about a command.
+_INFO_OPTIONS = frozenset({"-h", "--help", "--version"})
 
 
 def run(argv: Sequence[str]) -> None:
-    """Run the command that ``argv`` names after the program."""
+    """Run the management command in ``argv``."""
     if IS_INSTALLED:
-        # Beside the code, compiled kernels would outlive the installation, or could not be written.
+        # The package directory may be read-only, and kernels cached there would remain after uninstalling.
         os.environ.setdefault("NUMBA_CACHE_DIR", str(user_cache_folder() / "kernels"))
     elif not os.environ.get("NUMBA_CACHE_DIR"):
         share_kernels(HOME, user_cache_folder() / "kernels")
     if argv[1:2] == ["up"]:
         start_ahead()
-    if argv[1:2] and argv[1] in ON_DATA and _ABOUT_ITSELF.isdisjoint(argv):
+    if argv[1:2] and argv[1] in ON_DATA and _INFO_OPTIONS.isdisjoint(argv):
         servers = [server for server in local_servers.running() if server.home == str(HOME)]
         chosen = choose(servers, default_data_dir(), os.environ)
         if isinstance(chosen, str):
             sys.exit(chosen)
         if chosen is not None:
             _share_settings(chosen)
-    if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _ABOUT_ITSELF.isdisjoint(argv):
+    if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
         _load_recorded_settings()
-    # Before Django loads: a web process that starts at the same time has to find that it is not the one to compile.
+    # Announce compilation before Django loads, so that a web process that starts concurrently does not compile too.
     is_compiler = argv[1:2] == ["compile_kernels"]
     with import_module("ingest.jit.compilation").announced() if is_compiler else nullcontext():
-        # By name, because loading it takes a fifth of a second.
+        # Imported lazily, because the import takes 0.2 s.
         import_module("django.core.management").execute_from_command_line(list(argv))
 
 
 def share_kernels(checkout: Path, cache: Path) -> None:
-    """Make the place where a checkout keeps compiled kernels a link to ``cache``, unless it has some already.
+    """Symlink a checkout's kernel cache to ``cache``, unless the checkout already has its own.
 
-    A link, because tests and scripts find the kernels without passing through here.
+    A symlink also works for tests and scripts, which load kernels without calling this function.
     """
-    place = checkout / "ingest" / "jit" / "__pycache__" / "kernels"
-    if not os.path.lexists(place):
-        with suppress(OSError):  # then they are kept wherever that is possible
+    link = checkout / "ingest" / "jit" / "__pycache__" / "kernels"
+    if not os.path.lexists(link):
+        with suppress(OSError):  # fall back to the default cache location
             cache.mkdir(parents=True, exist_ok=True)
-            place.parent.mkdir(exist_ok=True)
-            place.symlink_to(cache)
+            link.parent.mkdir(exist_ok=True)
+            link.symlink_to(cache)
 
 
 def _share_settings(server: LocalServer) -> None:
-    """Give this process the data directory of ``server`` and what ``up`` chose for it; what is set already stays."""
+    """Adopt the data directory and settings of ``server``. Variables that are already set take precedence."""
     if not os.environ.get("PHLARE_DATA_DIR") and server.data_dir != str(default_data_dir()):
         os.environ["PHLARE_DATA_DIR"] = server.data_dir
         print(f"On the data of {server.url}, in {server.data_dir}", file=sys.stderr)
@@ -78,7 +78,7 @@ def _share_settings(server: LocalServer) -> None:
 
 
 def _load_recorded_settings() -> None:
-    """Set the variables that ``up`` last ran with on the data directory, unless the shell sets them."""
+    """Load the variables of the last ``up`` on the data directory. Variables that are already set take precedence."""
     data_dir = Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
     try:
         os.environ.update(server_settings.unset_in(os.environ, data_dir))
@@ -90,12 +90,14 @@ def _load_recorded_settings() -> None:
 
 
 def choose(servers: Sequence[LocalServer], default: Path, variables: Mapping[str, str]) -> LocalServer | str | None:
-    """Return the running server that a command is meant for, a message if that cannot be told, or None if none runs on
-    the data directory that is asked for."""
+    """Return the running server that a command applies to.
+
+    Returns an error message if the choice is ambiguous, and None if no server runs on the requested data directory.
+    """
     if data_dir := variables.get("PHLARE_DATA_DIR"):
         return _on(Path(data_dir).expanduser().absolute(), servers)
-    if (url := variables.get("PHLARE_URL")) and (asked := local_servers.at(url, servers)) is not None:
-        return asked
+    if (url := variables.get("PHLARE_URL")) and (requested := local_servers.at(url, servers)) is not None:
+        return requested
     if (usual := _on(default, servers)) is not None or len(servers) <= 1:
         return usual or next(iter(servers), None)
     listed = "\n".join(f"  PHLARE_DATA_DIR={server.data_dir}  # {server.url}" for server in servers)

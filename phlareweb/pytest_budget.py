@@ -1,10 +1,10 @@
-"""A pytest plugin: the CPU time that a test, or a function in it, may take.
+"""A pytest plugin that enforces a CPU time budget on a test, or on a function that it calls.
 
-A project names it in its ``conftest.py``. It is no entry point: pytest would rewrite all modules of the package for
-their assertions wherever that is installed, which takes a minute.
+Projects enable it in their ``conftest.py``. It is not registered as an entry point, because pytest would then rewrite
+the assertions of every module in the package wherever it is installed, which takes a minute.
 
-It measures the process, all threads of it, so that a busy machine fails nothing, and leaves tests without the marker
-``cpu_budget`` alone.
+The plugin measures process CPU time over all threads, so a busy machine does not cause failures. Tests without the
+``cpu_budget`` marker are unaffected.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import pytest
 from phlareweb.function_time import Stopwatch, cost_of_a_call, measured
 
 _MARKER: Final = "cpu_budget"
-#: How far off the cost of measuring may be that is taken off: it differs between calls in a row and those among others.
+#: The relative uncertainty of the subtracted overhead. Calibration calls run back to back, unlike real calls.
 _COST_ERROR: Final = 0.25
 
 
@@ -29,8 +29,8 @@ class Took:
 
     what: str
     time: float
-    error: float = 0.0  #: it may be more or less by this
-    elsewhere: float = 0.0  #: in other threads than the test's
+    error: float = 0.0  #: the uncertainty, in both directions
+    elsewhere: float = 0.0  #: the part spent outside the test's thread
 
     def __str__(self) -> str:
         error = f" (give or take {self.error:.1f} ms)" if self.error > self.time / 20 else ""
@@ -38,7 +38,9 @@ class Took:
         return f"{self.what} took {self.time:.1f} ms of CPU{error}{elsewhere}"
 
     def judge(self, budget: float) -> tuple[str, str]:
-        """Return why the test fails, and a warning where that cannot be told for sure; both are empty if it is well."""
+        """Return a failure message and a warning. The warning is set if the result is inconclusive; a pass
+        has neither.
+        """
         if self.time > budget:
             return f"{self}; the budget is {budget:g} ms.", ""
         is_sure = self.time + self.error <= budget
@@ -46,14 +48,14 @@ class Took:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Declare the marker."""
+    """Register the marker."""
     explained = "CPU time that the test may take, or a function in it with all that it calls"
     config.addinivalue_line("markers", f'{_MARKER}(milliseconds, function=""): {explained}')
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
-    """Run a test and fail it when it went over a budget, or never ran a function that has one."""
+    """Run a test, and fail it if it exceeds a budget or never calls a function that has one."""
     budgets = [_budget(*marker.args, **marker.kwargs) for marker in item.iter_markers(_MARKER)]
     if not budgets:
         return (yield)

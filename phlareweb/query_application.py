@@ -1,7 +1,7 @@
-"""A short way to the queries in PromQL, which dashboards ask many times a second: past what only pages need.
+"""A fast path for PromQL queries, which dashboards send many times per second.
 
-Sessions, messages, static files, the search for the route and the signals around a request cost as much as answering
-from steps that are kept.
+It bypasses sessions, messages, static files, URL resolution and request signals, which together cost as much as serving
+a query from the results cache.
 """
 
 from __future__ import annotations
@@ -25,35 +25,35 @@ PATHS = ("/prometheus/api/v1/query", "/prometheus/api/v1/query_range")
 
 
 class QueryApplication:
-    """A WSGI application that answers these queries, and passes everything else on to ``site``."""
+    """A WSGI application that serves PromQL queries directly, and passes all other requests to ``site``."""
 
     def __init__(self, site: Application) -> None:
         self._site = site
         self._matches = {path: resolve(path) for path in PATHS}
         self._access = AccessMiddleware(self._view)
-        self._answer = SecurityMiddleware(RequestIdMiddleware(convert_exception_to_response(self._access)))
+        self._handler = SecurityMiddleware(RequestIdMiddleware(convert_exception_to_response(self._access)))
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
-        """Answer a request."""
+        """Handle a request."""
         if environ.get("PATH_INFO") not in self._matches or _needs_site(environ):
             return self._site(environ, start_response)
         try:
-            response = self._answer(WSGIRequest(environ))
+            response = self._handler(WSGIRequest(environ))
         finally:
-            give_back()  # as the site does at the end of a request: reads of the catalogue rely on it
+            give_back()  # as Django does after each request; catalogue reads rely on it
         content = response.content
         response["Content-Length"] = str(len(content))
         start_response(f"{response.status_code} {response.reason_phrase}", list(response.items()))
         return [content]
 
     def _view(self, request: HttpRequest) -> HttpResponse:
-        request.get_host()  # refuses those that are not allowed
+        request.get_host()  # rejects hosts that are not in ALLOWED_HOSTS
         request.resolver_match = match = self._matches[request.path_info]
         return self._access.process_view(request, match.func, (), {}) or match.func(request)
 
 
 def _needs_site(environ: dict[str, Any]) -> bool:
-    """Return whether a request may be of a user, whose session or password only the site knows, or is no query."""
+    """Return whether a request needs the full middleware stack: it has user credentials, or is not GET or POST."""
     has_password = environ.get("HTTP_AUTHORIZATION", "")[:5].lower() == "basic"
     has_session = bool(environ.get("HTTP_COOKIE") or environ.get(settings.SSO.user_key))
     return has_password or has_session or environ["REQUEST_METHOD"] not in ("GET", "POST")

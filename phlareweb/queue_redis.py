@@ -1,4 +1,4 @@
-"""The settings that spread the push queues of ingesters over several Redis."""
+"""The settings that distribute the ingesters' push queues over several Redis servers."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _HINT = "Write zone-a=redis://host-a:6379/0,zone-b=redis://host-b:6379/0; a comm
 
 
 def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str, str], str]:
-    """Return the URLs of the other Redis by their names, and the name of the one for this process's own queue.
+    """Return the URLs of the additional Redis servers by name, and the name of the server for this process's queue.
 
-    A URL that has several names keeps the first in the alphabet: the ring has to show which ingesters share a Redis.
+    A URL with several names gets the alphabetically first one, so that the ring shows which ingesters share a server.
     """
     listed = _listed(env)
     names = {main_url: MAIN_REDIS}
@@ -32,17 +32,17 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
 
 
 def _listed(env: Environment) -> dict[str, str]:
-    """Return the entries that can be read. Problems name an entry by its place, for its text may be a password."""
+    """Return the valid entries. Problems refer to an entry by position, because its text may contain a password."""
     listed: dict[str, str] = {}
-    for place, text in enumerate(env.env_secret(_URLS).replace(",", " ").split(), start=1):
+    for position, text in enumerate(env.env_secret(_URLS).replace(",", " ").split(), start=1):
         entry = _ENTRY.fullmatch(text)
         if entry is None:
             problem: Problem | None = Problem(
-                ProblemId.NOT_A_URL, _URLS, f"{_URLS}: entry {place} is not NAME=URL.", _HINT
+                ProblemId.NOT_A_URL, _URLS, f"{_URLS}: entry {position} is not NAME=URL.", _HINT
             )
         elif entry[1] in (MAIN_REDIS, *listed):
             hint = f"Each name must be unique, and {MAIN_REDIS} is reserved for the Redis of PHLARE_REDIS_URL."
-            problem = Problem(ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {place} is taken.", hint)
+            problem = Problem(ProblemId.CONFLICT, _URLS, f"{_URLS}: the name of entry {position} is taken.", hint)
         elif (problem := service_urls.redis(entry[2], _URLS)) is None:
             listed[entry[1]] = entry[2]
         if problem is not None:

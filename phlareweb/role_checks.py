@@ -1,4 +1,4 @@
-"""Gives the process of an ingester, a worker or beat its :mod:`phlareweb.role_server`, with the checks of its role."""
+"""Starts a :mod:`phlareweb.role_server` with the appropriate health checks in an ingester, worker or beat process."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from phlareweb.role_server import Checks, Pulse, RoleServer
 
 log = structlog.get_logger(__name__)
 
-#: A worker's loop stands while its own thread does other work, never for so long. Beat's rests for a tick besides.
+#: A main loop counts as stalled after this long. No normal task blocks it that long. Beat gets one extra tick.
 PATIENCE_SECONDS = 60.0
 _PULSE_SECONDS = 5.0
 _PING_SECONDS = 1.0
 
 
 def install() -> None:
-    """Start the server as soon as Celery starts the role, so before an ingester replays its log."""
+    """Start the server as soon as Celery initializes, which is before an ingester replays its WAL."""
     signals.worker_init.connect(_serve_ingester if settings.ROLE == "ingester" else _serve_worker)
     signals.beat_init.connect(_serve_beat)
 
 
 def _serve_ingester(**_kwargs: Any) -> None:
-    # By name, because it loads the kernels, which beat never needs.
+    # Imported lazily, because it loads the kernels, which beat never needs.
     get_ingester = import_string("ingest.wiring.processes.get_ingester")
     _serve(Checks(lambda: why_not_ready(get_ingester().status().as_dict())))
 
@@ -39,17 +39,17 @@ def _serve_worker(sender: Any, **_kwargs: Any) -> None:
     pulse = _serve_pulse(PATIENCE_SECONDS)
 
     class PulseStep(bootsteps.StartStopStep):
-        """Starts anew with each connection to Redis."""
+        """Sends heartbeats from the consumer loop. It restarts with each Redis connection."""
 
         requires = ("celery.worker.consumer.tasks:Tasks",)
 
         def start(self, consumer: Any) -> None:
-            """Have the loop that takes messages beat the pulse: it also runs the timer."""
+            """Schedule the heartbeat on the consumer's timer, which runs in the message loop."""
             pulse.beat()
             self.obj = consumer.timer.call_repeatedly(_PULSE_SECONDS, pulse.beat)
 
         def stop(self, consumer: Any) -> None:
-            """Stop beating."""
+            """Cancel the heartbeat."""
             if self.obj is not None:
                 self.obj.cancel()
 
@@ -64,12 +64,12 @@ def _serve_beat(**_kwargs: Any) -> None:
 
 def _serve_pulse(patience_seconds: float) -> Pulse:
     client = redis_client(settings.REDIS_URL, _PING_SECONDS, _PING_SECONDS)
-    pulse = Pulse(patience_seconds, partial(_answers, client))
+    pulse = Pulse(patience_seconds, partial(_responds, client))
     _serve(Checks(pulse.why_not_ready, pulse.why_restart))
     return pulse
 
 
-def _answers(client: redis.Redis) -> bool:
+def _responds(client: redis.Redis) -> bool:
     try:
         return bool(client.ping())
     except redis.RedisError:
@@ -77,7 +77,7 @@ def _answers(client: redis.Redis) -> bool:
 
 
 def _serve(checks: Checks) -> None:
-    """Listen. A port that is taken is no reason not to do the work: probes and Prometheus tell of it."""
+    """Start the HTTP server. If the port is taken, log an error and continue; probes and scrapes will reveal it."""
     tokens = (settings.METRICS_TOKEN, settings.ADMIN_TOKEN) if settings.ACCESS_ENABLED else None
     try:
         RoleServer(settings.METRICS_BIND, settings.METRICS_PORT, checks, tokens).start()

@@ -1,4 +1,4 @@
-"""Finds the changes of models that change the database: texts for people do not."""
+"""A migration autodetector that ignores changes to display text."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from django.db.migrations.state import ProjectState
 
 
 class SchemaChanges(MigrationAutodetector):
-    """Finds what a migration has to do. Help texts, names and choices of fields neither ask for one nor are in one."""
+    """Detects model changes, ignoring help texts, verbose names and choices. These are also left out of migrations."""
 
     def __init__(self, from_state: ProjectState, to_state: ProjectState, questioner: Any = None) -> None:
-        """Compare two states, which lose their texts."""
+        """Strip the display text from both states before comparing them."""
         for state in (from_state, to_state):
             for model in state.models.values():
                 for key in ("verbose_name", "verbose_name_plural"):
                     model.options.pop(key, None)
                 for field in model.fields.values():
                     field.help_text, field.choices = "", None
-                    field._verbose_name = None  # what goes into a migration
+                    field._verbose_name = None  # the attribute that migrations serialize
         super().__init__(from_state, to_state, questioner)

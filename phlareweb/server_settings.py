@@ -12,15 +12,15 @@ from collections.abc import Mapping
 from pathlib import Path
 
 FILE_NAME = "run/settings.env"
-#: These say where the file is, or configure clients.
+#: Variables that locate the file itself, or that only configure clients.
 _NOT_RECORDED = frozenset({"PHLARE_DATA_DIR", "PHLARE_URL", "PHLARE_TOKEN", "PHLARE_TENANT"})
 _FILE_SUFFIX = "_FILE"
 
 
 def record(data_dir: Path, variables: Mapping[str, str]) -> None:
-    """Replace the file, whose folder must exist. Raises OSError.
+    """Write the variables to the file atomically. Its folder must exist. Raises ``OSError``.
 
-    Paths are made absolute, because commands run in other directories.
+    Paths are made absolute, because commands may run in other directories.
     """
     lines = []
     for name, value in sorted(variables.items()):

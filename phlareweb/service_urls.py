@@ -1,4 +1,4 @@
-"""URLs of the services we use, turned into what the libraries want."""
+"""Validates the URLs of external services, and converts them into client library settings."""
 
 from __future__ import annotations
 
@@ -14,33 +14,32 @@ from phlareweb.env import Environment, Problem, ProblemId
 #: How long a connection waits for a lock of the SQLite file. Writers hold it for milliseconds.
 SQLITE_BUSY_TIMEOUT_SECONDS = 20
 
-#: Seconds of silence after which the kernel ends a connection: a host that lost its power or its network does not say
-#: so, and by default it would be waited for from a quarter of an hour (data on its way) to two hours (none).
+#: The kernel closes a connection after this long without a response. A host that loses power or network sends no reset,
+#: and the default timeouts are 15 minutes with data in flight and two hours without.
 SILENCE_SECONDS = 20
-#: Silence before the kernel asks whether the other end is there, and between its questions.
+#: The idle time before the first TCP keepalive probe, and the interval between probes.
 _PROBE_SECONDS = 5
-#: How long a connection to PostgreSQL may take to be made.
+#: The connect timeout for PostgreSQL.
 _POSTGRESQL_CONNECT_SECONDS = 5
 
 _POSTGRESQL_SCHEMES = ("postgres", "postgresql")
 _REDIS_SCHEMES = ("redis", "rediss", "unix")
-#: What needs no escaping, wherever it is written.
+#: A URL prefix that needs no escaping in any context.
 _BASE_PATH = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._~-]*)+", re.ASCII)
 
 
 def database(url: str, default_file: Path, variable: str, max_connections: int = 0) -> dict[str, Any] | Problem:
-    """Return Django's description of the database at ``url``; SQLite in ``default_file`` when it is empty.
+    """Return Django's database settings for ``url``. An empty URL means SQLite in ``default_file``.
 
-    ``max_connections`` bounds those of this process to PostgreSQL; 0 = each thread has its own.
-
-    Understood are ``postgresql://user:password@host:port/name?sslmode=...`` and ``sqlite:///absolute/path``.
+    Accepts ``postgresql://user:password@host:port/name?sslmode=...`` and ``sqlite:///absolute/path``.
+    ``max_connections`` limits this process's PostgreSQL connections; 0 means one per thread.
     """
     if not url:
         return _sqlite(default_file)
     try:
         parts = urlsplit(url)
         port = parts.port
-    except ValueError:  # whose text may have a part of the password
+    except ValueError:  # its message may contain part of the password
         return Problem(
             ProblemId.NOT_A_URL, variable, f"{variable}: host or port of the address cannot be read.", ESCAPES
         )
@@ -58,15 +57,15 @@ def database(url: str, default_file: Path, variable: str, max_connections: int =
         "HOST": unquote(parts.hostname or ""),
         "PORT": str(port or ""),
         "MAX_CONNECTIONS": max_connections,
-        "CONN_MAX_AGE": 0,  # seconds: what a thread gives back is kept for the others
-        # A cursor of the server's lives longer than a transaction, after which PgBouncer may lend its connection out.
+        "CONN_MAX_AGE": 0,  # after each request, the connection returns to the pool
+        # A server-side cursor outlives its transaction, after which PgBouncer may reassign the connection.
         "DISABLE_SERVER_SIDE_CURSORS": True,
         "OPTIONS": {**_postgresql_bounds(), **dict(parse_qsl(parts.query))},
     }
 
 
 def _postgresql_bounds() -> dict[str, str]:
-    """Return the time that libpq waits for a server that is silent; the URL may say otherwise."""
+    """Return libpq's timeouts for an unresponsive server. The URL can override them."""
     return {
         "connect_timeout": str(_POSTGRESQL_CONNECT_SECONDS),
         "keepalives_idle": str(_PROBE_SECONDS),
@@ -77,9 +76,12 @@ def _postgresql_bounds() -> dict[str, str]:
 
 
 def _sqlite(file: Path) -> dict[str, Any]:
-    """Readers and one writer do not block each other (WAL); a commit is on the disk before it is answered (FULL),
-    because an ingester drops its log once the catalogue knows the block; IMMEDIATE takes the write lock at the start of
-    a transaction, where waiting for it works, instead of in the middle, where SQLite refuses at once."""
+    """Return Django's database settings for a SQLite file.
+
+    WAL mode lets readers and a writer work concurrently. ``synchronous = FULL`` makes commits durable, which matters
+    because an ingester deletes its own WAL once a block is in the catalogue. IMMEDIATE takes the write lock when a
+    transaction starts, where SQLite can wait for it; in mid-transaction it would fail immediately.
+    """
     return {
         "ENGINE": "django.db.backends.sqlite3",
         "NAME": str(file),
@@ -97,7 +99,7 @@ def redis(url: str, variable: str) -> Problem | None:
     try:
         parts = urlsplit(url)
         _ = parts.port
-    except ValueError:  # whose text may have a part of the password
+    except ValueError:  # its message may contain part of the password
         return Problem(
             ProblemId.NOT_A_URL, variable, f"{variable}: host or port of the address cannot be read.", ESCAPES
         )
@@ -109,10 +111,10 @@ def redis(url: str, variable: str) -> Problem | None:
 
 
 def redis_socket_options(redis_url: str) -> dict[str, Any]:
-    """Return the options by which a client of Redis notices within :data:`SILENCE_SECONDS` that the other end is gone.
+    """Return the socket options with which a Redis client detects a dead peer within :data:`SILENCE_SECONDS`.
 
-    A blocking read has nothing on its way, so only the kernel's probes find out; what is on its way is bounded by
-    ``TCP_USER_TIMEOUT``. Empty for a socket file, whose other end is on the same machine.
+    Keepalive probes cover blocking reads, and ``TCP_USER_TIMEOUT`` covers data in flight. A Unix socket needs no
+    options.
     """
     if urlsplit(redis_url).scheme == "unix":
         return {}
@@ -127,7 +129,7 @@ def redis_socket_options(redis_url: str) -> dict[str, Any]:
 
 
 def base_path(path: str, variable: str) -> Problem | None:
-    """Return the problem with the path that the site is below; None for an empty one as well."""
+    """Return the problem with the site's URL prefix, or None if it is valid or empty."""
     if not path or _BASE_PATH.fullmatch(path):
         return None
     hint = "Write /profiles, with a slash at its front, or leave it empty."
@@ -135,18 +137,18 @@ def base_path(path: str, variable: str) -> Problem | None:
 
 
 def server(env: Environment, variable: str, *, is_secret: bool = False) -> str:
-    """Return the address of a server over HTTP that a variable names; empty without one, and for a wrong one."""
+    """Return the HTTP URL in a variable, or an empty string if it is unset or invalid."""
     url = env.env_secret(variable) if is_secret else env.env_text(variable, unit="URL")
     return url if _is_server(env, variable, url) else ""
 
 
 def servers(env: Environment, variable: str) -> tuple[str, ...]:
-    """Return the addresses in a list, without wrong ones."""
+    """Return the valid URLs in a comma-separated variable."""
     return tuple(url for url in env.env_list(variable) if _is_server(env, variable, url))
 
 
 def site(env: Environment, variable: str) -> str:
-    """Return the address of our own pages, which is told to others."""
+    """Return the site's public URL, which is used in links. It must not contain credentials."""
     url = server(env, variable).rstrip("/")
     if not url or not parse_address(url).headers:
         return url

@@ -1,7 +1,7 @@
-"""Settings of every process, read from ``PHLARE_*`` environment variables once. docs/configuration.md lists them.
+"""Settings for all processes, read once from ``PHLARE_*`` environment variables. docs/configuration.md lists them.
 
-Must stay quick and light: the supervisor, the scheduler and each command load this, so nothing here imports numpy,
-numba or pyarrow (a test holds it). A value that cannot be used never raises; see :mod:`phlareweb.env`.
+This module must import quickly, because the supervisor, the scheduler and every command load it. A test checks that it
+does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.env`.
 """
 
 from __future__ import annotations
@@ -29,36 +29,36 @@ from ring.config import RingConfig
 BASE_DIR = HOME
 VERSION = re.findall(r"^## (\d[\w.]*)", (BASE_DIR / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)[0]
 
-#: Kept for the system checks and for the test of the documentation.
+#: Exposed for the system checks and the documentation test.
 PHLARE_ENVIRONMENT = env = Environment(os.environ)
 
 # ------------------------------------------------------------------------------------------------------- the process
 
 DATA_DIR = env.env_path("PHLARE_DATA_DIR", default_data_dir(), "data/ in a checkout")
-#: What this process does. ``up`` sets it; whoever starts processes by hand has to.
+#: The role of this process. ``up`` sets it; it must be set explicitly for processes that are started by hand.
 ROLE = env.env_choice("PHLARE_ROLE", "", ("", "web", "ingester", "worker", "beat"))
 INSTANCE_ID = env.env_text("PHLARE_INSTANCE_ID")
 ZONE = env.env_text("PHLARE_ZONE")
 REDIS_URL = env.env_text("PHLARE_REDIS_URL", unit="URL")
-#: Whether Redis is the one that ``up`` runs for itself.
+#: Whether Redis is the embedded server that ``up`` starts.
 REDIS_IS_EMBEDDED = not REDIS_URL
 if REDIS_IS_EMBEDDED:
     REDIS_URL = f"unix://{redis_socket(DATA_DIR)}"
 elif (redis_problem := service_urls.redis(REDIS_URL, "PHLARE_REDIS_URL")) is not None:
     env.problems.append(redis_problem)
 
-#: What every connection to Redis needs to notice that the other end is gone.
+#: Socket options that let every Redis connection detect a dead peer.
 REDIS_SOCKET_OPTIONS = service_urls.redis_socket_options(REDIS_URL)
 REDIS_MAX_MEMORY_BYTES = env.env_bytes("PHLARE_REDIS_MAX_MEMORY_BYTES", 512 << 20, minimum=16 << 20)
-#: More Redis for the push queues of ingesters, by name, and the name of the one for this process's own queue.
+#: The additional Redis servers for push queues, by name, and the name of the server for this process's queue.
 QUEUE_REDIS_URLS, QUEUE_REDIS = queue_redis(env, REDIS_URL, ZONE)
 QUEUE_REDIS_SOCKET_OPTIONS = {name: service_urls.redis_socket_options(url) for name, url in QUEUE_REDIS_URLS.items()}
 
 WEB_SERVER = web_server(env)
-#: gRPC has a port of its own in each web process; 0 = it is not served.
+#: The gRPC port of the web processes; 0 disables gRPC.
 GRPC_PORT = env.env_int("PHLARE_GRPC_PORT", 4317, unit="port", maximum=65535)
 GRPC_BIND = env.env_text("PHLARE_GRPC_BIND", "127.0.0.1", unit="address")
-#: Where an ingester, a worker or beat answers /metrics, /ready and /healthz; 0 = nowhere.
+#: The port on which an ingester, worker or beat serves /metrics, /ready and /healthz; 0 disables it.
 METRICS_PORT = env.env_int("PHLARE_METRICS_PORT", 0, unit="port", maximum=65535)
 METRICS_BIND = env.env_text("PHLARE_METRICS_BIND", "127.0.0.1", unit="address")
 LOG_FORMAT = env.env_choice("PHLARE_LOG_FORMAT", "console", FORMATS)
@@ -66,9 +66,9 @@ LOG_LEVEL = env.env_choice("PHLARE_LOG_LEVEL", "info", LEVELS)
 LOGGING = logging_config(LOG_FORMAT, LOG_LEVEL)
 configure_structlog(LOG_LEVEL)
 
-#: This database profiled by itself or by another one; the application phlareweb.agent reads the variables again.
+#: Validate the self-profiling variables. The phlareweb.agent app reads them again when it starts.
 agent_config(env, "phlareweb")
-# What the command `phlare` reads, often in the same shell.
+# Declare the variables of the `phlare` CLI, which are often set in the same shell.
 env.env_text("PHLARE_URL", unit="URL")
 env.env_text("PHLARE_TOKEN", unit="secret")
 env.env_text("PHLARE_TENANT")
@@ -96,16 +96,16 @@ RING = RingConfig(
     auto_forget_seconds=env.env_duration("PHLARE_RING_AUTO_FORGET_SECONDS", 0),
 )
 if RING.token_strategy == "spread-minimizing":
-    RING = replace(RING, tokens_file_dir="")  # its tokens are computed, not kept
-env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_RING_*", sentence) for sentence in RING.validate())
+    RING = replace(RING, tokens_file_dir="")  # these tokens are computed, not stored
+env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_RING_*", message) for message in RING.validate())
 
 # ------------------------------------------------------------------------------------------------------ the database
 
 LIMITS = limits_from_environment(env)
-_ingest = IngestConfig(data_dir=DATA_DIR)  # its defaults are those of the variables
+_ingest = IngestConfig(data_dir=DATA_DIR)  # provides the defaults for the variables below
 _hedge_seconds = env.env_duration("PHLARE_QUERY_HEDGE_SECONDS", _ingest.query_hedge_seconds)
-#: Another way to say PHLARE_QUERY_HEDGE_SECONDS=0, from before that variable had a zero.
-_asks_few_ingesters = env.env_bool("PHLARE_QUERY_MINIMIZE_ENABLED", True)
+#: A legacy setting: turning it off is equivalent to PHLARE_QUERY_HEDGE_SECONDS=0.
+_minimize_requests = env.env_bool("PHLARE_QUERY_MINIMIZE_ENABLED", True)
 INGEST = IngestConfig(
     data_dir=DATA_DIR,
     instance_id=INSTANCE_ID,
@@ -139,7 +139,7 @@ INGEST = IngestConfig(
     query_max_blocks=env.env_int("PHLARE_QUERY_MAX_BLOCKS", _ingest.query_max_blocks, unit="blocks", minimum=1),
     core_hour_price=env.env_price("PHLARE_CORE_HOUR_PRICE"),
     currency=env.env_text("PHLARE_CURRENCY"),
-    query_hedge_seconds=_hedge_seconds if _asks_few_ingesters else 0,
+    query_hedge_seconds=_hedge_seconds if _minimize_requests else 0,
     shard_lookback_seconds=env.env_duration("PHLARE_SHARD_LOOKBACK_SECONDS", _ingest.shard_lookback_seconds),
     release_webhook=service_urls.server(env, "PHLARE_RELEASE_WEBHOOK", is_secret=True),
     weekly_report=env.env_bool("PHLARE_WEEKLY_REPORT", _ingest.weekly_report),
@@ -177,12 +177,12 @@ INGEST = IngestConfig(
 )
 
 env.problems.extend(
-    Problem(ProblemId.CONFLICT, "PHLARE_SHARD_LOOKBACK_SECONDS", sentence) for sentence in INGEST.validate()
+    Problem(ProblemId.CONFLICT, "PHLARE_SHARD_LOOKBACK_SECONDS", message) for message in INGEST.validate()
 )
 env.problems.extend(
-    Problem(ProblemId.CONFLICT, "PHLARE_RETENTION_DELAY_SECONDS", sentence) for sentence in INGEST.validate_retention()
+    Problem(ProblemId.CONFLICT, "PHLARE_RETENTION_DELAY_SECONDS", message) for message in INGEST.validate_retention()
 )
-env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_LIMIT_*", sentence) for sentence in contradictions(LIMITS))
+env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_LIMIT_*", message) for message in contradictions(LIMITS))
 if (too_short := retention_contradiction(LIMITS, round(INGEST.held_seconds * 1e9))) is not None:
     env.problems.append(Problem(ProblemId.CONFLICT, "PHLARE_LIMIT_COMPACTOR_BLOCKS_RETENTION_PERIOD", too_short))
 if 0 < LIMITS.ingestion_tenant_shard_size < RING.replication_factor:
@@ -216,7 +216,7 @@ _s3_options: dict[str, Any] = {
     "location": env.env_text("PHLARE_S3_PREFIX"),
     "endpoint_url": service_urls.server(env, "PHLARE_S3_ENDPOINT_URL") or None,
     "region_name": env.env_text("PHLARE_S3_REGION") or None,
-    # Without keys boto3 looks in its usual places: its own variables, its files, an assumed role, the machine's role.
+    # Without keys, boto3 uses its default credential chain: environment, files, assumed role, instance role.
     "access_key": env.env_secret("PHLARE_S3_ACCESS_KEY_ID") or None,
     "secret_key": env.env_secret("PHLARE_S3_SECRET_ACCESS_KEY") or None,
     "security_token": env.env_secret("PHLARE_S3_SESSION_TOKEN") or None,
@@ -242,11 +242,11 @@ STORAGES: dict[str, dict[str, Any]] = {
 CELERY_BROKER_URL = REDIS_URL
 CELERY_BROKER_TRANSPORT = "ingest.adapters.redis.redis_broker:Transport"
 CELERY_BROKER_CONNECTION_RETRY_ON_STARTUP = True
-#: For ever: a worker that gives up while Redis restarts would only be started again.
+#: Retry forever: a worker that exited during a Redis restart would only be restarted.
 CELERY_BROKER_CONNECTION_MAX_RETRIES = None
 CELERY_BROKER_TRANSPORT_OPTIONS = {
-    # Kombu would write down each message that a worker takes, to hand it out again if the worker dies. No promise leans
-    # on that, and it needs memory: a full Redis could not be drained, and its workers would end with every attempt.
+    # With ack emulation, Kombu stores each delivered message in Redis for redelivery. No guarantee depends on that, and
+    # it needs memory: workers could not drain a full Redis, and would crash on every attempt.
     "ack_emulation": False,
     "global_keyprefix": RING.key_prefix,
     "socket_connect_timeout": 5,
@@ -254,7 +254,7 @@ CELERY_BROKER_TRANSPORT_OPTIONS = {
     "health_check_interval": 25,
 }
 CELERY_TASK_SERIALIZER = "json"
-#: Messages carry names and numbers, never profile bytes, and never pickles.
+#: Messages contain only names and numbers, never profile bytes or pickles.
 CELERY_ACCEPT_CONTENT = ["json"]
 CELERY_TASK_IGNORE_RESULT = True
 CELERY_RESULT_BACKEND = None
@@ -263,14 +263,14 @@ CELERY_TASK_ACKS_LATE = False
 CELERY_WORKER_PREFETCH_MULTIPLIER = 1
 CELERY_WORKER_HIJACK_ROOT_LOGGER = False
 CELERY_WORKER_REDIRECT_STDOUTS = False
-#: The ring says who lives, ``/metrics`` how they fare: no worker needs the broadcast queues of remote control.
+#: Remote control is not needed: the ring tracks liveness, and ``/metrics`` provides statistics.
 CELERY_WORKER_ENABLE_REMOTE_CONTROL = False
 CELERY_WORKER_SEND_TASK_EVENTS = False
 CELERY_TIMEZONE = "UTC"
-#: In memory: every period starts anew with the process, and there is no file to go stale.
+#: The in-memory scheduler: intervals restart with the process, and there is no state file to go stale.
 CELERY_BEAT_SCHEDULER = "celery.beat:Scheduler"
-#: Only names: beat must not import the tasks. Messages have no time at which they expire, for a worker would judge it
-#: by another clock: it leaves out rounds that waited, see ingest.administration.periodic.
+#: Tasks are given by name, because beat must not import them. Messages have no expiry time, since a worker's clock may
+#: differ; instead, workers skip runs that waited in the queue (see ingest.administration.periodic).
 CELERY_BEAT_SCHEDULE = {
     "tick": {
         "task": "ingest.tick",
@@ -307,18 +307,18 @@ if isinstance(_key, DataDirUnusable):
     _key = secrets.token_urlsafe()
 SECRET_KEY = _key
 _token = env.env_token("PHLARE_ADMIN_TOKEN")
-#: Whether the token is the one in the data directory.
+#: Whether the admin token comes from the data directory.
 ADMIN_TOKEN_IS_KEPT = not _token
 if not _token and ROLE in ("", "web"):
-    _kept_token = admin_token(DATA_DIR)
-    # A web process whose data directory cannot be written serves all the same: it has no token then.
-    _token = "" if isinstance(_kept_token, DataDirUnusable) else _kept_token
-#: Bearer token of the administration; empty = nobody has one.
+    _stored_token = admin_token(DATA_DIR)
+    # If the data directory is not writable, the web process runs without an admin token.
+    _token = "" if isinstance(_stored_token, DataDirUnusable) else _stored_token
+#: The admin bearer token. If it is empty, there is no admin token.
 ADMIN_TOKEN = _token
 METRICS_TOKEN = env.env_token("PHLARE_METRICS_TOKEN")
-#: Whether requests need credentials. Off, whoever reaches the server reads and writes everything.
+#: Whether requests need credentials. If not, any client can read and write all data.
 ACCESS_ENABLED = env.env_bool("PHLARE_ACCESS_ENABLED", False)
-#: Where the web server listens; ``up`` starts it so, and whoever starts it otherwise says it here for the checks.
+#: The web server's listen address. ``up`` binds to it; with another launcher, set it so that the checks are accurate.
 BIND = env.env_text("PHLARE_BIND", "127.0.0.1")
 AUTHENTICATION_BACKENDS = ["ingest.adapters.login_backend.BoundedModelBackend"]
 SSO = sso_config(env, ACCESS_ENABLED, INGEST.multitenancy_enabled)
@@ -329,7 +329,7 @@ if SSO.trusted_proxies:
     # The proxy's session has to end too, or the next request would sign the user in again.
     LOGOUT_REDIRECT_URL = _sso_logout_url
 LOGIN_URL, LOGIN_REDIRECT_URL = "login", "home"
-#: Where on its host the site is, behind a proxy that has other things as well; empty = all of the host.
+#: The URL prefix of the site behind a shared proxy; empty if the site is at the root.
 BASE_PATH = env.env_text("PHLARE_BASE_PATH", unit="path").rstrip("/")
 if (path_problem := service_urls.base_path(BASE_PATH, "PHLARE_BASE_PATH")) is not None:
     env.problems.append(path_problem)
@@ -337,7 +337,7 @@ if (path_problem := service_urls.base_path(BASE_PATH, "PHLARE_BASE_PATH")) is no
 FORCE_SCRIPT_NAME = BASE_PATH or None
 SESSION_COOKIE_PATH = CSRF_COOKIE_PATH = f"{BASE_PATH}/"
 DEBUG = env.env_bool("PHLARE_DEBUG", False)
-#: Agents push by any name that leads here; set it where the pages are reachable from outside.
+#: Agents may use any host name, so all are allowed by default. Restrict this if the pages are public.
 ALLOWED_HOSTS = env.env_list("PHLARE_ALLOWED_HOSTS", ["*"])
 CSRF_TRUSTED_ORIGINS = env.env_list("PHLARE_CSRF_TRUSTED_ORIGINS")
 BEHIND_TLS_PROXY = env.env_bool("PHLARE_BEHIND_TLS_PROXY", False)
@@ -353,7 +353,7 @@ INSTALLED_APPS = [
     "unfold.contrib.filters",
     "ingest.admin_pages.apps.OperatorsAdminConfig",
     "django.contrib.auth",
-    "ingest",  # after users, for whom it has pages of its own
+    "ingest",  # after auth, whose admin pages it replaces
     "django.contrib.contenttypes",
     "django.contrib.sessions",
     "django.contrib.messages",
@@ -362,19 +362,19 @@ INSTALLED_APPS = [
     "rest_framework",
     "drf_spectacular",
 ]
-# Every query passes all of them, so there are no more than the pages and the admin need; pushes go around them, see
-# phlareweb.wsgi. Answers are compressed by the views that know their size and content, never by GZipMiddleware.
+# Every query passes through all middleware, so the list is minimal. Pushes bypass it; see phlareweb.wsgi. There is no
+# GZipMiddleware, because views compress their own responses depending on size and content.
 MIDDLEWARE = [
-    "django.middleware.security.SecurityMiddleware",  # first: its headers belong on static files too
-    "phlareweb.static_files.StaticFilesMiddleware",  # answers for static files before anything else works
+    "django.middleware.security.SecurityMiddleware",  # first, so that static files get its headers
+    "phlareweb.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
     "phlareweb.request_ids.RequestIdMiddleware",  # before everything that logs
     "ingest.ui.page_headers.PageHeadersMiddleware",
-    "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: costs nothing until a view asks
+    "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: free until a view uses the session
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",  # after sessions; lazy as well
-    "ingest.api.access.sso_middleware.SsoMiddleware",  # after users; removes itself while single sign-on is off
-    "ingest.api.access.middleware.AccessMiddleware",  # after users; costs nothing while access control is off
+    "ingest.api.access.sso_middleware.SsoMiddleware",  # after auth; disables itself if single sign-on is off
+    "ingest.api.access.middleware.AccessMiddleware",  # after auth; free if access control is off
     "django.contrib.messages.middleware.MessageMiddleware",  # after sessions; the admin needs it
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]
@@ -399,11 +399,11 @@ TEMPLATES = [
 USE_TZ = True
 TIME_ZONE = "UTC"
 USE_I18N = False
-#: How the admin writes times.
+#: Date and time formats for the admin.
 FORMAT_MODULE_PATH = "phlareweb.formats"
 STATIC_URL = f"{BASE_PATH}/static/"
 STATICFILES_DIRS = [path for path in [BASE_DIR / "static"] if path.is_dir()]
-#: Copies named by their content; whoever has none serves the files from where they are. See phlareweb.static_files.
+#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.static_files.
 STATIC_ROOT = DATA_DIR / "static"
 STATIC_SHARING_ENABLED = env.env_bool("PHLARE_STATIC_SHARING_ENABLED", True)
 WHITENOISE_USE_FINDERS = True

@@ -1,6 +1,6 @@
-"""Static files in Redis, so that web processes of two versions behind one balancer serve each other's.
+"""Shares static files through Redis, so that two versions behind one load balancer can serve each other's files.
 
-A page names its files by their content, and the browser's request for one may reach the other version.
+Pages refer to files by content hash, and during an upgrade the browser's request may reach the other version.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from ingest.adapters.redis.signatures import SIGNATURE_BYTES, is_signed, signatu
 
 log = structlog.get_logger(__name__)
 
-#: A version's files are stored again after so long, and live twice as long: pages stay open after an upgrade.
+#: Files are stored again at this interval. Their TTL is twice as long, because pages stay open after an upgrade.
 RENEW_SECONDS = 24 * 3600
-#: Pause between two looks whether Redis has lost them.
+#: How often to check whether Redis still has the files.
 LOOK_SECONDS = 30.0
 _TIMEOUT_SECONDS = 2.0
 
 
 class SharedStatic:
-    """The files of all versions that run, or ran until a day ago. They are signed, for browsers run them."""
+    """The static files of all versions that ran within the last day. They are signed, because browsers execute them."""
 
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
     def share(self, version: str, folder: Path, names: Collection[str]) -> None:
-        """Store the collected files of a version, unless they are there. Raises redis.RedisError and OSError."""
+        """Store a version's collected files unless they are present. Raises ``redis.RedisError`` and ``OSError``."""
         if self._client.exists(static_version_key(version)):
             return
         pipeline = self._client.pipeline(transaction=True)
@@ -47,7 +47,7 @@ class SharedStatic:
         pipeline.execute()
 
     def keep_sharing(self, version: str, folder: Path, names: Collection[str]) -> None:
-        """Share them on a thread, for as long as the process lives."""
+        """Start a daemon thread that calls :meth:`share` periodically."""
 
         def run() -> None:
             while True:
@@ -60,7 +60,7 @@ class SharedStatic:
         threading.Thread(target=run, name="shared-static", daemon=True).start()
 
     def find(self, name: str) -> bytes | None:
-        """Return the content of a file; None if no version has shared it, or Redis is away."""
+        """Return a file's content, or None if it is missing, its signature is invalid or Redis is unavailable."""
         try:
             stored: Any = self._client.get(static_file_key(name))
         except redis.RedisError:
@@ -71,12 +71,12 @@ class SharedStatic:
 
 
 def connect() -> SharedStatic:
-    """Return the files in the Redis of the settings."""
+    """Return a store that uses the configured Redis."""
     seconds = _TIMEOUT_SECONDS
     return SharedStatic(redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS))
 
 
 def _packed(file: Path) -> bytes:
-    """Return a file as gzip; most were collected in that form as well."""
+    """Return a file's gzipped content, using the precompressed copy if there is one."""
     beside = file.with_name(f"{file.name}.gz")
     return beside.read_bytes() if beside.exists() else gzip.compress(file.read_bytes(), compresslevel=1)

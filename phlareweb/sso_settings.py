@@ -1,4 +1,4 @@
-"""Reads the settings of single sign-on from the environment."""
+"""Reads the single sign-on settings from the environment."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The site of a first start, while another process compiles the kernels: what needs none, and how far the others are.
+"""Serves the site during the first start, while another process is compiling the kernels.
 
-A request that needs a kernel would compile it once more, on the cores that the compiler needs, and then find no
-ingester. It is refused at once instead, so nothing is acknowledged; a browser gets a page that reloads itself.
+A request that needs a kernel would compile it a second time, compete with the compiler for CPU, and then find no
+ingester. Such requests are rejected immediately, so no push is acknowledged. Browsers get a self-reloading progress
+page.
 """
 
 from __future__ import annotations
@@ -27,12 +28,12 @@ _NEEDS_NO_KERNEL = re.compile(
     r"|api/v1/(?:health|whoami|whoami/tenant|tokens|inbox|openapi\.json))"
 )
 _RELOAD_SECONDS = 2
-#: A body is read and dropped up to the size of the largest push: a client that cannot send it reads no answer.
+#: The request body is drained up to the maximum push size, because a client only reads the response after sending it.
 _PIECE_BYTES, _MOST_PIECES = 1 << 20, 128
 
 
 class StartingSite:
-    """A WSGI application that is ``application`` from the moment on in which ``has_started`` says so."""
+    """WSGI middleware that rejects requests which need kernels until ``has_started`` returns True."""
 
     def __init__(
         self,
@@ -46,7 +47,7 @@ class StartingSite:
         self._is_open = False
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
-        """Pass a request on, or say that it has to wait."""
+        """Forward the request, or respond that the server is starting."""
         if self._is_open or _NEEDS_NO_KERNEL.fullmatch(environ.get("PATH_INFO", "")) or not (why := self.why_closed()):
             return self._application(environ, start_response)
         response = PageHeadersMiddleware(partial(self._wait, why))(WSGIRequest(environ))
@@ -55,7 +56,7 @@ class StartingSite:
         return [response.content]
 
     def why_closed(self) -> Rejection | None:
-        """Return what a request that needs kernels is told; None once the server has started."""
+        """Return the rejection for requests that need kernels, or None once the server has started."""
         self._is_open = self._is_open or self._has_started()
         if self._is_open:
             return None

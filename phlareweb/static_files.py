@@ -1,9 +1,8 @@
-"""Static files under names that hold a digest of their content, compressed, without a step that must not be forgotten.
+"""Serves compressed static files under content-hashed names, and falls back to the originals.
 
-``manage.py collect_static`` copies all of them below the data directory under such names, each with its gzip form;
-``up``, the image and the unit of a web server run it, and it does nothing when nothing changed. Where it did not run,
-or ran for other files than those of today, nothing is amiss: pages name the files as they are called, and they are
-served from where they are.
+``manage.py collect_static`` copies the files into the data directory under hashed names, each with a gzipped variant.
+``up``, the container image and the web server's systemd unit all run it, and it does nothing if no file has changed. If
+it has not run or its output is stale, pages use the plain names and the original files are served.
 """
 
 from __future__ import annotations
@@ -33,27 +32,27 @@ if TYPE_CHECKING:
     from phlareweb.shared_static import SharedStatic
 
 _STAMP = "collected"
-#: The name of a collected file, with the digest of its content.
+#: Matches the content-hashed name of a collected file.
 _HASHED = re.compile(r"[\w./@-]{1,200}\.[0-9a-f]{12}(?:\.\w{1,10})?", re.ASCII)
-#: How files are stored; another word here, and those stored in the way before are stored again.
+#: The version of the storage layout. Changing it causes all files to be collected again.
 _LAYOUT = "bundles"
-#: The scripts that templates name, and as what each is sent: the one of all pages with everything it imports.
+#: The scripts that templates refer to, with their bundle format. Each is bundled with all its imports.
 BUNDLES: Final[dict[str, Form]] = {"phlare/main.js": "esm", "phlare/theme.js": "iife", "phlare/admin.js": "iife"}
-#: Those of views that few visits open, each with all it imports as well. Pages load one when its view is first opened.
+#: Bundles for rarely used views. Pages load them when the view is first opened.
 ON_DEMAND: Final[dict[str, Form]] = {
     f"phlare/{name}.js": "esm" for name in ("heatmap", "function_view", "origins_menu", "side_by_side", "time_order")
 }
 
 
 class StaticFilesStorage(CompressedManifestStaticFilesStorage):
-    """Names files by their content if they were collected, else plainly."""
+    """Uses content-hashed names if the files were collected, and plain names otherwise."""
 
     manifest_strict = False
 
     def post_process(self, paths: dict[str, Any], dry_run: bool = False, **options: Any) -> Iterator[Any]:
-        """Put each bundle in the place of its script, then name and compress all files.
+        """Replace each entry script with its bundle, then hash and compress all files.
 
-        Django passes the name of each file that was collected, with the storage and the path where it came from.
+        ``paths`` maps the name of each collected file to its source storage and path.
         """
         forms = BUNDLES | ON_DEMAND
         sent = {name: (paths[name], form) for name, form in forms.items() if name in paths and not dry_run}
@@ -66,31 +65,31 @@ class StaticFilesStorage(CompressedManifestStaticFilesStorage):
         yield from super().post_process(paths, dry_run, **options)
 
     def load_manifest(self) -> tuple[dict[str, str], str]:
-        """Return the names of the collected files; none when they are not those of today."""
+        """Load the manifest, or return an empty one if the collected files are stale."""
         names: tuple[dict[str, str], str] = super().load_manifest() if is_collected() else ({}, "")
         return names
 
     def stored_name(self, name: str) -> str:
-        """Return the name a page has to use."""
+        """Return a file's hashed name, or its plain name if it was not collected."""
         found: str = self.hashed_files.get(self.hash_key(self.clean_name(name)), name)
         return found
 
 
 class StaticFilesMiddleware(WhiteNoiseMiddleware):
-    """Serves the collected files, those that other versions have shared, and all others from where they are."""
+    """Serves collected files, files shared by other versions, and uncollected originals."""
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
         super().__init__(get_response)
         self._shared: SharedStatic | None = None
         if settings.ROLE == "web" and settings.STATIC_SHARING_ENABLED:
-            # By name, because the supervisor imports this module and has no other use for the client of Redis.
+            # Imported lazily, because the supervisor imports this module and does not need the Redis client.
             self._shared = import_string("phlareweb.shared_static.connect")()
             storage: Any = staticfiles_storage
             if names := list(storage.hashed_files.values()):
                 self._shared.keep_sharing(storage.manifest_hash, Path(settings.STATIC_ROOT), names)
 
     def __call__(self, request: HttpRequest) -> HttpResponseBase:
-        """Answer a request for a file; pass others on."""
+        """Serve a static file, or pass the request on."""
         path = request.path_info
         if self._shared is not None and path.startswith(self.static_prefix) and path not in self.files:
             name = path.removeprefix(self.static_prefix)
@@ -101,17 +100,17 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
         return response
 
     def add_files(self, root: str, prefix: str | None = None) -> None:
-        """Take the files of a folder; nobody has to have collected any."""
+        """Register the files in a folder, if it exists."""
         if os.path.isdir(root):
             super().add_files(root, prefix)
 
     def add_files_from_finders(self) -> None:
-        """Take the files from where they are, unless a copy of each was collected: there are a thousand."""
+        """Register the original files, unless they were collected. Scanning them is slow, as there are a thousand."""
         if not is_collected():
             super().add_files_from_finders()
 
     def add_file_to_dictionary(self, url: str, path: str, stat_cache: dict[str, os.stat_result] | None = None) -> None:
-        """List a file, whose headers are made when it is first asked for: few ever are, of hundreds."""
+        """Register a file. Its headers are computed on first request, because most files are never requested."""
         if not self.is_compressed_variant(path, stat_cache=stat_cache):
             self.files[url] = cache(partial(self.get_static_file, path, url, stat_cache))
 
@@ -121,12 +120,12 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
 
     @staticmethod
     def serve(static_file: StaticFile | Callable[[], StaticFile], request: HttpRequest) -> HttpResponseBase:
-        """Answer with a file, listed or just found."""
+        """Serve a file, resolving it first if it was registered lazily."""
         return WhiteNoiseMiddleware.serve(static_file() if callable(static_file) else static_file, request)
 
 
 def is_collected() -> bool:
-    """Return whether the collected files were made from the current ones."""
+    """Return whether the collected files are up to date."""
     try:
         return _stamp().read_text(encoding="ascii") == sources_digest()
     except OSError:
@@ -134,14 +133,14 @@ def is_collected() -> bool:
 
 
 def write_stamp() -> None:
-    """Store a mark that the current files are collected."""
+    """Record that the current files have been collected."""
     _stamp().write_text(sources_digest(), encoding="ascii")
 
 
 def sources_digest() -> str:
-    """Return a name for all static files there are, made of their names and contents, and of how they are stored.
+    """Return a digest of the names and contents of all static files, and of the storage layout.
 
-    Not of their times, which an image that was sent to a registry keeps only to the second. Reading all takes 20 ms.
+    Modification times are not used, because image registries truncate them to seconds. Reading all files takes 20 ms.
     """
     digest = hashlib.sha256(f"{_LAYOUT} {_bundler()}\0".encode())
     for name, path in sorted(_sources()):

@@ -1,4 +1,4 @@
-"""Defaults of the tenants' limits, changed by ``PHLARE_LIMIT_*`` variables."""
+"""Reads the default tenant limits from ``PHLARE_LIMIT_*`` variables."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from phlareweb.env import Environment, Problem, ProblemId
 
 
 def variable_name(info: LimitInfo) -> str:
-    """Return the variable for a limit: the name of its column, since the value of a duration names its unit."""
+    """Return a limit's variable name. It is based on the column name, because a duration value includes its unit."""
     return "PHLARE_LIMIT_" + info.column.upper()
 
 
 def limits_from_environment(env: Environment) -> Limits:
-    """Return the limits of a tenant that has none of its own."""
+    """Return the limits for tenants without overrides."""
     values: dict[str, Any] = {info.name: _read(env, info) for info in LIMIT_TABLE}
     return replace(DEFAULT_LIMITS, **values)
 

@@ -1,4 +1,4 @@
-"""Addresses of the parts of the site. The API comes first: its addresses are asked for most, and matched in order."""
+"""The root URL configuration. Patterns are matched in order, so the API, which gets the most requests, comes first."""
 
 from django.contrib import admin
 from django.urls import include, path

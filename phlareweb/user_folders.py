@@ -1,4 +1,4 @@
-"""Folders of the user who runs the process, where the platform has them."""
+"""The current user's platform-specific data and cache folders."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ import sys
 from pathlib import Path
 
 _NAME = "phlareweb"
-#: Home of a user who has none, such as that of a container: the place of a service's data.
+#: The fallback for a user without a home directory, as in a container.
 _NO_HOME = "/var/lib/phlareweb"
 
 
 def user_data_folder() -> Path:
-    """Return the folder for what has to stay."""
+    """Return the folder for persistent data."""
     return _folder("XDG_DATA_HOME", ".local/share", "Library/Application Support")
 
 
 def user_cache_folder() -> Path:
-    """Return the folder for what can be made again."""
+    """Return the folder for data that can be regenerated."""
     return _folder("XDG_CACHE_HOME", ".cache", "Library/Caches")
 
 
 def _folder(variable: str, below_home: str, on_macos: str) -> Path:
     chosen = os.environ.get(variable, "")
-    if os.path.isabs(chosen):  # others are to be ignored, says the specification
+    if os.path.isabs(chosen):  # the XDG specification says to ignore relative paths
         return Path(chosen, _NAME)
     home = os.path.expanduser("~")
     return Path(home if os.path.isabs(home) else _NO_HOME, on_macos if sys.platform == "darwin" else below_home, _NAME)

@@ -1,13 +1,12 @@
-"""Reading configuration from environment variables: each reader parses one variable, and none ever raises.
+"""Reads typed settings from environment variables. The readers never raise.
 
-What is wrong with a value is remembered as a :class:`Problem` and the default takes its place, so that one start shows
-all mistakes at once. The problems come out as Django system checks (:mod:`phlareweb.checks`); no process serves while
-there is one.
+An invalid value is recorded as a :class:`Problem` and replaced by the default, so that one start reports all mistakes.
+Problems are reported as Django system checks (:mod:`phlareweb.checks`), and prevent server processes from starting.
 
-Every variable that is read is remembered as a :class:`DeclaredVariable`, against which the documentation is tested and
-misspelt names are found.
+Every variable that is read is recorded as a :class:`DeclaredVariable`. These records are used to test the documentation
+and to detect misspelt names.
 
-The profiler of Django projects reads its variables with this as well, so it imports the standard library only.
+The profiler also uses this module, so it only imports the standard library.
 """
 
 from __future__ import annotations
@@ -23,10 +22,10 @@ from typing import TypeVar
 Value = TypeVar("Value")
 
 PREFIX = "PHLARE_"
-#: A file with a secret is one line; more than this is a mistake in the path.
+#: A secret file has one line. A larger file means that the path is wrong.
 MAX_SECRET_FILE_BYTES = 64 * 1024
 
-#: What stands for a secret, and what is one in an address: who signs in, and parameters.
+#: Placeholders for redacted values. The patterns below match the credentials and secret parameters of a URL.
 _SET, _HIDDEN = "(set)", "(hidden)"
 _SIGN_IN = re.compile(r"(?<=://)[^\s/?#]*(?=@)")
 _PARAMETER = re.compile(r"(?<=[?&])([^=&\s]*(?:pass|secret|token|key|auth)[^=&\s]*=)[^&#\s]*", re.IGNORECASE)
@@ -37,7 +36,7 @@ _FALSE = frozenset({"0", "false", "no", "off"})
 
 
 class ProblemId(StrEnum):
-    """Identifiers of the system checks about variables. Never reused for another meaning."""
+    """The system check IDs for configuration problems. An ID is never reused."""
 
     NOT_A_BOOLEAN = "phlare.E001"
     NOT_A_NUMBER = "phlare.E002"
@@ -56,7 +55,7 @@ class ProblemId(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Problem of one variable. Never holds the value of a secret."""
+    """A problem with one variable. It never contains the value of a secret."""
 
     id: ProblemId
     variable: str
@@ -66,7 +65,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class DeclaredVariable:
-    """One variable that the project reads: its name, default and unit as the documentation has to give them."""
+    """A variable's name, default and unit, as the documentation must list them."""
 
     name: str
     default: str
@@ -75,7 +74,7 @@ class DeclaredVariable:
 
 @dataclass(frozen=True, slots=True)
 class EffectiveVariable:
-    """One variable as a person may see it: without what is secret."""
+    """A variable's effective value for display, with secrets redacted."""
 
     name: str
     value: str
@@ -85,9 +84,9 @@ class EffectiveVariable:
 
 @dataclass(slots=True)
 class Variables:
-    """The environment variables of the process and what was learnt while reading them.
+    """Reads settings from environment variables, and collects the problems found.
 
-    An empty value counts as unset, because that is what ``PHLARE_X=`` in a unit file or a compose file means.
+    An empty value counts as unset, because that is what ``PHLARE_X=`` means in a unit file or a compose file.
     """
 
     variables: Mapping[str, str]
@@ -95,12 +94,12 @@ class Variables:
     declared: dict[str, DeclaredVariable] = field(default_factory=dict)
 
     def env_bool(self, name: str, default: bool) -> bool:
-        """Return 1/true/yes/on as True and 0/false/no/off as False, in any case."""
+        """Return True for 1/true/yes/on and False for 0/false/no/off, ignoring case."""
         self._declare(name, "1" if default else "0", "boolean")
         return self._read(name, default, self._parse_bool)
 
     def env_int(self, name: str, default: int, *, unit: str, minimum: int = 0, maximum: int | None = None) -> int:
-        """Return a whole number from ``minimum`` to ``maximum``, both included."""
+        """Return an integer between ``minimum`` and ``maximum``, inclusive."""
         self._declare(name, str(default), unit)
 
         def parse(text: str) -> int | Problem:
@@ -124,25 +123,25 @@ class Variables:
         return self._read(name, default, parse)
 
     def env_text(self, name: str, default: str = "", *, unit: str = "text") -> str:
-        """Return any text, without the white space around it."""
+        """Return a string with surrounding whitespace removed."""
         self._declare(name, default, unit)
         return self._read(name, default, lambda text: text)
 
     def env_list(self, name: str, default: Collection[str] = ()) -> list[str]:
-        """Return the parts of a comma-separated list, without empty ones."""
+        """Return the non-empty items of a comma-separated list."""
         self._declare(name, ",".join(default), "comma-separated")
         return self._read(name, list(default), lambda text: [part.strip() for part in text.split(",") if part.strip()])
 
     def env_path(self, name: str, default: Path, shown_default: str) -> Path:
-        """Return an absolute path; a relative one counts from the directory the process was started in."""
+        """Return an absolute path. A relative path is resolved against the working directory."""
         self._declare(name, shown_default, "path")
         return self._read(name, default, lambda text: Path(text).expanduser()).absolute()
 
     def env_secret(self, name: str) -> str:
-        """Return the value of ``name``, or the content of the file that ``name``\\ ``_FILE`` names; else ``""``.
+        """Return the value of the variable, or the content of the file named by its ``_FILE`` variant, or ``""``.
 
-        Both at once is a problem, and so is a file that cannot be read: a server must not run on a default key because
-        of a slip in a mount.
+        Setting both is a problem, and so is an unreadable file: a wrong mount must not make the server use a default
+        key.
         """
         file_name = f"{name}_FILE"
         self._declare(name, "", "secret")
@@ -163,7 +162,7 @@ class Variables:
             return ""
 
     def in_force(self) -> tuple[EffectiveVariable, ...]:
-        """Return every variable that was read. Of a secret only whether it is set, of an address no password."""
+        """Return the effective value of every declared variable, with secrets and URL passwords redacted."""
         found = []
         for one in self.declared.values():
             text = self._get(one.name)
@@ -172,7 +171,7 @@ class Variables:
         return tuple(found)
 
     def unknown_variables(self) -> Iterator[Problem]:
-        """Yield a warning for each ``PHLARE_*`` variable that nothing read, with the name it resembles."""
+        """Yield a warning for each undeclared ``PHLARE_*`` variable, suggesting the closest known name."""
         for name in sorted(self.variables):
             if name.startswith(PREFIX) and name not in self.declared:
                 near = difflib.get_close_matches(name, self.declared, n=1)
@@ -180,7 +179,7 @@ class Variables:
                 yield Problem(ProblemId.UNKNOWN_VARIABLE, name, f"{name} is not a setting and has no effect.", hint)
 
     def _whole_number(self, text: str) -> int | str:
-        """Return the number, or what is wrong with the text."""
+        """Parse an integer. Return an error message if it is invalid."""
         return int(text) if _DIGITS.fullmatch(text) else f"{text!r} is not a whole number: write digits only."
 
     def _declare(self, name: str, default: str, unit: str) -> None:

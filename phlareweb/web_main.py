@@ -1,7 +1,7 @@
-"""The web server with the product's settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
+"""Runs the web server with the production settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
 
 ``granian phlareweb.wsgi:application`` serves the same site, but without the request budget of :mod:`phlareweb.gateway`.
-It also holds only 1 024 connections, idle ones included, and closes an idle one after a minute.
+It also allows only 1 024 connections, idle ones included, and closes idle connections after a minute.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from phlareweb.env import Environment
 from phlareweb.gateway.application import load_gateway
 from phlareweb.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, connections_within, web_server
 
-#: How long requests under way may take once the server is told to end.
+#: The grace period for in-flight requests at shutdown.
 KILL_SECONDS = 12
-#: Signals that end a server.
+#: The shutdown signals.
 ENDING = (signal.SIGTERM, signal.SIGINT)
 _WSGI_MODULE = "phlareweb.wsgi"
 
 
 def main() -> None:
-    """Serve until told to end."""
+    """Serve until SIGTERM or SIGINT."""
     arguments = _arguments()
     chosen = web_server(Environment(os.environ))
     connections = connections_within(_raise_open_files(MAX_CONNECTIONS + OTHER_FILES))
@@ -47,7 +47,7 @@ def main() -> None:
         workers=arguments.workers,
         backlog=BACKLOG,
         backpressure=connections,
-        # Counts from the last answer on as well, which makes it the time an idle connection is kept.
+        # This timer restarts after each response, so it is also the idle connection timeout.
         http1_settings=HTTP1Settings(header_read_timeout=int(chosen.idle_seconds * 1000)),
         log_dictconfig=json.loads(arguments.log_config.read_text(encoding="utf-8")) if arguments.log_config else None,
         workers_kill_timeout=KILL_SECONDS,
@@ -61,11 +61,11 @@ def main() -> None:
             MAX_CONNECTIONS + OTHER_FILES,
             MAX_CONNECTIONS,
         )
-    # Held back while a process is made: between its first moment and its own handlers a signal would be lost.
+    # Block shutdown signals during a fork. They would be lost until the child has installed its own handlers.
     os.register_at_fork(
         before=partial(signal.pthread_sigmask, signal.SIG_BLOCK, ENDING),
         after_in_parent=partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, ENDING),
-        after_in_child=partial(_end_when_told, os.getpid()),
+        after_in_child=partial(_reset_worker_signals, os.getpid()),
     )
     try:
         server.serve(target_loader=partial(load_gateway, _WSGI_MODULE, chosen), wrap_loader=False)
@@ -73,15 +73,15 @@ def main() -> None:
         sys.exit(1)
 
 
-def _end_when_told(parent: int) -> None:
-    """Give a process that will serve its own way to end, until the server sets handlers in it.
+def _reset_worker_signals(parent: int) -> None:
+    """Reset a new worker's signal handlers, so that it can be stopped before Granian installs its own.
 
-    It has those of its parent, which only note a signal, here in a copy of the parent's memory: a server told to end
-    while it starts waited until its processes were killed.
+    The inherited handlers only set a flag in the worker's copy of the parent's memory. With them, a shutdown during
+    startup would hang until the workers were killed.
     """
     if os.getppid() == parent:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # comes to all of a terminal's processes; the parent ends this one
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent stops us
     signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDING)
 
 
@@ -95,7 +95,7 @@ def _arguments() -> argparse.Namespace:
 
 
 def _raise_open_files(wanted: int) -> int:
-    """Raise the soft limit of open files as far as it is needed and allowed; returns what holds, for children too."""
+    """Raise the soft open-file limit towards ``wanted``, and return the usable limit. Child processes inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
         return wanted

@@ -1,6 +1,4 @@
-"""Settings of the web server for connections, from the environment: light, because a process that only starts others
-reads it too.
-"""
+"""The web server's connection settings. The parent process also reads them, so this module has few imports."""
 
 from __future__ import annotations
 
@@ -8,11 +6,11 @@ from dataclasses import dataclass
 
 from phlareweb.env import Environment
 
-#: Connections of one process, idle ones included. Agents keep theirs open, so this is how many there can be.
+#: Maximum connections per process, including idle ones. Agents hold theirs open, so this also limits their number.
 MAX_CONNECTIONS = 16_384
-#: Files of a process beside its connections: the stores, gRPC, libraries.
+#: File descriptors reserved for uses other than connections: storage, gRPC and libraries.
 OTHER_FILES = 1_024
-#: Connections the kernel holds while the server is busy accepting others: all agents return at once after a restart.
+#: The listen backlog. It is large because all agents reconnect at once after a restart.
 BACKLOG = 4_096
 
 
@@ -26,16 +24,16 @@ class WebServer:
 
 
 def web_server(env: Environment) -> WebServer:
-    """Read the variables."""
+    """Read the web server's settings from the environment."""
     return WebServer(
-        # A push holds a thread while it waits for its quorum; those that wait cost nothing and make batches larger.
+        # A push occupies a thread while it waits for its quorum. Waiting threads are cheap and make batches larger.
         threads=env.env_int("PHLARE_WEB_THREADS", 48, unit="threads", minimum=1, maximum=512),
-        # Whoever closes first loses a request that is on its way: the balancer has to, and Envoy's default is an hour.
+        # Longer than Envoy's default of an hour: if we closed idle connections first, in-flight requests would be lost.
         idle_seconds=env.env_duration("PHLARE_IDLE_CONNECTION_SECONDS", 3_900, minimum=1, maximum=86_400),
         read_timeout_seconds=env.env_duration("PHLARE_READ_TIMEOUT_SECONDS", 30, minimum=1, maximum=3_600),
     )
 
 
 def connections_within(open_files: int) -> int:
-    """Return the number of connections for a process that may have so many files open."""
+    """Return the connection limit for a process that may open ``open_files`` files."""
     return max(1, min(MAX_CONNECTIONS, open_files - OTHER_FILES))

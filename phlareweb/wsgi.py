@@ -19,14 +19,14 @@ from phlareweb.up.preload import rarely_collect
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 
 if settings.ROLE == "web":
-    # The web server starts its workers itself; without this they would outlive it when it is killed.
+    # Without this, workers would outlive the web server's parent process if it is killed.
     die_with_parent(os.getppid())
 reject_bad_environment(settings.PHLARE_ENVIRONMENT)
 if settings.ROLE == "web":
     reject_old_server(settings.REDIS_URL)
 rarely_collect()
 _site = get_wsgi_application()
-# By name, because what it imports needs the applications that the line above sets up.
+# Imported lazily, because these modules need the Django apps that the line above sets up.
 _site = import_string("phlareweb.query_application.QueryApplication")(_site)
 application = import_string("ingest.api.push_application.PushApplication")(_site)
 _why_closed = None
@@ -38,7 +38,7 @@ if settings.BASE_PATH:
     application = BasePath(application, settings.BASE_PATH, lambda path: bool(is_valid_path(path)))
 if settings.ROLE == "web":
     warn_of_open_ports()
-    import_string("ingest.wiring.health_status.get_health_watch")()  # looks from now on, whoever asks
+    import_string("ingest.wiring.health_status.get_health_watch")()  # starts the background health checks
     if settings.GRPC_PORT:
-        # Only then, because the library alone takes 19 MB.
+        # Imported only if enabled, because the gRPC library takes 19 MB.
         import_string("ingest.api.grpc_process.serve")(_why_closed)
