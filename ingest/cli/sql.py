@@ -54,7 +54,7 @@ def sql(query: str, address: str | None, format_name: str, output: Path | None, 
     errors = import_module("phlareweb.archive.errors")
     try:
         place = import_module("phlareweb.archive.location").find_place(address or _usual_address(environ), environ)
-        with opening.Archive(place, opening.Wanted(**wanted)) as archive:
+        with opening.Archive(place, opening.ArchiveFilter(**wanted)) as archive:
             for message in archive.left_out:
                 click.echo(printable(message), err=True)
             _run_query(archive, query, format_name, output)
